@@ -37,6 +37,12 @@ DIGEST_BYTES: Final = 16
 _DEEP: Final = ("I;16", "I;16B", "I;16L", "I;16N", "I", "F")
 """Pillow's modes of one grey value with more than 8 bits."""
 
+_UNREADABLE: Final = (
+    *(OSError, ValueError, SyntaxError, EOFError, Image.DecompressionBombError),
+    *(TypeError, LookupError, RuntimeError),
+)
+"""What Pillow raises for a damaged file; the last three for later pages of TIFF, and for AVIF."""
+
 _PHOTOMETRIC: Final = 262
 _WHITE_IS_ZERO: Final = 0
 """TIFF's tag for what a value means; Pillow minds it in images of 8 bits only."""
@@ -85,7 +91,7 @@ def read_image(path: Path, shape: tuple[int, int, int]) -> ImageFile:
             file.seek(0)
             with Image.open(file) as opened:
                 pages = tuple(_page(frame, shape) for frame in _frames(opened))
-    except (OSError, ValueError, SyntaxError, EOFError, Image.DecompressionBombError) as error:
+    except _UNREADABLE as error:
         raise DataError(
             expected="an image that can be read",
             got=_reason(error),

@@ -32,6 +32,12 @@ def read(path: Path, wanted: Wanted = WANTED, store: Path | None = None) -> Own:
     return read_own(path, wanted, store=store, say=lambda line: None)
 
 
+def told(path: Path, wanted: Wanted = WANTED, store: Path | None = None) -> str:
+    lines: list[str] = []
+    read_own(path, wanted, store=store, say=lines.append)
+    return "\n".join(lines)
+
+
 def greys(images: np.ndarray) -> set[int]:
     return {int(image[0, 0, 0]) // 5 for image in images}
 
@@ -163,3 +169,13 @@ def test_images_beside_the_folders_of_nodes_are_refused(scans: Path) -> None:
     paint(scans.parent / "0.png", 0)
     with pytest.raises(DataError, match=r"`0\.png` beside them"):
         read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
+
+
+@pytest.mark.filterwarnings("ignore::UserWarning")
+def test_a_stack_that_is_cut_off_is_a_damaged_image(scans: Path) -> None:
+    page, stack = Image.new("L", (8, 8), 250), scans / "covid" / "stack.tif"
+    page.save(stack, save_all=True, append_images=[page, page])
+    whole = stack.read_bytes()
+    for size in range(0, len(whole) // 2, 16):
+        stack.write_bytes(whole[:size])
+        assert f"left out: {stack}: a damaged one" in told(scans)
