@@ -71,11 +71,11 @@ def fitted(
     """
     rows = _Rows(shape, len(tree.files))
     with Cache.opened(cache, rows.image_bytes) as kept:
-        new = [file for file in tree.files if kept.read(file.inside, file.stamp) is None]
+        new = [file for file in tree.files if kept.read(file.stored, file.stamp) is None]
         decoded = _decoded(tree.root, new, shape, say)
         try:
             for file in tree.files:
-                entry = kept.read(file.inside, file.stamp)
+                entry = kept.read(file.stored, file.stamp)
                 if entry is None:
                     rows.add(file, next(decoded))
                 elif kept.pixels(entry, rows.room(len(entry.pages))):
@@ -231,7 +231,7 @@ def _decode(root: Path, file: Found, shape: tuple[int, int, int]) -> Decoded:
     pages = tuple(
         PageEntry(digest_of(page.pixels), page.white, page.is_negative) for page in found.pages
     )
-    return FileEntry(file.inside, file.stamp, found.digest, pages), images
+    return FileEntry(file.stored, file.stamp, found.digest, pages), images
 
 
 def _write(cache: Path | None, rows: _Rows, say: Say) -> None:

@@ -47,7 +47,7 @@ class FileEntry(msgspec.Struct, frozen=True, array_like=True):
     """What is known of a file of the folder."""
 
     inside: tuple[str, ...]
-    """As `Found.inside`."""
+    """As `Found.stored`."""
     stamp: tuple[int, int, int]
     """As `Found.stamp`."""
     digest: bytes

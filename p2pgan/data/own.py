@@ -131,7 +131,7 @@ def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
         raise _too_few(path, len(tree.files), tree)
     cache = None if kept is None else kept / shape_name(wanted.shape)
     if cache is not None:
-        forget_withdrawn(cache, {file.inside: file.stamp for file in tree.files})
+        forget_withdrawn(cache, {file.stored: file.stamp for file in tree.files})
     found = fitted(tree, wanted.shape, cache, say)
     _check_damaged(path, tree, found, say)
     return found

@@ -49,6 +49,11 @@ class Found:
     others: tuple[str, ...] = ()
     """Its subfolders but those of its part and its class."""
 
+    @property
+    def stored(self) -> tuple[str, ...]:
+        """`inside` as a cache has it."""
+        return tuple(map(as_text, self.inside))
+
 
 @dataclass(frozen=True)
 class Tree:
@@ -177,7 +182,12 @@ def classified(tree: Tree, agreed: Sequence[str] = ()) -> Tree:
 
 def plain(name: str) -> str:
     """A name in the one form in which its accents count: file systems differ in it."""
-    return unicodedata.normalize("NFC", name)
+    return unicodedata.normalize("NFC", as_text(name))
+
+
+def as_text(name: str) -> str:
+    """A file's name as it can be stored and shown: bytes that are no UTF-8 are spelled out."""
+    return name.encode(errors="surrogateescape").decode(errors="backslashreplace")
 
 
 def loose(name: str) -> str:

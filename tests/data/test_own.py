@@ -1,6 +1,8 @@
 """A node's own images: what is read, how they are cut, and what is kept."""
 
+import os
 import shutil
+import sys
 from pathlib import Path
 
 import numpy as np
@@ -179,3 +181,11 @@ def test_a_stack_that_is_cut_off_is_a_damaged_image(scans: Path) -> None:
     for size in range(0, len(whole) // 2, 16):
         stack.write_bytes(whole[:size])
         assert f"left out: {stack}: a damaged one" in told(scans)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems refuse such names")
+def test_names_in_another_encoding_are_read(scans: Path) -> None:
+    paint(scans / "covid" / os.fsdecode(b"M\xfcller_1.png"), 250)
+    for _ in range(2):
+        wanted = Wanted(shape=(1, 8, 8), together="name:_")
+        assert "`covid` 21" in told(scans, wanted, scans.parent / "store")
