@@ -23,7 +23,7 @@ from p2pgan.data.fitting import Fitted, Say, fitted, fitted_arrays, tests_first
 from p2pgan.data.image_cache import forget_withdrawn, private, private_folder, shape_name
 from p2pgan.data.image_file import SUFFIXES
 from p2pgan.data.published import MissingDataError, published_in, read_published
-from p2pgan.data.tree import Found, Tree, classified, images_below, plain
+from p2pgan.data.tree import Found, Tree, classified, images_below, plain, spellings
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import made_whole, natural
 
@@ -174,6 +174,8 @@ def _fitted_parts(path: Path, parts: Sequence[ArrayPart], wanted: Wanted) -> Fit
                     at = f"{path}, where an array `classes` may name the labels"
                     raise unknown_name(DataError, "an agreed class", label, wanted.classes, at)
         parts = [replace(part, labels=[names[plain(a)] for a in part.labels]) for part in parts]
+    else:
+        parts = [replace(part, labels=[plain(a) for a in part.labels]) for part in parts]
     return fitted_arrays(parts, wanted.shape)
 
 
@@ -188,13 +190,16 @@ def read_sites(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> d
         store: as for `read_own`.
         say: as for `read_own`; each line begins with the node's name.
     Raises:
-        DataError: as `read_own`, or if there are no nodes.
+        DataError: as `read_own`, if there are no nodes, or they write a class in two ways.
     """
     sites = {
         node: read_own(place, wanted, store=store, say=_named(node, say))
         for node, place in site_places(path)
     }
-    return sites if wanted.classes else _with_all_classes(sites)
+    if wanted.classes:
+        return sites
+    spellings(path, sorted({name for own in sites.values() for name in own.classes}))
+    return _with_all_classes(sites)
 
 
 def site_places(path: Path) -> list[tuple[str, Path]]:

@@ -175,7 +175,7 @@ def classified(tree: Tree, agreed: Sequence[str] = ()) -> Tree:
     if not tops:
         return replace(tree, files=tuple(files))
     _check_one_folder(tree.root, tops, files)
-    spelled = _spellings(tree.root, sorted(tops))
+    spelled = spellings(tree.root, sorted(tops))
     files = [replace(file, label=spelled[file.others[0]], others=file.others[1:]) for file in files]
     return replace(tree, files=tuple(files))
 
@@ -234,7 +234,7 @@ def _check_one_folder(root: Path, tops: set[str], files: Sequence[Found]) -> Non
         )
 
 
-def _spellings(root: Path, tops: Sequence[str]) -> dict[str, str]:
+def spellings(root: Path, tops: Sequence[str]) -> dict[str, str]:
     """The class that each folder stands for; two that differ in their writing alone are refused."""
     first: dict[str, str] = {}
     for top in tops:
@@ -244,7 +244,7 @@ def _spellings(root: Path, tops: Sequence[str]) -> dict[str, str]:
                 expected="classes with names of their own",
                 got=f"`{other}` and `{top}`",
                 at=str(root),
-                hint="if they are one class, put their images together",
+                hint="if they are one class, give them one name",
             )
     return {top: plain(top) for top in tops}
 
@@ -270,11 +270,12 @@ def _named(root: Path, file: Found, names: dict[str, str]) -> Found:
             at=str(root),
         )
     meant = {loose(name): name for name in names.values()}
-    near = [meant[loose(label)] for label in labels if loose(label) in meant]
-    place = root.joinpath(*file.inside[: len(file.inside) - len(file.others)])
+    depth = next((depth for depth, label in enumerate(labels) if loose(label) in meant), 0)
+    near = meant.get(loose(labels[depth]))
+    place = root.joinpath(*file.inside[: len(file.inside) - len(file.others) + depth])
     raise DataError(
         expected=f"subfolders that are named as the classes, {listed}",
-        got=f"`{labels[0]}`",
+        got=f"`{labels[depth]}`",
         at=str(place),
-        hint=f"it means `{near[0]}`? Rename it" if near else nearest(labels[0], names.values()),
+        hint=f"it means `{near}`? Rename it" if near else nearest(labels[0], names.values()),
     )

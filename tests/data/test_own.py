@@ -189,3 +189,16 @@ def test_names_in_another_encoding_are_read(scans: Path) -> None:
     for _ in range(2):
         wanted = Wanted(shape=(1, 8, 8), together="name:_")
         assert "`covid` 21" in told(scans, wanted, scans.parent / "store")
+
+
+@pytest.mark.parametrize("name", ["Covid", "cövid"])
+def test_sites_that_write_a_class_in_two_ways_are_refused(scans: Path, name: str) -> None:
+    shutil.copytree(scans / "covid", scans.parent / "other" / name)
+    with pytest.raises(DataError, match=f"names of their own, got .*`{name}`"):
+        read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
+
+
+def test_the_folder_to_rename_is_that_of_the_class(tmp_path: Path) -> None:
+    paint(tmp_path / "p7" / "Covid" / "0.png", 0)
+    with pytest.raises(DataError, match=r"got `Covid` - at .*p7.Covid .*it means `covid`"):
+        read(tmp_path, Wanted(shape=(1, 8, 8), classes=("covid",)))
