@@ -123,6 +123,8 @@ def _collect(
                 stat = entry.stat()
                 stamp = (stat.st_size, stat.st_mtime_ns, stat.st_ino)
                 files.append(Found((*inside, entry.name), stamp))
+            elif not suffix and entry.is_symlink() and not os.path.exists(entry.path):
+                others[f"link that leads nowhere, `{'/'.join((*inside, entry.name))}`"] += 1
             else:
                 others[DICOM if _is_dicom(folder / entry.name, suffix) else suffix] += 1
     except OSError as error:

@@ -202,3 +202,8 @@ def test_the_folder_to_rename_is_that_of_the_class(tmp_path: Path) -> None:
     paint(tmp_path / "p7" / "Covid" / "0.png", 0)
     with pytest.raises(DataError, match=r"got `Covid` - at .*p7.Covid .*it means `covid`"):
         read(tmp_path, Wanted(shape=(1, 8, 8), classes=("covid",)))
+
+
+def test_a_class_on_a_disk_that_is_gone_is_named(scans: Path) -> None:
+    (scans / "flu").symlink_to(scans.parent / "unmounted")
+    assert "link that leads nowhere, `flu`" in told(scans)
