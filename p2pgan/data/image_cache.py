@@ -129,14 +129,14 @@ def write_cache(path: Path, images: ImagesU8, entries: Sequence[FileEntry]) -> N
         file.write(len(packed).to_bytes(8) + hashlib.sha256(packed).digest() + MAGIC)
 
 
-def forget_withdrawn(own: Path, files: Mapping[tuple[str, ...], tuple[int, int, int]]) -> None:
-    """Removes the caches beside this one with an image that is not among these files any more.
+def forget_withdrawn(folder: Path, files: Mapping[tuple[str, ...], tuple[int, int, int]]) -> None:
+    """Removes the caches with an image that is not among these files any more.
 
     Args:
-        own: the one that is about to be read, and written without such images.
+        folder: where the caches of one folder of images lie, one for each shape.
         files: stamp of each file that is there, by its path.
     """
-    for path in set(own.parent.glob(f"*{SUFFIX}")) - {own}:
+    for path in sorted(folder.glob(f"*{SUFFIX}")):
         with Cache.opened(path, 0) as cache:
             is_whole = all(
                 files.get(inside) == entry.stamp for inside, (entry, _) in cache.entries.items()

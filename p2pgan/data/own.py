@@ -124,16 +124,21 @@ def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
         return _fitted_parts(path, parts, wanted)
     if published := published_in(path):
         return _fitted_parts(path, _published_parts(*published), wanted)
-    tree = classified(images_below(path), wanted.classes)
-    if tree.passed_over:
-        say(tree.passed_over_text)
-    if len(tree.files) < IMAGES_MIN:
-        raise _too_few(path, len(tree.files), tree)
+    tree = images_below(path)
     cache = None if kept is None else kept / shape_name(wanted.shape)
-    if cache is not None:
-        forget_withdrawn(cache, {file.stored: file.stamp for file in tree.files})
-    found = fitted(tree, wanted.shape, cache, say)
+    try:
+        tree = classified(tree, wanted.classes)
+        if tree.passed_over:
+            say(tree.passed_over_text)
+        if not tree.files:
+            raise _too_few(path, 0, tree)
+        found = fitted(tree, wanted.shape, cache, say)
+    finally:
+        if kept is not None:
+            forget_withdrawn(kept, {file.stored: file.stamp for file in tree.files})
     _check_damaged(path, tree, found, say)
+    if len(found.files) < IMAGES_MIN:
+        raise _too_few(path, len(found.files), tree)
     return found
 
 

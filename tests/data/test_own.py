@@ -207,3 +207,21 @@ def test_the_folder_to_rename_is_that_of_the_class(tmp_path: Path) -> None:
 def test_a_class_on_a_disk_that_is_gone_is_named(scans: Path) -> None:
     (scans / "flu").symlink_to(scans.parent / "unmounted")
     assert "link that leads nowhere, `flu`" in told(scans)
+
+
+def test_withdrawn_images_leave_the_cache_though_the_start_fails(scans: Path) -> None:
+    store = scans.parent / "store"
+    read(scans, store=store)
+    assert list(store.rglob("*.images"))
+    for image in list(scans.rglob("*.png")):
+        image.unlink()
+    with pytest.raises(DataError, match="got none"):
+        read(scans, store=store)
+    assert not list(store.rglob("*.images"))
+
+
+def test_one_stack_is_enough(tmp_path: Path) -> None:
+    slices = [Image.new("L", (8, 8), grey) for grey in range(10)]
+    slices[0].save(tmp_path / "0.tif", save_all=True, append_images=slices[1:])
+    data = read(tmp_path).dataset
+    assert len(data.images) + len(data.test_images) == 10
