@@ -25,7 +25,7 @@ SUFFIXES: Final = (".npy", ".npz")
 
 IMAGES: Final = ("", "data", "image", "images", "img", "imgs", "x")
 LABELS: Final = ("label", "labels", "target", "targets", "y")
-CLASSES: Final = ("class_names", "classes", "label_names", "names")
+CLASSES: Final = ("class_names", "classes", "label_names")
 GROUPS: Final = ("group", "groups", "patient", "patients")
 """What an array's name says of it, once the part is taken out; `""`: it is all of the part."""
 
@@ -95,19 +95,30 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
         return name
 
     classes = beside("", CLASSES)
+    ordered = {name: _in_order(arrays[name], f"`{name}` in {path}") for name in images}
+    ends = {name: _ends(array, f"`{name}` in {path}") for name, array in ordered.items()}
     found = []
     for name, part in zip(images, parts, strict=True):
         labels, groups = beside(part, LABELS), beside(part, GROUPS)
         count = len(arrays[name])
+        # Parts with numbers of one type have one scale: a dark part stays darker.
+        alike = [ends[other] for other in images if arrays[other].dtype == arrays[name].dtype]
+        lowest, highest = float(np.min(alike)), float(np.max(alike))
         found.append(
             ArrayPart(
-                images=_bytes(
-                    _in_order(arrays[name], f"`{name}` in {path}"), f"`{name}` in {path}"
-                ),
+                images=_bytes(ordered[name], lowest, highest, f"`{name}` in {path}"),
                 labels=_names(arrays, labels, count, path, classes) if labels else (),
                 groups=_names(arrays, groups, count, path) if groups else (),
                 is_test=part in TESTS if len(parts) > 1 else None,
             )
+        )
+    bare = [name for name, part in zip(images, found, strict=True) if not part.labels]
+    if 0 < len(bare) < len(found):
+        raise DataError(
+            expected="labels for all parts, or for none",
+            got=f"none for `{bare[0]}`",
+            at=str(path),
+            hint="add them, or leave that part out",
         )
     return found, Counter({f"`{name}`": 1 for name in arrays if name not in used})
 
@@ -151,11 +162,15 @@ def _in_order(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:
     )
 
 
-def _bytes(array: npt.NDArray[Any], at: str) -> ImagesU8:
-    """Values of any usual range as `0 … 255`."""
+def _ends(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
+    """The lowest and the highest value."""
     if array.dtype.kind not in "buif" or not array.size:
         raise DataError(expected="images of numbers", got=f"{_times(array)} {array.dtype}", at=at)
-    lowest, highest = float(array.min()), float(array.max())
+    return float(array.min()), float(array.max())
+
+
+def _bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
+    """Values of any usual range as `0 … 255`."""
     offset, white = _range(lowest, highest, is_float=array.dtype.kind == "f", at=at)
     if array.dtype == np.uint8 and white == WHITES[0]:
         return np.ascontiguousarray(array)
@@ -214,7 +229,10 @@ def _names(
     places = [int(each) for each in array.tolist()]
     if classes is None:
         return [str(place) for place in places]
-    listed = [str(each) for each in arrays[classes].ravel().tolist()]
+    listed = [
+        each.decode("utf-8", "replace") if isinstance(each, bytes) else str(each)
+        for each in arrays[classes].ravel().tolist()
+    ]
     if min(places, default=0) < 0 or max(places, default=0) >= len(listed):
         raise DataError(
             expected=f"labels from 0 to {len(listed) - 1}, the places in `{classes}`",

@@ -131,3 +131,25 @@ def test_a_damaged_file_is_named(tmp_path: Path, name: str, share: float) -> Non
     raw = path.read_bytes()
     path.write_bytes(raw[: int(share * len(raw))])
     assert str(path) in complaint(path)
+
+
+def test_parts_have_one_white(tmp_path: Path) -> None:
+    deep = (RAMP * 4095).astype(np.uint16)
+    (training, tests), _ = read_arrays(write(tmp_path, x_train=deep, x_test=deep[:1]))
+    assert (tests.images == training.images[:1]).all()
+
+
+def test_a_part_without_labels_is_not_of_the_first_class(tmp_path: Path) -> None:
+    path = write(tmp_path, x_train=LEVELS, y_train=[0, 1] * 3, x_test=LEVELS)
+    assert "none for `x_test`" in complaint(path)
+
+
+def test_names_of_files_are_no_classes(tmp_path: Path) -> None:
+    names = [f"patient{number}.png" for number in range(6)]
+    (part,), passed_over = read_arrays(write(tmp_path, x=LEVELS, y=[0, 1] * 3, names=names))
+    assert (set(part.labels), list(passed_over)) == ({"0", "1"}, ["`names`"])
+
+
+def test_names_of_classes_may_be_bytes(tmp_path: Path) -> None:
+    (part,), _ = read_arrays(write(tmp_path, x=LEVELS, y=[0, 1] * 3, classes=[b"a", b"b"]))
+    assert set(part.labels) == {"a", "b"}
