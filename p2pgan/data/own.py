@@ -121,6 +121,8 @@ def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
         parts, passed_over = read_arrays(path)
         if passed_over:
             say(f"passed over: {', '.join(sorted(passed_over))}")
+        if wanted.together == "none" and any(part.groups for part in parts):
+            say('warning: its groups stay together only with `site.together = "folder"`')
         return _fitted_parts(path, parts, wanted)
     if published := published_in(path):
         return _fitted_parts(path, _published_parts(*published), wanted)
@@ -231,14 +233,23 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
 
 def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.ndarray:
     """Which images are for tests: those that the folder names so, or by their content."""
+    groups = [_group(file, wanted.together) for file in found.files]
+    sizes = Counter(filter(None, groups))
+    if wanted.together != "none" and max(sizes.values(), default=0) < 2:
+        say(f"warning: `site.together = {wanted.together}` finds no images that belong together")
     if all(file.is_test is not None for file in found.files):
         is_test = np.array([file.is_test for file in found.files], dtype=bool)
         tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
         training = np.flatnonzero(~is_test).tolist()
         if copies := sum(found.digests[place] in tests for place in training):
             say(f"{copies:,} of the images to train on are among those for tests as well")
+        tested = Counter(group for group, each in zip(groups, is_test, strict=True) if each)
+        if both := sorted(group for group, count in tested.items() if count < sizes[group]):
+            say(
+                f"warning: the given parts divide {len(both):,} of the groups that "
+                f"`site.together` names, such as `{both[0]}`"
+            )
         return is_test
-    groups = [_group(file, wanted.together) for file in found.files]
     origins = list(map(Origin, found.keys, found.digests, groups))
     known = {} if ledger is None else _known(ledger, wanted.together)
     is_test = chosen_for_tests(origins, wanted.test_share, known)

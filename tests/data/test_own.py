@@ -225,3 +225,22 @@ def test_one_stack_is_enough(tmp_path: Path) -> None:
     slices[0].save(tmp_path / "0.tif", save_all=True, append_images=slices[1:])
     data = read(tmp_path).dataset
     assert len(data.images) + len(data.test_images) == 10
+
+
+@pytest.mark.parametrize("together", ["folder", "name:_"])
+def test_a_rule_that_keeps_nothing_together_is_told_of(scans: Path, together: str) -> None:
+    assert "no images that belong" in told(scans, Wanted(shape=(1, 8, 8), together=together))
+    assert "warning" not in told(scans)
+
+
+def test_a_patient_in_both_given_parts_is_told_of(tmp_path: Path) -> None:
+    for grey, name in enumerate(("train/a_0", "train/b_0", "val/b_1", "val/c_0")):
+        paint(tmp_path / f"{name}.png", grey)
+    assert "divide 1 of the groups" in told(tmp_path, Wanted(shape=(1, 8, 8), together="name:_"))
+
+
+def test_groups_of_arrays_that_are_not_heeded_are_told_of(scans: Path) -> None:
+    path = scans.parent / "scans.npz"
+    np.savez(path, images=read(scans).dataset.images[:20], patients=np.arange(20) // 2)
+    assert "stay together only with" in told(path)
+    assert "warning" not in told(path, Wanted(shape=(1, 8, 8), together="folder"))
