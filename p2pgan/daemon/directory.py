@@ -218,6 +218,9 @@ def resumed_config(
     was, wanted = config_from(tables, at=at), config_from(merge(tables, given), at="options")
     before, after = common_settings(was), common_settings(wanted)
     unlike = [key for key in before if before[key] != after.get(key)]
+    # Other test images would have been trained on. Nodes that share a directory may differ in it.
+    if was.site != wanted.site and (has_its_overlay or len(directory.event_files()) == 1):
+        unlike.append("site")
     if has_its_overlay and was.overlay != wanted.overlay:
         unlike.insert(0, "overlay")
     if unlike:

@@ -69,6 +69,7 @@ class _Parts(msgspec.Struct):
     together: str
     tests: list[bytes]
     training: list[bytes]
+    test_share: float = Wanted.test_share
 
 
 def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own:
@@ -251,10 +252,10 @@ def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.nda
             )
         return is_test
     origins = list(map(Origin, found.keys, found.digests, groups))
-    known = {} if ledger is None else _known(ledger, wanted.together)
+    known = {} if ledger is None else _known(ledger, wanted, say)
     is_test = chosen_for_tests(origins, wanted.test_share, known)
     if ledger is not None:
-        parts = _Parts(wanted.together, [], [])
+        parts = _Parts(wanted.together, [], [], wanted.test_share)
         for key, each in zip(found.keys, is_test.tolist(), strict=True):
             (parts.tests if each else parts.training).append(key)
         try:
@@ -265,12 +266,13 @@ def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.nda
     return is_test
 
 
-def _known(ledger: Path, together: str) -> dict[bytes, bool]:
-    """Which images were for tests at the last start; nothing is known if others stayed together."""
+def _known(ledger: Path, wanted: Wanted, say: Say) -> dict[bytes, bool]:
+    """Which images were for tests at the last start; nothing is known if it had other settings."""
     with suppress(OSError, msgspec.DecodeError):
         parts = msgspec.msgpack.decode(ledger.read_bytes(), type=_Parts)
-        if parts.together == together:
+        if (parts.together, parts.test_share) == (wanted.together, wanted.test_share):
             return dict.fromkeys(parts.training, False) | dict.fromkeys(parts.tests, True)
+        say("test images are chosen anew: `site` had other settings at the last start")
     return {}
 
 

@@ -82,3 +82,8 @@ def test_the_place_of_a_folder_is_no_part_of_a_name(tmp_path: Path) -> None:
         for node in "ab"
     }
     assert len(names) == 1
+
+
+def test_a_run_goes_on_with_its_test_images(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="other values of `site`"):
+        resumed_config(started(tmp_path), {"site": {"together": "folder"}})

@@ -244,3 +244,11 @@ def test_groups_of_arrays_that_are_not_heeded_are_told_of(scans: Path) -> None:
     np.savez(path, images=read(scans).dataset.images[:20], patients=np.arange(20) // 2)
     assert "stay together only with" in told(path)
     assert "warning" not in told(path, Wanted(shape=(1, 8, 8), together="folder"))
+
+
+def test_another_share_counts_for_images_that_were_read_before(scans: Path) -> None:
+    store, more = scans.parent / "store", Wanted(shape=(1, 8, 8), test_share=0.4)
+    read(scans, store=store)
+    assert "chosen anew" in told(scans, more, store)
+    kept, fresh = (read(scans, more, each).dataset for each in (store, None))
+    assert greys(kept.test_images) == greys(fresh.test_images)
