@@ -80,7 +80,14 @@ class Run:
 
     @cached_property
     def overlay(self) -> Overlay:
-        return overlay_files.read(self.directory.overlay_json)
+        return overlay_files.read(self._overlay_file)
+
+    @property
+    def _overlay_file(self) -> Path:
+        """That of the run, or on a newcomer's machine the one that it was told of last."""
+        first = self.directory.overlay_json
+        later = () if first.is_file() else self.directory.path.glob(f"nodes/*/{first.name}")
+        return max(later, key=lambda path: path.stat().st_mtime_ns, default=first)
 
     @property
     def saved_nodes(self) -> list[str]:
@@ -198,7 +205,7 @@ class Run:
             raise RecordError(
                 expected="saved networks", got="none", at=str(self.directory.path / "nodes")
             )
-        overlay = str(self.directory.overlay_json)
+        overlay = str(self._overlay_file)
         config = msgspec.structs.replace(self.config, overlay=overlay, nodes=None, score=score)
 
         @cache

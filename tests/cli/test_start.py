@@ -1,0 +1,58 @@
+"""What `node start` makes of a node with images of its own, up to the point where it would run."""
+
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from p2pgan.cli import start
+from p2pgan.cli.options import Sources
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import to_toml
+from p2pgan.config.training import ScoreConfig
+from p2pgan.daemon import joining
+from p2pgan.daemon.process import NodePlan
+from p2pgan.overlay import nodelink
+from p2pgan.overlay.generate import generate
+from p2pgan.protocol.links.charter import Charter
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.best import taken
+from p2pgan.run.saved import Run
+from tests.sites import write_sites
+
+PLACES = {"0": "tcp://127.0.0.1:1", "1": "tcp://127.0.0.1:2"}
+"""Nobody is called there."""
+
+WISH = start.Wish(
+    None, start.Role.auto, "tcp://127.0.0.1:*", None, None, Path("run"), False, None, False
+)
+
+
+@pytest.fixture(autouse=True)
+def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It has `scans` and `two.json`, and a member tells it of a run."""
+    monkeypatch.chdir(write_sites(tmp_path, {"scans": (0, 1)}))
+    overlay = generate("complete", 2, np.random.default_rng(0)).with_addresses(PLACES)
+    text = nodelink.render(overlay).decode()
+    Path("two.json").write_text(text)
+    config = RunConfig(dataset="own", model="mlp-digits", score=ScoreConfig(scorer="digits"))
+    charter = Charter(run="run", config=to_toml(config), overlay=text, members=())
+    monkeypatch.setattr(joining, "ask", lambda *_, **__: charter)
+
+
+def planned(*settings: str, joins: bool = True, **wishes: Any) -> NodePlan:
+    """The plan of a node, which leaves a log."""
+    sources, wish = Sources({}, None, list(settings), {}), WISH._replace(**wishes)
+    plan, _ = start._joining(sources, PLACES["0"], wish) if joins else start._plan(sources, wish)
+    log = RunDirectory(plan.directory).node_events(plan.node)
+    log.parent.mkdir(parents=True, exist_ok=True)
+    log.write_text("{}\n")
+    return plan
+
+
+def test_a_newcomer_takes_its_generator_home() -> None:
+    directory = RunDirectory(planned(id="d", data="scans").directory)
+    directory.node_events("d").unlink()
+    directory.checkpoint("d").touch()
+    assert taken(Run.open(directory.path), None).node == "d"
