@@ -17,6 +17,7 @@ from p2pgan.config.toml import LOCAL_KEYS, tables_of
 from p2pgan.daemon.doctor import reach
 from p2pgan.daemon.network.conversation import conversation
 from p2pgan.daemon.network.keys import Keyring
+from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay import nodelink
@@ -128,7 +129,11 @@ def any_name() -> str:
 def settings_of(charter: Charter) -> dict[str, Any]:
     """The settings that all nodes of the run share, as tables."""
     tables = tables_of(charter.config, "the run's settings")
-    return {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
+    common = {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
+    score = tables.get("score")
+    if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:
+        common["score"] = {"scorer": score["scorer"]}  # the handshake refuses any other
+    return common
 
 
 def settle(

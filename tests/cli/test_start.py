@@ -56,3 +56,7 @@ def test_a_newcomer_takes_its_generator_home() -> None:
     directory.node_events("d").unlink()
     directory.checkpoint("d").touch()
     assert taken(Run.open(directory.path), None).node == "d"
+
+
+def test_a_newcomer_takes_the_scorer_of_the_run() -> None:
+    assert planned(data="scans").config.scorer == "digits"
