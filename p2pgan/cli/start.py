@@ -137,6 +137,13 @@ class Wish(NamedTuple):
             return self
         return self._replace(id=only_owner(Path(config.keys)))
 
+    def resumed(self, directory: "RunDirectory") -> "Wish":
+        """The same, with the id of the only node that has a log there, if nobody has said one."""
+        logs = [log for log in directory.event_files() if log != directory.events]
+        if self.id is not None or len(logs) != 1:
+            return self
+        return self._replace(id=logs[0].parent.name)
+
     def local(self, config: "RunConfig") -> "RunConfig":
         """The configuration with what this node has for itself."""
         from msgspec.structs import replace
@@ -182,6 +189,7 @@ def _plan(sources: Sources, wish: Wish) -> "tuple[NodePlan, Experiment]":
     wish = wish.named(config)
     there = _run_there(sources, wish) if wish.resume else None
     if there is not None:
+        wish = wish.resumed(there)
         config = wish.local(directories.resumed_config(there, sources.given()))
         config = _with_known_data(config, there, wish.id)
         wish = wish._replace(run=wish.run or directories.name_of(there), out=there.path)
@@ -299,7 +307,7 @@ def _joining(sources: Sources, member: str, wish: Wish) -> "tuple[NodePlan, Expe
     """A node that comes to a run that is under way."""
     from p2pgan.cli.options import data_dir
     from p2pgan.daemon import joining, process
-    from p2pgan.daemon.directory import join_directory
+    from p2pgan.daemon.directory import join_directory, resumed_config
     from p2pgan.data.private_store import remember
     from p2pgan.run.prepare import prepare, with_worker
 
@@ -315,9 +323,15 @@ def _joining(sources: Sources, member: str, wish: Wish) -> "tuple[NodePlan, Expe
     _warn_of_own_settings(sources.given())
     wish = wish.named(sources.config())
     charter = joining.ask(member, keys=_keys_to_join(sources.config(), wish))
-    new = joining.newcomer(charter, wish.id)
     directory = joining.own_folder(wish.out, charter)
-    config = wish.local(sources.config((joining.settings_of(charter), f"the run at {member}")))
+    layers = [(joining.settings_of(charter), f"the run at {member}")]
+    if wish.resume:
+        wish = wish.resumed(directory)
+        if own := joining.own_settings(directory):
+            resumed_config(directory, {"site": sources.given().get("site", {})})  # or refused
+            layers.append((own, str(directory.run_toml)))
+    new = joining.newcomer(charter, wish.id)
+    config = wish.local(sources.config(*layers))
     config = _with_known_data(config, directory, new.node)
     experiment = prepare(joining.settle(config, directory, new, member), data_dir(), _say)
     if new.is_worker:

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import LOCAL_KEYS, tables_of
+from p2pgan.config.toml import LOCAL_KEYS, read_settings, tables_of
 from p2pgan.daemon.doctor import reach
 from p2pgan.daemon.network.conversation import conversation
 from p2pgan.daemon.network.keys import Keyring
@@ -134,6 +134,16 @@ def settings_of(charter: Charter) -> dict[str, Any]:
     if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:
         common["score"] = {"scorer": score["scorer"]}  # the handshake refuses any other
     return common
+
+
+def own_settings(directory: RunDirectory) -> dict[str, Any]:
+    """What a newcomer had for itself at its first start, as tables; nothing where the directory is
+    that of other nodes as well."""
+    is_own = not directory.overlay_json.exists() and len(directory.event_files()) == 1
+    if not is_own or not directory.run_toml.is_file():
+        return {}
+    kept = set(LOCAL_KEYS) - {"keys", "overlay"}
+    return {key: value for key, value in read_settings(directory.run_toml).items() if key in kept}
 
 
 def settle(

@@ -13,6 +13,7 @@ from p2pgan.config.toml import to_toml
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
 from p2pgan.daemon.process import NodePlan
+from p2pgan.errors import ConfigError
 from p2pgan.overlay import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.protocol.links.charter import Charter
@@ -60,3 +61,16 @@ def test_a_newcomer_takes_its_generator_home() -> None:
 
 def test_a_newcomer_takes_the_scorer_of_the_run() -> None:
     assert planned(data="scans").config.scorer == "digits"
+
+
+def test_a_newcomer_goes_on_with_what_it_had_for_itself() -> None:
+    first = planned("privacy.epsilon=8", "score.shared=false", "site.test_share=0.2", data="scans")
+    again = planned(resume=True)
+    assert (again.node, again.config) == (first.node, first.config)
+    with pytest.raises(ConfigError, match="other values of `site`"):
+        planned("site.test_share=0.1", resume=True)
+
+
+def test_the_only_node_of_a_directory_goes_on_without_its_id() -> None:
+    planned("overlay=two.json", "model=mlp-digits", joins=False, id="1", data="scans")
+    assert planned(joins=False, resume=True).node == "1"
