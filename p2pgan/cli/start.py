@@ -10,7 +10,7 @@ import typer
 
 from p2pgan.cli.options import Sources, with_sources
 from p2pgan.cli.terminal import ended_by_interrupt
-from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.errors import ConfigError, DataError, unknown_name
 
 if TYPE_CHECKING:
     from p2pgan.config.run import RunConfig
@@ -180,7 +180,6 @@ def _plan(sources: Sources, wish: Wish) -> "tuple[NodePlan, Experiment]":
     from p2pgan.cli.options import data_dir
     from p2pgan.daemon import directory as directories
     from p2pgan.daemon import process
-    from p2pgan.data.private_store import remember
     from p2pgan.node import roles
     from p2pgan.run.prepare import prepare
     from p2pgan.types import COORDINATOR
@@ -214,7 +213,7 @@ def _plan(sources: Sources, wish: Wish) -> "tuple[NodePlan, Experiment]":
     path = wish.out or Path("runs") / name
     directory = directories.share_directory(experiment, path, name, node, resume=wish.resume)
     if data is not None:
-        remember(directory.path, node, data)
+        _remember(directory.path, node, data)
     plan = process.NodePlan(
         config=experiment.config,
         node=node,
@@ -244,6 +243,16 @@ def _run_there(sources: Sources, wish: Wish) -> "RunDirectory | None":
         directory = RunDirectory(wish.out or Path("runs") / str(wish.run))
         return directory if directory.run_toml.is_file() else None
     return find_run(Path("runs"), wish.id, sources.given())
+
+
+def _remember(run: Path, node: str, data: str) -> None:
+    """Takes note of where the images lie; a disk that refuses is no reason to stop."""
+    from p2pgan.data.private_store import remember
+
+    try:
+        remember(run, node, data)
+    except DataError as error:
+        _say(f"`--resume`, `score` and `export` will need `--data`: {error}")
 
 
 def _with_known_data(
@@ -308,7 +317,6 @@ def _joining(sources: Sources, member: str, wish: Wish) -> "tuple[NodePlan, Expe
     from p2pgan.cli.options import data_dir
     from p2pgan.daemon import joining, process
     from p2pgan.daemon.directory import join_directory, resumed_config
-    from p2pgan.data.private_store import remember
     from p2pgan.run.prepare import prepare, with_worker
 
     if wish.role is not Role.auto or wish.run is not None:
@@ -338,7 +346,7 @@ def _joining(sources: Sources, member: str, wish: Wish) -> "tuple[NodePlan, Expe
         experiment = with_worker(experiment, new.node, new.since)
     join_directory(experiment, directory, charter.run, new.node, resume=wish.resume)
     if config.data is not None:
-        remember(directory.path, new.node, config.data)
+        _remember(directory.path, new.node, config.data)
     plan = process.NodePlan(
         config=experiment.config,
         node=new.node,

@@ -1,6 +1,7 @@
 """What this machine remembers of its owner's images, in a folder that only the owner can read."""
 
 import hashlib
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -27,15 +28,16 @@ def remember(run: Path, node: str, data: str) -> None:
         DataError: if the disk refuses.
     """
     note = _note(run, node)
-    note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with suppress(OSError):  # `made_whole` says why
+        note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with made_whole(note, DataError) as part, private(part) as file:
-        file.write(str(Path(data).expanduser().absolute()).encode())
+        file.write(os.fsencode(Path(data).expanduser().absolute()))
 
 
 def remembered(run: Path, node: str) -> str | None:
     """Where the images of a node lie, as far as this machine knows."""
-    with suppress(OSError, UnicodeDecodeError):
-        return _note(run, node).read_text("utf-8")
+    with suppress(OSError):
+        return os.fsdecode(_note(run, node).read_bytes())
     return None
 
 

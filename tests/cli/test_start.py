@@ -74,3 +74,13 @@ def test_a_newcomer_goes_on_with_what_it_had_for_itself() -> None:
 def test_the_only_node_of_a_directory_goes_on_without_its_id() -> None:
     planned("overlay=two.json", "model=mlp-digits", joins=False, id="1", data="scans")
     assert planned(joins=False, resume=True).node == "1"
+
+
+def test_a_node_starts_without_a_cache_folder(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(
+        "p2pgan.data.private_store.user_cache_path", lambda *_, **__: Path("two.json")
+    )
+    planned(data="scans")
+    assert "will need `--data`" in capsys.readouterr().err
