@@ -171,8 +171,11 @@ def _check_places(address: str | None, advertised: str | None, member: str | Non
 
 
 def _say(line: str) -> None:
-    """For whoever has started the node."""
+    """For whoever has started the node; to systemd, each line is a sign of life."""
+    from p2pgan.daemon.watchers import Notifier
+
     typer.echo(line, err=True)
+    Notifier(os.environ).starting()
 
 
 def _plan(sources: Sources, wish: Wish) -> "tuple[NodePlan, Experiment]":

@@ -16,6 +16,9 @@ from p2pgan.daemon.health import Health, Watcher
 ABSTRACT: Final = "@"
 """Begins the name of a socket that is no file."""
 
+STARTING_US: Final = 120_000_000
+"""How much longer systemd is asked to wait whenever a start gets on."""
+
 
 class Notifier:
     """Tells systemd how a node is; `tell` is a watcher of its loop.
@@ -49,6 +52,11 @@ class Notifier:
             lines.append(f"STATUS={status}")
         if lines:
             self._send("\n".join(lines))
+
+    def starting(self) -> None:
+        """Says that the start gets on: many photos take longer to read than systemd waits."""
+        if self._address:
+            self._send(f"EXTEND_TIMEOUT_USEC={STARTING_US}")
 
     def stopping(self) -> None:
         """Says that the end has begun, if it was not said before."""
