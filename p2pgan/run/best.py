@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from p2pgan.errors import CheckpointError, RecordError
-from p2pgan.inspect.summary import summarise
+from p2pgan.inspect.summary import NodeSummary, summarise
 from p2pgan.inspect.text import number_text, printable
 from p2pgan.run.saved import Run
 
@@ -21,6 +21,8 @@ class Taken:
     samples: int
     """Generated images that the scores rest on."""
     scorer: str
+    fid_all: float | None = None
+    """Against the test images of all nodes, where they share statistics of them."""
 
     def __str__(self) -> str:
         """Who it is, and why, for a line of text."""
@@ -30,11 +32,14 @@ class Taken:
         if self.fid is None:
             return who
         fid = number_text(self.fid)
+        if self.fid_all is not None:
+            fid += f", FID (all) {number_text(self.fid_all)}"
         return f"{who} (FID {fid} on {self.samples:,} images by `{self.scorer}`)"
 
 
 def taken(run: Run, node: str | None) -> Taken:
-    """The node of that name, or else the one whose generator has the lowest FID.
+    """The node of that name, or else the one whose generator has the lowest FID: against
+    everybody's test images if all know it, since a node's own may be easier than another's.
 
     Raises:
         RecordError: if nobody has saved networks, or several have and the log has no scores.
@@ -45,23 +50,27 @@ def taken(run: Run, node: str | None) -> Taken:
         raise RecordError(
             expected="saved networks", got="none", at=str(run.directory.path / "nodes")
         )
-    scores = _scores(run)
+    scores, samples = _scores(run)
     known = {each: scores[each] for each in saved if each in scores}
-    finite = {each: score for each, score in known.items() if score[0] is not None}
+    finite = {each: score for each, score in known.items() if score.fid is not None}
     if len(saved) > 1 and not finite:
         raise _without_best(run, has_scores=bool(known))
-    best = min(finite, key=lambda each: finite[each][0] or 0.0) if len(saved) > 1 else saved[0]
-    fid, ms, samples = scores.get(best, (None, None, 0))
-    return Taken(best, len(saved), fid, ms, samples, run.config.scorer)
+    fids = {each: score.fid_all for each, score in finite.items()}
+    if None in fids.values():
+        fids = {each: score.fid for each, score in finite.items()}
+    best = min(fids, key=lambda each: fids[each] or 0.0) if len(saved) > 1 else saved[0]
+    if (score := scores.get(best)) is None:
+        return Taken(best, len(saved), None, None, 0, run.config.scorer)
+    return Taken(best, len(saved), score.fid, score.ms, samples, run.config.scorer, score.fid_all)
 
 
-def _scores(run: Run) -> dict[str, tuple[float | None, float | None, int]]:
-    """FID, MS and number of images, by node; none without a log."""
+def _scores(run: Run) -> tuple[dict[str, NodeSummary], int]:
+    """The nodes that were scored, and on how many images; none without a log."""
     if not run.directory.event_files():
-        return {}
+        return {}, 0
     summary = summarise(run.directory)
     samples = int(summary.scores["fid"]["samples"]) if summary.scores else 0
-    return {node.node: (node.fid, node.ms, samples) for node in summary.nodes if node.is_scored}
+    return {node.node: node for node in summary.nodes if node.is_scored}, samples
 
 
 def _without_best(run: Run, *, has_scores: bool) -> CheckpointError | RecordError:

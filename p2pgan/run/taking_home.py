@@ -54,6 +54,8 @@ def export(run: Run, taken: Taken, out: Path, found: Copies | None) -> Export:
     names = run.class_names
     note = f"all of class {names[0]!r}" if names else ""
     scores = {"fid": taken.fid, "ms": taken.ms, "samples": taken.samples, "scorer": taken.scorer}
+    if taken.fid_all is not None:
+        scores["fid_all"] = taken.fid_all
     about: dict[str, Any] = {
         "model": run.model.name,
         "run": run.directory.path.resolve().name,

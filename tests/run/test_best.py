@@ -59,3 +59,21 @@ def test_nobody_is_the_best(tmp_path: Path, write: Write) -> None:
 
 def test_one_alone_needs_no_scores(tmp_path: Path) -> None:
     assert str(taken(run_of(tmp_path, "2"), None)) == "node 2"
+
+
+def test_everybody_s_images_decide_where_all_know_them(tmp_path: Path, write: Write) -> None:
+    def both(own: float, of_all: float) -> Body:
+        return Scores(
+            round=1,
+            iterations=1,
+            fid=own,
+            ms=1,
+            samples=500,
+            fid_all=of_all,
+            nodes_all=3,
+            images_all=900,
+        )
+
+    write(tmp_path / "events.jsonl", [("0", both(10, 90)), ("1", both(50, 20))])
+    best = taken(run_of(tmp_path, "01"), None)
+    assert str(best).startswith("node 1, the best of 2 (FID 50, FID (all) 20 on")
