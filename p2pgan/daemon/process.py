@@ -201,6 +201,8 @@ def _run_alone(plan: NodePlan, say: Say, experiment: Experiment, reached: Reache
                 ended = loop.run(os.getpid())
     finally:
         _close(trainer, transport, ended)
+    if neighbors and not log.has_met and not plan.resume and ended.reason == "finished":
+        say("warning: no neighbor was ever there: the generator knows this node's images alone")
     if tape.problem:
         say(f"warning: the tape for `p2pgan logs replay` ends before the node: {tape.problem}")
     return _status(ended, plan, say)
@@ -301,8 +303,11 @@ class Log:
         self._writer, self._directory, self._say = writer, directory, say
         self._teller = Teller()
         self._saved = ""
+        self.has_met = False
+        """Whether any peer has been there."""
 
     def __call__(self, record: Record) -> None:
+        self.has_met |= record.kind == "peer_joined"
         fields = dict(record.fields)
         if "path" in fields:
             fields["path"] = os.path.relpath(fields["path"], self._directory.path)

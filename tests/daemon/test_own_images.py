@@ -101,6 +101,7 @@ def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str
     told = [process.communicate(timeout=240)[1] for process in started]
     assert [process.returncode for process in started] == [0, 0], told
     assert "digit-0" in told[0]  # their owner's terminal has the names
+    assert "no neighbor" not in told[0]
     runs = {path.name for path in tmp_path.glob("machine-*/runs/*")}
     assert len(runs) == 1  # the same overlay file, and no name: one run
     heard = b"".join(bytes(tap.heard) for tap in taps.values())
@@ -118,3 +119,23 @@ def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str
             assert image.tobytes() not in heard
             assert to_float(image[None]).tobytes() not in heard
             assert image.tobytes() not in logged
+
+
+@pytest.mark.slow
+def test_a_node_that_has_met_nobody_says_so(tmp_path: Path, taps: dict[str, Wiretap]) -> None:
+    write_sites(tmp_path, {"scans": (0, 1)})
+    rows = [{"id": node, "address": f"tcp://127.0.0.1:{taps[node]._port}"} for node in NODES]
+    edges = [{"source": "a", "target": "b"}]
+    (tmp_path / "two.json").write_text(json.dumps({"nodes": rows, "edges": edges}))
+    words = ("--id", "a", "--overlay", "two.json", "--data", "scans", "--model", "mlp-digits")
+    brief = ("-i", "2", "--set", "score.samples=20", "--set", "daemon.wait_s=0")
+    done = subprocess.run(
+        [sys.executable, "-m", "p2pgan", "node", "start", *words, *brief],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        env={**os.environ, "PYTHONPATH": os.pathsep.join(p for p in sys.path if p)},
+        timeout=240,
+        check=True,
+    )
+    assert "no neighbor was ever there" in done.stderr
