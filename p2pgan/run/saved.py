@@ -18,7 +18,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.data.catalog import LABELS
 from p2pgan.data.datasets import OWN
 from p2pgan.data.private_store import remembered
-from p2pgan.errors import RecordError, unknown_name
+from p2pgan.errors import ConfigError, RecordError, unknown_name
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.latents import image_parts
 from p2pgan.gan.models import Model
@@ -214,7 +214,14 @@ class Run:
 
         def of_node(node: str) -> Experiment:
             if data is None and config.dataset == OWN:
-                return of_images(remembered(self.directory.path, node))
+                if (place := remembered(self.directory.path, node)) is None:
+                    raise ConfigError(
+                        expected=f"images to score the generator of `{node}` against",
+                        got="none on this machine",
+                        at="--data",
+                        hint="such as `--data ./scans`; `p2pgan logs summary` has the run's scores",
+                    )
+                return of_images(place)
             return of_images(data)
 
         return of_node

@@ -84,3 +84,9 @@ def test_a_node_starts_without_a_cache_folder(
     )
     planned(data="scans")
     assert "will need `--data`" in capsys.readouterr().err
+
+
+def test_scores_without_images_say_where_there_are_some() -> None:
+    RunDirectory(planned(id="d", data="scans").directory).checkpoint("d").touch()
+    with pytest.raises(ConfigError, match="logs summary"):
+        Run.open(Path("run").rename("elsewhere")).scores(Path("nowhere"))
