@@ -9,7 +9,8 @@ copies between the folders. Root and iproute2 are needed.
     python -m tools.hospitals --images 6000 --iterations 3000 --seeds 3
 
 makes three hospitals of MNIST, with the digits 0 to 3, 4 to 6 and 7 to 9, runs a daemon on each as
-`docs/guides/three-hospitals.md` has it, and one that has all images, and prints their scores.
+`docs/guides/three-hospitals.md` has it, one that has all images, and a simulation of the three,
+and prints their scores.
 """
 
 import argparse
@@ -181,10 +182,10 @@ def write_digits(folder: Path, digits: Sequence[int], images: int, data_dir: Pat
 
 
 def worth(run: Path, tests: np.ndarray, samples: int) -> tuple[float, float]:
-    """FID of the generator in a run directory against test images, and the smallest share of a
-    digit among its samples, both by the classifier of MNIST."""
+    """FID of the first generator in a run directory against test images, and the smallest share of
+    a digit among its samples, both by the classifier of MNIST."""
     saved, scorer = Run.open(run), load_scorer("mnist")
-    (node,) = saved.saved_nodes
+    node = saved.saved_nodes[0]
     images = torch.from_numpy(saved.images(node, samples, seed=0))
     real = reference(scorer, torch.from_numpy(to_float(tests[:samples])))
     probabilities, _ = activations(scorer, images)
@@ -193,7 +194,8 @@ def worth(run: Path, tests: np.ndarray, samples: int) -> tuple[float, float]:
 
 
 def hospitals(folder: Path, options: argparse.Namespace, seed: int) -> dict[str, Path]:
-    """Runs a daemon in each hospital, and one that has all images; their run directories."""
+    """Runs a daemon in each hospital, one that has all images, and a simulation of the hospitals;
+    their run directories."""
     more = f"--set seed={seed} --iterations {options.iterations}"
     with Machines((*DIGITS, "z"), folder) as machines:
         hosts = ",".join(f"10.0.0.{number}" for number in range(3, 3 + len(DIGITS)))
@@ -220,7 +222,14 @@ def hospitals(folder: Path, options: argparse.Namespace, seed: int) -> dict[str,
             raise RuntimeError("\n".join(told))
         alone = "--algorithm standalone --id 0 --keys none --insecure"
         machines.run("z", f"{start} {alone}")
-        return {name: folder / name / "run" for name in (*DIGITS, "z")}
+        for number, name in enumerate(DIGITS):
+            shutil.copytree(folder / name / "scans", folder / f"a/sites/{number}")
+        common = re.sub(r"(?m)^data = .*", "", settings(GUIDE.read_text("utf-8")))
+        (folder / "a/common.toml").write_text(common)
+        sites = "--config common.toml --dataset sites:sites --out simulated --no-pictures"
+        machines.run("a", f"p2pgan simulate {sites} {more}")
+        runs = {name: folder / name / "run" for name in DIGITS}
+        return runs | {"all images": folder / "z/run", "a, simulated": folder / "a/simulated"}
 
 
 def main() -> None:
@@ -239,8 +248,8 @@ def main() -> None:
             runs = hospitals(Path(folder) / "machines", options, seed)
             found = {name: worth(run, tests, options.samples) for name, run in runs.items()}
         for name, (fid, least) in found.items():
-            print(f"| {seed} | {'all images' if name == 'z' else name} | {fid:.0f} | {least:.1%} |")
-        ratios.append(median(found[name][0] for name in DIGITS) / found["z"][0])
+            print(f"| {seed} | {name} | {fid:.0f} | {least:.1%} |")
+        ratios.append(median(found[name][0] for name in DIGITS) / found["all images"][0])
     print(f"\nFID over that of all images in one place, median of seeds: {median(ratios):.2f}")
 
 

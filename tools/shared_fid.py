@@ -1,6 +1,6 @@
 """FID against everybody's test images: by the sums that nodes added up, and with all in one place.
 
-    p2pgan up --dataset sites:hospitals --iterations 300 --out runs/hospitals
+    p2pgan up --dataset sites:hospitals --model mlp-mnist-small --out runs/hospitals
     python -m tools.shared_fid runs/hospitals --sites hospitals
 
 The nodes' last scores are held against those that the same generators get by the features of all
