@@ -18,7 +18,7 @@ import pytest
 ROOT = Path(__file__).parents[1]
 PACKAGE = "p2pgan"
 
-GROUND = {"__init__", "moved", "errors", "types", "seeds", "pixels", "files"}
+GROUND = {"__init__", "moved", "errors", "types", "seeds", "pixels", "files", "user_code"}
 PURE = {"protocol", "overlay", "data", "compression"}
 """They know nothing but the ground; siblings never import each other."""
 COMPUTED = {"gan", "mixing"}
@@ -241,6 +241,8 @@ def nothing_is_unpickled_or_evaluated(source: Source) -> Breaches:
         if imported.module.split(".")[0] in NOWHERE:
             yield imported.line, f"imports {imported.module}"
     for name, line in source.names:
+        if (source.inside, name) == ("user_code.py", "exec"):  # the file that a user names
+            continue
         if name in ("eval", "exec", "__import__", "torch.load", "np.load", "torch.hub"):
             yield line, f"uses {name}"
 

@@ -19,6 +19,7 @@ import typer
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, merge, nested, read_settings
 from p2pgan.errors import ConfigError, P2PGanError
+from p2pgan.run.admission import admitted
 
 ENVIRONMENT_PREFIX = "P2PGAN_"
 Layer = tuple[Mapping[str, Any], str]
@@ -134,13 +135,21 @@ class Sources:
                 f"without effect, as `{config.algorithm}` does not use it: {names}", err=True
             )
 
+    @functools.cached_property
+    def _typed(self) -> list[Layer]:
+        """The layers that no file has a say in, with the code that they name loaded."""
+        layers = [
+            (_environment_tables(self.environment), "environment"),
+            ({k: v for k, v in self.options.items() if v is not None}, "options"),
+            (_assigned_tables(self.assignments), "--set"),
+        ]
+        return [(admitted(tables), at) for tables, at in layers]
+
     def _checked(self, beneath: Sequence[Layer]) -> list[Layer]:
         layers = [
             *beneath,
             ({} if self.file is None else read_settings(self.file), str(self.file)),
-            (_environment_tables(self.environment), "environment"),
-            ({k: v for k, v in self.options.items() if v is not None}, "options"),
-            (_assigned_tables(self.assignments), "--set"),
+            *self._typed,
         ]
         for tables, at in layers:
             try:

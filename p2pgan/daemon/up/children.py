@@ -29,6 +29,7 @@ from typing import Final
 from p2pgan.daemon.process import NodePlan, run_node
 from p2pgan.daemon.up.forks import listen
 from p2pgan.errors import P2PGanError
+from p2pgan.run.admission import admit
 
 STOP_EXTRA_S: Final = 10.0
 """On top of `daemon.drain_s`: time to end a slice of training and to save, before a kill."""
@@ -49,6 +50,8 @@ class Post:
     """Where its words go."""
     lifeline: Connection
     """Its end of a pipe that nobody writes to: the guard sees when all nodes have let go."""
+    code: tuple[tuple[str, str], ...] = ()
+    """Key and source of the code that the supervisor's user has named."""
 
 
 def grace_s(drain_s: float) -> float:
@@ -68,6 +71,8 @@ def run_child(post: Post) -> None:
     _stop_with_parent(grace_s(post.plan.config.daemon.drain_s))
     listen()  # until the node's loop takes over, a stop simply ends the process
     try:
+        for key, source in post.code:
+            admit(key, source)
         status = run_node(post.plan, lambda line: print(line, file=file))
     except P2PGanError as error:
         print(f"p2pgan: {error}", file=file)

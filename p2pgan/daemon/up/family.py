@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 
 from p2pgan.config.daemon import DaemonConfig, http_place
+from p2pgan.config.toml import flat, to_tables
 from p2pgan.daemon.process import NodePlan
 from p2pgan.daemon.up import children
 from p2pgan.daemon.up.children import Post, grace_s, guard
@@ -29,6 +30,7 @@ from p2pgan.node.roles import whole_overlay
 from p2pgan.record.reader import Follower, in_time
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, Scores
+from p2pgan.run.admission import sources_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
 from p2pgan.types import COORDINATOR
@@ -168,9 +170,9 @@ class Family:
             self._guard = watching
         stderr = self._stderr(child.node)
         stderr.parent.mkdir(parents=True, exist_ok=True)
-        post = Post(
-            plan=self._plan(child.node, resume=resume), stderr=stderr, lifeline=self._lifeline
-        )
+        plan = self._plan(child.node, resume=resume)
+        code = sources_of(flat(to_tables(plan.config)))
+        post = Post(plan=plan, stderr=stderr, lifeline=self._lifeline, code=code)
         process = context.Process(
             target=children.run_child, args=(post,), name=child.node, daemon=True
         )
