@@ -28,6 +28,7 @@ Value = TypeVar("Value")
 OWN: Final = "own"
 
 LABEL_MAX: Final = 32
+LINE_MAX: Final = 300
 DIGEST_BYTES: Final = 4
 
 _SOURCE: Final = re.compile(r".+\.py(:[^:/\\]*)?|[^\W\d][\w.]*:[^\W\d]\w*")
@@ -73,6 +74,11 @@ def identity(name: str) -> str:
     return name if found is None else f"{OWN}-{found['digest']}"
 
 
+def one_line(text: str) -> str:
+    """A name or a line of an outline, from anywhere, fit for a terminal and a message."""
+    return ascii(text)[1:-1][:LINE_MAX]
+
+
 class Registry(Generic[Value]):
     """The code of one kind that this process's user has brought, by own name.
 
@@ -101,7 +107,7 @@ class Registry(Generic[Value]):
         """
         if name not in self:
             raise ConfigError(
-                expected=f"your own copy of {self._what} `{ascii(name)[1:-1]}`",
+                expected=f"your own copy of {self._what} `{one_line(name)}`",
                 got="the name alone",
                 at=self._option.partition("=")[0].removesuffix(" FILE.py:FUNCTION"),
                 hint=f"name it with `{self._option}`, or as an argument in Python; code that a "
@@ -121,7 +127,7 @@ def brought(value: object, at: str) -> Brought:
     """
     if not isinstance(value, str):
         label = getattr(value, "__name__", "")
-        return Brought(value, label, _defined_at(value) or caller() or at)
+        return Brought(value, label, defined_at(value) or caller() or at)
     where, _, name = (f"{value}:" if value.endswith(".py") else value).rpartition(":")
     module = _from_file(where, at) if where.endswith(".py") else _imported(where, at)
     if not hasattr(module, name):
@@ -134,7 +140,7 @@ def brought(value: object, at: str) -> Brought:
             hint=nearest(name, names) or f"it defines {', '.join(names[:10]) or 'nothing'}",
         )
     found = getattr(module, name)
-    return Brought(found, name, _defined_at(found) or _assigned_at(module, name) or where)
+    return Brought(found, name, defined_at(found) or _assigned_at(module, name) or where)
 
 
 def absolute(source: str) -> str:
@@ -218,7 +224,8 @@ def _is_offered(module: ModuleType, value: object) -> bool:
     return type(value).__module__.startswith(f"{_PACKAGE.name}.")
 
 
-def _defined_at(value: object) -> str:
+def defined_at(value: object) -> str:
+    """`FILE:LINE` of a function; empty for anything else."""
     code = getattr(value, "__code__", None)
     return _place(code.co_filename, code.co_firstlineno) if code else ""
 
@@ -233,7 +240,7 @@ def _assigned_at(module: ModuleType, name: str) -> str:
 
 def _innermost(frames: traceback.StackSummary) -> str:
     """The last line that is neither ours, nor Python's, nor an installed package's."""
-    others = (_PACKAGE, sysconfig.get_path("stdlib"), sysconfig.get_path("scripts"))
+    others = (str(_PACKAGE), sysconfig.get_path("stdlib"), sysconfig.get_path("scripts"))
     for frame in reversed(frames):
         path = Path(frame.filename)
         is_installed = {"site-packages", "dist-packages"} & {*path.parts}

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pgan.cli.options import check_free, data_dir
-from p2pgan.cli.results import RunArgument
+from p2pgan.cli.results import ModelOption, RunArgument
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
+from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
     from p2pgan.gan.scoring.copies import Copies
@@ -33,6 +34,7 @@ def export(
             help="The node's own images, to look for copies of them.  [default: as in the run]"
         ),
     ] = None,
+    model: ModelOption = None,
     force: Annotated[bool, typer.Option("--force", help="Replace existing files.")] = False,
 ) -> None:
     """Save a generator as a file that needs no p2pgan, and print three lines of Python to use it.
@@ -52,9 +54,9 @@ def export(
         raise unknown_name(
             ConfigError, "a file that ends in", out.suffix or out.name, KINDS, "--out"
         )
-    for ending in endings(out.suffix):
+    for ending in endings(out.suffix, is_own=is_own(model or "")):
         check_free(out.with_suffix(ending), ConfigError, force=force)
-    opened = Run.open(run)
+    opened = Run.open(run, model)
     chosen = taken(opened, node)
     exported = export(opened, chosen, out, _compared(opened, chosen.node, data))
     for ending, content in exported.files.items():

@@ -15,6 +15,13 @@ if TYPE_CHECKING:
     from p2pgan.run.saved import Run
 
 RunArgument = Annotated[Path, typer.Argument(metavar="RUN", help="A run directory.")]
+ModelOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="FILE.py:FUNCTION",
+        help="Your copy of the networks, if the run has trained networks of its own.",
+    ),
+]
 
 
 def sample(
@@ -40,6 +47,7 @@ def sample(
             "subfolder for each, with equally many; a file has any]",
         ),
     ] = None,
+    model: ModelOption = None,
     seed: Annotated[int, typer.Option(help="Decides the latents.")] = 0,
     force: Annotated[
         bool,
@@ -60,7 +68,7 @@ def sample(
             f"{count} is more than {SAMPLES_MAX:,}, the most in a file; a folder takes more.",
             param_hint="--count",
         )
-    opened = Run.open(run)
+    opened = Run.open(run, model)
     label = None if only is None else _label(opened, only)
     chosen = taken(opened, None) if node is None else None
     whose = node if chosen is None else chosen.node
@@ -165,6 +173,7 @@ def score(
         str | None,
         typer.Option(metavar="NAME", help="As `score.scorer`, such as `resnet18`.  [the run's]"),
     ] = None,
+    model: ModelOption = None,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON document.")] = False,
 ) -> None:
     """Score the saved generators of a run, one row per node.
@@ -173,7 +182,7 @@ def score(
     """
     from p2pgan.run.saved import Run
 
-    opened = Run.open(run)
+    opened = Run.open(run, model)
     if missing := opened.unsaved_nodes:
         typer.echo(f"without saved networks, and not scored: {', '.join(missing)}", err=True)
     if scorer is not None:

@@ -12,6 +12,7 @@ import tomli_w
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError, nearest
+from p2pgan.user_code import OWN, identity, is_own
 
 RUN_TABLE = "run"
 """Table of a `run.toml` that says which run it was; the rest is configuration."""
@@ -71,6 +72,9 @@ LOCAL_KEYS: Final = (
 where they compute, how they score, what images they save, where their images, their keys and their
 copy of the overlay lie, how private their data are, and what virtual time makes up."""
 
+CODE_KEYS: Final = ("model", "algorithm", "train.loss")
+"""The keys that take a user's code."""
+
 ADDED: Final = ("classes", "exchange.weighting")
 """Common keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""
@@ -78,14 +82,23 @@ of other runs are those of that version."""
 
 def common_settings(config: RunConfig) -> dict[str, Any]:
     """What all nodes of a run have in common, as plain values by key. A data set counts by its name
-    alone: every machine has its own place for a folder."""
+    alone: every machine has its own place for a folder. A user's code counts without its label, and
+    own networks as such alone: handshakes and checkpoints tell how they differ."""
     tables: dict[str, Any] = msgspec.to_builtins(config)
     tables["dataset"] = config.dataset.partition(":")[0]
+    for key, name in own_code(config).items():
+        tables = merge(tables, nested(key, OWN if key == "model" else identity(name)))
     for key in ADDED:
         if value_of(config, key) == value_of(RunConfig(), key):
             *table, name = key.split(".")
             del (tables[table[0]] if table else tables)[name]
     return {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
+
+
+def own_code(config: RunConfig) -> dict[str, str]:
+    """The own names of users' code in a configuration, by key."""
+    names = {key: value_of(config, key) or "" for key in CODE_KEYS}
+    return {key: name for key, name in names.items() if is_own(name)}
 
 
 def without_places(config: RunConfig) -> RunConfig:

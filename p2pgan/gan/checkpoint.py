@@ -9,6 +9,7 @@ import base64
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import zip_longest
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -23,6 +24,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.files import write_atomic
 from p2pgan.gan.models import Model
 from p2pgan.types import NETS, Net
+from p2pgan.user_code import one_line
 
 METADATA_KEY: Final = "p2pgan"
 
@@ -91,6 +93,8 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
     checks no more than sizes."""
     state: str = ""
     """In base 64."""
+    outline: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """Of a user's networks, to tell how others differ."""
 
 
 def save(path: Path, checkpoint: Checkpoint, model: Model) -> None:
@@ -119,6 +123,7 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
         iterations=checkpoint.iterations,
         sha256=_digest(tensors, checkpoint.state),
         state=base64.b64encode(checkpoint.state).decode(),
+        outline=model.outline or msgspec.UNSET,
     )
     metadata = {METADATA_KEY: msgspec.json.encode(about).decode()}
     return safetensors.torch.save(tensors, metadata)
@@ -180,7 +185,16 @@ def _digest(tensors: Mapping[str, Tensor], state: bytes) -> str:
 
 def _check_model(path: Path, about: About, model: Model) -> None:
     ours, theirs = (model.name, model.digest()), (about.model, about.layout)
-    if ours != theirs:
+    if about.outline and model.outline:
+        for saved, named in zip_longest(about.outline, model.outline, fillvalue="nothing more"):
+            if saved != named:
+                raise CheckpointError(
+                    expected=f"the networks of {path}, with `{one_line(saved)}`",
+                    got=f"`{named}`",
+                    at=model.place,
+                    hint="name the code that they were trained with",
+                )
+    elif ours != theirs:
         raise CheckpointError(
             expected=f"a checkpoint of model `{ours[0]}`, layout `{ours[1]}`",
             got=f"one of `{theirs[0]}`, layout `{theirs[1]}`",

@@ -17,6 +17,7 @@ import torch
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.plain import PlainGenerator
+from p2pgan.user_code import blamed
 
 ABOUT: Final = "about"
 """Name, within a file, of the JSON that says what the generator is."""
@@ -45,13 +46,16 @@ def encode(generator: PlainGenerator, ending: str, about: str) -> dict[str, byte
     Raises:
         ConfigError: if a package is missing.
     """
-    files = {ending: KINDS[ending].encode(generator, about), ".json": about.encode()}
-    return files | ({".py": generator.text.encode()} if ending == TENSORS else {})
+    hint = f"`{TENSORS}` holds the weights of any"
+    with blamed(f"a generator that PyTorch can write as `{ending}`", "--out", hint):
+        files = {ending: KINDS[ending].encode(generator, about), ".json": about.encode()}
+    has_code = ".py" in endings(ending, is_own=generator.own is not None)
+    return files | ({".py": generator.text.encode()} if has_code else {})
 
 
-def endings(ending: str) -> tuple[str, ...]:
-    """Endings of the files that `encode` makes."""
-    return (ending, ".json", ".py") if ending == TENSORS else (ending, ".json")
+def endings(ending: str, *, is_own: bool = False) -> tuple[str, ...]:
+    """Endings of the files that `encode` makes; of their own modules users have the code."""
+    return (ending, ".json", ".py") if ending == TENSORS and not is_own else (ending, ".json")
 
 
 def usage(generator: PlainGenerator, path: Path, label: int = 0, note: str = "") -> str:
@@ -63,6 +67,12 @@ def usage(generator: PlainGenerator, path: Path, label: int = 0, note: str = "")
         label: the class that they ask for, if there are any.
         note: a remark at their end, without a line break.
     """
+    if generator.own and path.suffix == TENSORS:
+        return (
+            "import safetensors.torch\n"
+            f"weights = safetensors.torch.load_file({_quoted(path)})\n"
+            "generator.load_state_dict(weights)  # your module, as your code makes it\n"
+        )
     kind = KINDS[path.suffix]
     loads = kind.loads.format(path=_quoted(path), code=_quoted(path.with_suffix(".py")))
     if path.suffix == ONNX:
@@ -134,7 +144,10 @@ def _quiet() -> Iterator[None]:
 
 
 def _tensors(generator: PlainGenerator, about: str) -> bytes:
-    return safetensors.torch.save(generator.layers.state_dict(), {ABOUT: about})
+    state = (generator.own.module if generator.own else generator.layers).state_dict()
+    # The format has neither tied tensors nor strides.
+    apart = {name: t.clone(memory_format=torch.contiguous_format) for name, t in state.items()}
+    return safetensors.torch.save(apart, {ABOUT: about})
 
 
 ONNX: Final = ".onnx"

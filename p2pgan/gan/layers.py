@@ -17,7 +17,9 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-Role = Literal["weight", "bias", "scale", "running_mean", "running_var"]
+Role = Literal["weight", "bias", "scale", "running_mean", "running_var", "buffer", "integer"]
+"""The last two are of users' modules: any other tensor that is not trained, and one of whole
+numbers."""
 
 BATCH_NORM_MOMENTUM = 0.1
 """Share of the newest batch in the running statistics (PyTorch's default)."""
@@ -45,7 +47,7 @@ class Slot:
 
     @property
     def is_buffer(self) -> bool:
-        return self.role in ("running_mean", "running_var")
+        return self.role not in ("weight", "bias", "scale")
 
 
 class Pullback(Protocol):
@@ -142,6 +144,11 @@ class Layer(ABC):
     @property
     def couples_samples(self) -> bool:
         """Whether a sample's output depends on the other samples of its batch."""
+        return False
+
+    @property
+    def is_random(self) -> bool:
+        """Whether it draws random numbers, as dropout does."""
         return False
 
 

@@ -96,7 +96,8 @@ def blocks(model: Model, nodes: int, machine: Machine) -> tuple[range, ...]:
 
 def workers(model: Model, nodes: int, machine: Machine) -> int:
     """Processes that are worth it for so many nodes on a machine's threads, one thread each."""
-    if machine.is_gpu:
+    # Beside a GPU autograd has threads, and refuses to work in a fork; users' modules need it.
+    if machine.is_gpu or (model.outline and torch.accelerator.device_count()):
         return 1
     least = -(-BLOCK_BYTES_MIN // node_bytes(model))  # nodes of a process
     return max(1, min(machine.threads, int(nodes * machine.share) // least))

@@ -22,6 +22,7 @@ from p2pgan.gan.layers import (
 )
 from p2pgan.gan.networks import Network
 from p2pgan.types import Net
+from p2pgan.user_code import Registry, is_own
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,6 +46,12 @@ class Model:
     """Usual images per step."""
     learning_rate: float
     """Usual Adam step size of both networks."""
+    needs_labels: bool = False
+    """Whether the generator is made for conditional training alone."""
+    outline: tuple[str, ...] = ()
+    """The structure of a user's modules, a line for each step and tensor; empty: built in."""
+    place: str = "--model"
+    """Where the user has made or chosen it, for errors."""
 
     @property
     def networks(self) -> dict[Net, Network]:
@@ -58,8 +65,17 @@ class Model:
         """The same for so many classes: the discriminator's last layer has an output for each.
 
         Raises:
-            ConfigError: if the latent has no room for them.
+            ConfigError: if the latent has no room for them, or a user's modules are for others.
         """
+        if self.outline:
+            if classes == self.classes:
+                return self
+            raise ConfigError(
+                expected=f"modules for the run's {classes} classes",
+                got=f"such for {self.classes}",
+                at=self.place,
+                hint=f"`p2pgan.Model(G, D, classes={classes})`; `classes` names all of the run",
+            )
         if classes >= self.latent:
             raise ConfigError(
                 expected=f"fewer than {self.latent} classes, which are a part of the latent",
@@ -309,6 +325,8 @@ MODELS: dict[str, Callable[[], Model]] = {
     "cnn-celeba": cnn_celeba,
 }
 
+OWN_MODELS = Registry[Model]("the networks", "--model FILE.py:FUNCTION")
+
 USUAL_MODEL = {
     "digits": "mlp-digits",
     "mnist": "mlp-mnist",
@@ -321,11 +339,13 @@ USUAL_MODEL = {
 
 
 def model(name: str) -> Model:
-    """The model of that name.
+    """The model of that name: built in, or brought by the user of this process.
 
     Raises:
         ConfigError: if there is none, with the nearest match.
     """
+    if is_own(name):
+        return OWN_MODELS[name]
     if name not in MODELS:
         raise unknown_name(ConfigError, "a model", name, MODELS, "--model")
     return MODELS[name]()

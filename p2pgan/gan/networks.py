@@ -60,7 +60,7 @@ class Network:
     @property
     def batch_min(self) -> int:
         """Smallest batch that it trains on: batch norm has no variance of a single sample."""
-        return 2 if any(slot.is_buffer for slot in self.slots) else 1
+        return 2 if any(slot.role == "running_var" for slot in self.slots) else 1
 
     def digest(self) -> str:
         """A short hash of layers and layout; equal digests mean exchangeable vectors."""
@@ -102,6 +102,11 @@ class Network:
     def couples_samples(self) -> bool:
         """Whether the batch that a sample is in matters to it, as with batch norm."""
         return any(layer.couples_samples for layer in self.layers)
+
+    @property
+    def is_random(self) -> bool:
+        """Whether a layer draws random numbers."""
+        return any(layer.is_random for layer in self.layers)
 
     def initial_vector(self, rng: np.random.Generator, init: Init) -> Tensor:
         """One node's initial vector, shape `(P,)`.

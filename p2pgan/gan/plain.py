@@ -16,6 +16,9 @@ from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import LEAKY_SLOPE, Activation, BatchNorm, Layer, Linear, Reshape
 from p2pgan.gan.models import Model
+from p2pgan.gan.modules.adapters import GeneratorAdapter
+from p2pgan.gan.modules.pair import ModuleNetwork
+from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.networks import Network
 
 
@@ -39,7 +42,8 @@ class PlainGenerator:
     layers: nn.Module
     """Maps latents, with the code of a class at their end if it is `conditional`, to images."""
     code: str
-    """A Python expression that builds `layers`, with other weights; `nn` is `torch.nn`."""
+    """A Python expression that builds `layers`, with other weights; `nn` is `torch.nn`. Empty
+    for a user's module."""
     latent: int
     """Normal random numbers that an image is made from."""
     classes: int
@@ -51,9 +55,21 @@ class PlainGenerator:
         return Conditional(self.layers, self.classes).eval() if self.classes else self.layers
 
     @property
+    def own(self) -> GeneratorAdapter | None:
+        """What holds the user's module; `None`: the layers are built in."""
+        return self.layers if isinstance(self.layers, GeneratorAdapter) else None
+
+    @property
+    def native(self) -> nn.Module:
+        """The user's module, with its own inputs and outputs. `module` if there is none, or it
+        cannot be asked for a class by itself."""
+        own = self.own
+        return own.module if own and own.form.labels == self.classes else self.module
+
+    @property
     def inputs(self) -> dict[str, Tensor]:
         """Inputs of `module` by name, for two images."""
-        latents = {"latents": torch.zeros(2, self.latent)}
+        latents = {"latents": torch.ones(2, self.latent)}
         labels = {"labels": torch.zeros(2, dtype=torch.int64)}
         return latents | labels if self.classes else latents
 
@@ -93,12 +109,15 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
         CheckpointError: if it has diverged, and makes no images.
     """
     classes = model.classes if conditional else 0
-    parts = translated(model.generator)
-    layers = with_weights(model.generator, parts, vector_P)
-    generator = PlainGenerator(layers, _code(parts), model.latent - classes, classes)
-    if not (
-        vector_P.isfinite().all() and generator.module(*generator.inputs.values()).isfinite().all()
-    ):
+    with seeded(0):  # new layers and noise draw from the caller's generator
+        if isinstance(model.generator, ModuleNetwork):
+            layers, code = model.generator.with_weights(vector_P), ""
+        else:
+            parts = translated(model.generator)
+            layers, code = with_weights(model.generator, parts, vector_P), _code(parts)
+        generator = PlainGenerator(layers, code, model.latent - classes, classes)
+        images = generator.module(*generator.inputs.values())
+    if not (vector_P.isfinite().all() and images.isfinite().all()):
         raise diverged("saved networks")
     return generator
 

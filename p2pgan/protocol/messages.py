@@ -75,6 +75,9 @@ MAX_INVITATION_BYTES: Final = 6_000
 MAX_LOG_BYTES: Final = 6_000
 """Of one part of a log, compressed, for the same reason."""
 
+MAX_OUTLINE_BYTES: Final = 2_000
+"""Hashes of a thousand steps and tensors; with the other fields a `Hello` fits into a header."""
+
 TABLE_DIGEST_BYTES: Final = 8
 """Of a table of members: tells whether two tables are the same, and proves nothing."""
 
@@ -224,6 +227,8 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
     """As in `Member`; what the caller says of itself."""
     scorer: Name | UnsetType = UNSET
     """By whose features it shares statistics of test images; left out: it shares none."""
+    outline: Annotated[bytes, msgspec.Meta(max_length=MAX_OUTLINE_BYTES)] | UnsetType = UNSET
+    """A short hash of each line that describes its user's code, to tell where two nodes differ."""
 
 
 class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):

@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 import numpy as np
+from torch import nn
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, read_settings
@@ -18,10 +19,11 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.data.catalog import LABELS
 from p2pgan.data.datasets import OWN
 from p2pgan.data.private_store import remembered
-from p2pgan.errors import RecordError, unknown_name
+from p2pgan.errors import CheckpointError, RecordError, unknown_name
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.latents import image_parts
 from p2pgan.gan.models import Model
+from p2pgan.gan.plain import plain_generator
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.recognition import Recognitions
@@ -30,12 +32,14 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.admission import admit
 from p2pgan.run.design import model_of
 from p2pgan.run.experiment import Experiment, spread_out
 from p2pgan.run.prepare import prepare
 from p2pgan.run.summary import quality_summary
 from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR
+from p2pgan.user_code import identity, is_own, one_line
 
 PICTURED_NODES = 5
 """Nodes whose samples are drawn at the end of a run."""
@@ -55,19 +59,32 @@ class Run:
     """As it was, but for a GPU: one that is not here is no reason to refuse the run."""
 
     @classmethod
-    def open(cls, path: Path) -> "Run":
+    def open(cls, path: Path, model: str | None = None) -> "Run":
         """The run in a directory.
 
+        Args:
+            path: the directory.
+            model: the user's copy of the run's own networks, as a source or an own name. Their
+                images need it; logs and scores do not.
         Raises:
             RecordError: if it is none.
-            ConfigError: if its `run.toml` is not ours.
+            ConfigError: if its `run.toml` is not ours, or the networks cannot be loaded.
+            CheckpointError: if they are not the run's, with what differs.
         """
         directory = RunDirectory.open(path)
         tables = read_settings(directory.run_toml)
         config = config_from(tables, at=str(directory.run_toml))
         if config.device == "cuda":
             config = msgspec.structs.replace(config, device="auto")
-        return cls(directory, config)
+        if model is None:
+            return cls(directory, config)
+        run = cls(directory, msgspec.structs.replace(config, model=admit("model", model)))
+        if identity(run.model.name) != identity(config.model or ""):
+            if run.model.outline and is_own(config.model or "") and run.saved_nodes:
+                run.checkpoint(run.saved_nodes[0])  # which says what differs
+            expected = f"the run's networks, `{one_line(config.model or '')}`"
+            raise CheckpointError(expected=expected, got=f"`{run.model.name}`", at=run.model.place)
+        return run
 
     def scored_by(self, scorer: str) -> "Run":
         """The same with another scorer than during the run."""
@@ -86,7 +103,8 @@ class Run:
     def saved_nodes(self) -> list[str]:
         """Nodes with saved networks, in overlay order; if a coordinator has, it alone: its
         generator is the run's."""
-        has_coordinator = algorithm(self.config.algorithm).has_coordinator
+        name = self.config.algorithm
+        has_coordinator = not is_own(name) and algorithm(name).has_coordinator
         if has_coordinator and self.directory.checkpoint(COORDINATOR).is_file():
             return [COORDINATOR]
         return [node for node in self.overlay.nodes if self.directory.checkpoint(node).is_file()]
@@ -119,6 +137,15 @@ class Run:
             return ()
         known = self.config.classes or LABELS.get(self.config.dataset)
         return known or tuple(map(str, range(self.model.classes)))
+
+    def module(self, node: str) -> nn.Module:
+        """A node's generator in evaluation mode; of own networks, a copy of the user's module.
+
+        Raises:
+            as `checkpoint`.
+        """
+        vector_P, conditional = self.checkpoint(node).generator, self.config.train.conditional
+        return plain_generator(self.model, vector_P, conditional=conditional).native
 
     def images(self, node: str, count: int, seed: int, label: int | None = None) -> np.ndarray:
         """Images of a node's generator, `[K, C, H, W]` float32 in [-1, 1].

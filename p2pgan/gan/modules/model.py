@@ -1,8 +1,12 @@
 """What a user says of a pair of modules: `p2pgan.Model`."""
 
+import math
 from dataclasses import KW_ONLY, dataclass
 
 from torch import nn
+
+from p2pgan.errors import ConfigError
+from p2pgan.user_code import caller
 
 
 @dataclass(frozen=True)
@@ -31,3 +35,25 @@ class Model:
     """Images per step, unless the run's settings say."""
     learning_rate: float = 2e-4
     """Adam's step size of both, unless the run's settings say."""
+
+    def __post_init__(self) -> None:
+        latent, shape, rate = self.latent, self.image_shape, self.learning_rate
+        is_latent = latent is None or _are_sizes(latent) or _are_sizes([latent])
+        is_image = shape is None or (_are_sizes(shape) and len(shape) == 3 and shape[0] in (1, 3))
+        for name, is_right, expected in (
+            ("generator", isinstance(self.generator, nn.Module), "an `nn.Module`"),
+            ("discriminator", isinstance(self.discriminator, nn.Module), "an `nn.Module`"),
+            ("latent", is_latent, "a size or a shape"),
+            ("image_shape", is_image, "(channels, height, width), with 1 or 3 channels"),
+            ("classes", self.classes == 0 or _are_sizes([self.classes]), "their number"),
+            ("batch_size", _are_sizes([self.batch_size]), "a whole number above 0"),
+            ("learning_rate", isinstance(rate, int | float) and 0 < rate < math.inf, "above 0"),
+        ):
+            if not is_right:
+                at = f"{caller() or 'Model'}: {name}"
+                raise ConfigError(expected=expected, got=f"`{getattr(self, name)}`", at=at)
+
+
+def _are_sizes(values: object) -> bool:
+    sizes = values if isinstance(values, tuple | list) else ()
+    return bool(sizes) and all(type(size) is int and size > 0 for size in sizes)

@@ -31,12 +31,25 @@ for each whole vector that it sends. A vector that a later one has overtaken is 
 as well: each number once, and a thousand at most for each that comes next.
 """
 
+import hashlib
 from collections import deque
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import lru_cache
+from itertools import zip_longest
 from typing import Final
 
-from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, RefusalCode, Welcome
+from p2pgan.protocol.messages import (
+    MAX_OUTLINE_BYTES,
+    PROTOCOL_VERSION,
+    Hello,
+    RefusalCode,
+    Welcome,
+)
+from p2pgan.user_code import one_line
+
+LINE_HASH_BYTES: Final = 2
+"""They find a line for people; `architecture` is what keeps other networks out."""
 
 MAX_FAULTS: Final = 8
 """Malformed messages and unusable vectors, less whole ones, after which a peer is refused. On a
@@ -137,6 +150,19 @@ class Identity:
     classes: str = ""
     scorer: str = ""
     """By whose features it shares statistics of test images; empty: it shares none."""
+    outline: tuple[str, ...] = ()
+    """Lines that describe its user's code: steps and tensors of the networks."""
+
+    @property
+    def outline_hashes(self) -> bytes:
+        """As in `Hello`."""
+        return _hashes(self.outline)
+
+
+@lru_cache(maxsize=8)
+def _hashes(lines: tuple[str, ...]) -> bytes:
+    hashes = (hashlib.blake2b(line.encode(), digest_size=LINE_HASH_BYTES) for line in lines)
+    return b"".join(one.digest() for one in hashes)[:MAX_OUTLINE_BYTES]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -217,6 +243,8 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
             text="the names of the classes differ: both need the same list of `classes`, in the "
             "overlay file or the settings",
         )
+    if (hello.outline or b"") != us.outline_hashes:
+        return Refusal(code="architecture", text=_other_networks(hello, us))
     if hello.architecture != us.architecture:
         return Refusal(
             code="architecture",
@@ -233,3 +261,13 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
             "take the same `score.scorer`, or `score.shared=false`",
         )
     return None
+
+
+def _other_networks(hello: Hello, us: Identity) -> str:
+    """Our first line that the caller lacks; its own refusal of us has its line."""
+    if not us.outline:
+        return f"the networks differ: `{us.node}` has built-in ones"
+    pairs = zip_longest(us.outline_hashes, hello.outline or b"")
+    first = next(i for i, (ours, theirs) in enumerate(pairs) if ours != theirs) // LINE_HASH_BYTES
+    line = us.outline[first] if first < len(us.outline) else "nothing more"
+    return f"the networks differ, first where `{us.node}` has `{one_line(line)}`"

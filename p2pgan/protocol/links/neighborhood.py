@@ -224,6 +224,7 @@ class Neighborhood:
             incarnation=own.incarnation,
             since=own.since,
             scorer=us.scorer or UNSET,
+            outline=us.outline_hashes or UNSET,
         )
         self._core.emit(Send(peer=link.peer, message=hello))
 

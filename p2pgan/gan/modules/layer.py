@@ -1,0 +1,184 @@
+"""Any module of PyTorch as one layer of N nodes.
+
+The module is a pattern: `functional_call` runs it with a node's tensors, `vmap` does so for all
+nodes at once where it can, and autograd gives the gradients.
+
+Shape letters: N nodes, B batch.
+"""
+
+import zlib
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import cached_property, partial
+from typing import Final
+
+import torch
+from torch import Tensor, nn
+from torch.func import functional_call, vmap
+
+from p2pgan.gan.layers import Layer, Pullback, Slot
+from p2pgan.gan.modules.state import EXCLUSIVE, Entry, copied, entries_of, seeded, tensors_of
+from p2pgan.user_code import blamed
+
+SEED_VALUES: Final = 256
+"""Of inputs and of weights that a seed is made from."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Traits:
+    """How a module behaves in training. The defaults are right for any, and slowest."""
+
+    is_random: bool = True
+    """Whether it draws random numbers, as dropout does."""
+    couples_samples: bool = True
+    """Whether a batch in two halves gives other outputs, or other buffers."""
+    is_batched: bool = False
+    """Whether `vmap` computes the same as a loop over nodes."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class ModuleLayer(Layer):
+    """A module of one input and one output."""
+
+    module: nn.Module
+    """On the CPU, in float32 and in the modes that it trains in; never run or changed here."""
+    place: str
+    """Named in an error that has no line of the user's."""
+    traits: Traits = field(default_factory=Traits)
+
+    @cached_property
+    def entries(self) -> tuple[Entry, ...]:
+        return entries_of(self.module)
+
+    def slots(self) -> tuple[Slot, ...]:
+        return tuple(entry.slot for entry in self.entries)
+
+    @cached_property
+    def trained(self) -> int:
+        """Number of trained tensors, which come first."""
+        return sum(not slot.is_buffer for slot in self.slots())
+
+    @property
+    def couples_samples(self) -> bool:
+        return self.traits.couples_samples
+
+    @property
+    def is_random(self) -> bool:
+        return self.traits.is_random
+
+    def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
+        nodes = [self._of_node(tensors, node) for node in range(len(x))]
+        return torch.stack(
+            [self._run(own, inputs, training) for own, inputs in zip(nodes, x, strict=True)]
+        )
+
+    def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
+        if self.traits.is_batched and len(x) > 1:
+            return self._vjp(tensors, x, batched=True)
+        passes = [self._vjp(self._of_node(tensors, node), x[node]) for node in range(len(x))]
+
+        def pullback(
+            gradient: Tensor, *, inputs: bool, parameters: bool
+        ) -> tuple[Tensor | None, Sequence[Tensor]]:
+            pulled = [
+                pull(own, inputs=inputs, parameters=parameters)
+                for (_, pull), own in zip(passes, gradient, strict=True)
+            ]
+            of_x = _stacked([of_x for of_x, _ in pulled if of_x is not None]) if inputs else None
+            return of_x, [_stacked(same) for same in zip(*(of for _, of in pulled), strict=True)]
+
+        return _stacked([y for y, _ in passes]), pullback
+
+    @staticmethod
+    def _of_node(tensors: Sequence[Tensor], node: int) -> list[Tensor]:
+        return [tensor[node] for tensor in tensors]
+
+    def _vjp(
+        self, tensors: Sequence[Tensor], x: Tensor, *, batched: bool = False
+    ) -> tuple[Tensor, Pullback]:
+        """`vjp` of one node, without a node axis; or `batched`, of all."""
+        with torch.inference_mode(False), torch.enable_grad():
+            x, *tensors = map(_recordable, (x, *tensors))
+            trained = [tensor.requires_grad_() for tensor in tensors[: self.trained]]
+            y = self._run(tensors, x.requires_grad_(), training=True, batched=batched)
+
+        def pullback(
+            gradient: Tensor, *, inputs: bool, parameters: bool
+        ) -> tuple[Tensor | None, Sequence[Tensor]]:
+            wanted = [x] * inputs + trained * parameters
+            with torch.inference_mode(False), blamed("a module that has gradients", self.place):
+                found = torch.autograd.grad(y, wanted, gradient, materialize_grads=True)
+            return found[0] if inputs else None, _apart(found[inputs:])
+
+        return y.detach(), pullback
+
+    def _run(
+        self, tensors: Sequence[Tensor], x: Tensor, training: bool, *, batched: bool = False
+    ) -> Tensor:
+        """The outputs; in training, buffers are brought up to date."""
+        call = partial(self._call, self._pattern(x.device, training))
+        run = vmap(call, randomness="different") if batched else call
+        alone = seeded(self.seed(tensors, x), x.device) if self.is_random else EXCLUSIVE
+        with alone, blamed("a module that runs", self.place):
+            y, *buffers = run(x, *tensors)
+        if training:
+            for kept, now in zip(tensors[self.trained :], buffers, strict=True):
+                kept.data.copy_(now.detach().reshape(kept.shape))
+        return y
+
+    def _call(self, pattern: nn.Module, x: Tensor, *tensors: Tensor) -> tuple[Tensor, ...]:
+        """One node's outputs and buffers. The module may overwrite inputs and buffers: it gets
+        copies."""
+        given = [*tensors[: self.trained], *(t.clone() for t in tensors[self.trained :])]
+        state: dict[str, Tensor] = {}
+        for entry, tensor in zip(self.entries, given, strict=True):
+            state |= dict.fromkeys(entry.names, entry.for_module(tensor))
+        y = functional_call(pattern, state, (x.clone(),), tie_weights=False)
+        return y, *(state[entry.names[0]] for entry in self.entries[self.trained :])
+
+    def seed(self, tensors: Sequence[Tensor], x: Tensor) -> int:
+        """Of the random numbers of one pass: a hash of some inputs and weights.
+
+        Both differ from pass to pass and from node to node, and follow from the run's seed. So a
+        run repeats, and goes on from a checkpoint to the bit, with no stream to keep.
+        """
+        seed = 0
+        for tensor in (x, tensors[0], tensors[self.trained - 1]):
+            flat = tensor.detach().flatten()
+            some = flat[:: len(flat) // SEED_VALUES | 1]  # an odd step meets all columns
+            seed = zlib.crc32(some.cpu().numpy().tobytes(), seed)
+        return seed
+
+    def _pattern(self, device: torch.device, training: bool) -> nn.Module:
+        """The module with empty tensors: code that gets past a node's own fails, and does not
+        compute with the first ones."""
+        if (device, training) not in self._patterns:
+            with torch.inference_mode(False):
+                own = tensors_of(self.module, self.entries)
+                empty = {t: nn.Parameter(t.new_empty(0), requires_grad=False) for t in own}
+                pattern = copied(self.module, empty).to(device)
+            self._patterns[device, training] = pattern if training else pattern.eval()
+        return self._patterns[device, training]
+
+    @cached_property
+    def _patterns(self) -> dict[tuple[torch.device, bool], nn.Module]:
+        return {}
+
+
+def _recordable(tensor: Tensor) -> Tensor:
+    """The same memory as a leaf for autograd, which takes no tensor of inference mode."""
+    place = (tensor.storage_offset(), tensor.shape, tensor.stride())
+    return tensor.new_empty(0).set_(tensor.untyped_storage(), *place)
+
+
+def _stacked(tensors: Sequence[Tensor]) -> Tensor:
+    return tensors[0][None] if len(tensors) == 1 else torch.stack(list(tensors))
+
+
+def _apart(gradients: Sequence[Tensor]) -> list[Tensor]:
+    """Contiguous, each in memory of its own: autograd gives both terms of a sum one tensor."""
+    found: dict[int, Tensor] = {}
+    for gradient in map(Tensor.contiguous, gradients):
+        own = gradient.clone() if gradient.untyped_storage().data_ptr() in found else gradient
+        found[own.untyped_storage().data_ptr()] = own
+    return list(found.values())

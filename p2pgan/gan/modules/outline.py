@@ -1,0 +1,111 @@
+"""The structure of a module as lines of text: its steps in the order in which they run, and its
+tensors. Equal outlines mean exchangeable vectors.
+
+`repr` would miss what `forward` does, and changes with PyTorch's version. Here a layer of PyTorch
+is its name with the arguments that are not the defaults, and so is a function that the user's code
+calls. Files, comments, the names of the user's classes and all weights are no part of it.
+"""
+
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+import torch
+from torch import Tensor, nn
+from torch.overrides import TorchFunctionMode
+
+from p2pgan.gan.modules.adapters import Adapter
+from p2pgan.gan.modules.state import copied, entries_of, seeded
+
+READS: Final = frozenset({"item", "tolist", "numpy", "nonzero", "__bool__", "__float__", "__int__"})
+"""After these, the steps may depend on the weights."""
+
+WITHOUT_EFFECT: Final = frozenset(
+    {"inplace", "training", "to", "cpu", "float", "contiguous", "clone", "__get__"}
+)
+"""Arguments and functions that change no value."""
+
+
+def outline(adapter: Adapter, x: Tensor) -> list[str]:
+    """The lines of an adapter's module, which is tried on a batch."""
+    tried, steps = copied(adapter).eval(), _Steps()
+    layers = {
+        part: f"{name} {_layer(part)}".strip()
+        for name, part in tried.module.named_modules()
+        if type(part).forward.__module__.startswith("torch.")
+        and type(part).forward not in (nn.Sequential.forward, nn.Module.forward)
+    }
+    for part in layers:
+        part.register_forward_pre_hook(lambda part, _: steps.enter(layers[part]), prepend=True)
+        part.register_forward_hook(lambda *_: steps.hide(-1))
+    tried.module.register_forward_pre_hook(lambda *_: steps.hide(-1), prepend=True)
+    tried.module.register_forward_hook(lambda *_: steps.hide(1))
+    with seeded(0), torch.no_grad(), steps:
+        tried(x)
+    tensors = [
+        f"{' = '.join(entry.names)} of {entry.shape}{', not trained' * entry.slot.is_buffer}"
+        for entry in entries_of(adapter.module)
+    ]
+    others = [line for line in layers.values() if line not in steps.lines]
+    return [*steps.lines, *others, *tensors]
+
+
+class _Steps(TorchFunctionMode):
+    """Writes down what the user's code calls, and nothing that PyTorch's layers or ours do."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.lines: list[str] = []
+        self._hidden = 1
+
+    def hide(self, levels: int) -> None:
+        self._hidden += levels
+
+    def enter(self, line: str) -> None:
+        if not self._hidden:
+            self.lines.append(line)
+        self.hide(1)
+
+    def __torch_function__(
+        self,
+        func: Callable[..., Any],
+        types: object,
+        args: Sequence[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+    ) -> Any:
+        result = func(*args, **(kwargs or {}))
+        name = getattr(func, "__name__", "")
+        if self._hidden or name in WITHOUT_EFFECT:
+            return result
+        if name in READS:
+            self.hide(1)
+        elif isinstance(result, Tensor):
+            given = [*filter(None, map(_plain, args)), *_unusual(func, kwargs or {})]
+            self.lines.append(f"{name.strip('_')}({', '.join(given)})")
+        return result
+
+
+def _layer(layer: nn.Module) -> str:
+    kind: Any = next(k for k in type(layer).__mro__ if k.__module__.startswith("torch."))
+    own = {name: vars(layer).get(name) for name in inspect.signature(kind.__init__).parameters}
+    return f"{kind.__name__}({', '.join(_unusual(kind.__init__, own))})"
+
+
+def _unusual(function: Callable[..., Any], given: Mapping[str, Any]) -> list[str]:
+    """Named arguments that are plain values, and not the defaults."""
+    usual: dict[str, str] = {}
+    with suppress(ValueError, TypeError):  # built-in functions have no signature
+        usual = {n: _plain(p.default) for n, p in inspect.signature(function).parameters.items()}
+    texts = {name: _plain(value) for name, value in given.items() if name not in WITHOUT_EFFECT}
+    return [f"{name}={text}" for name, text in texts.items() if text not in ("", usual.get(name))]
+
+
+def _plain(value: object) -> str:
+    """A number, a text or a tuple of such; one number for equal ones. Empty for anything else."""
+    if isinstance(value, tuple | list):
+        parts = list(filter(None, map(_plain, value)))
+        return f"({', '.join(parts)})" if len({*parts}) > 1 else "".join(parts[:1])
+    if isinstance(value, float):
+        return f"{value:g}"
+    return str(value) if isinstance(value, int | str) else ""

@@ -1,0 +1,173 @@
+"""From what a user brings to a pair of networks that nodes train."""
+
+import hashlib
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+from p2pgan.errors import ConfigError
+from p2pgan.gan import models
+from p2pgan.gan.modules import trial
+from p2pgan.gan.modules.adapters import Adapter, DiscriminatorAdapter, GeneratorAdapter
+from p2pgan.gan.modules.layer import ModuleLayer
+from p2pgan.gan.modules.model import Model
+from p2pgan.gan.modules.outline import outline
+from p2pgan.gan.modules.state import copied, entries_of, seeded, tensors_of
+from p2pgan.gan.networks import Init, Network
+from p2pgan.types import Net
+from p2pgan.user_code import Brought, blamed, own_name
+
+
+@dataclass(frozen=True)
+class ModuleNetwork(Network):
+    """A network whose one layer is a user's module."""
+
+    layers: tuple[ModuleLayer]
+    outline: tuple[str, ...]
+    made: Callable[[int], nn.Module]
+    """The module with the initial weights of a seed."""
+
+    def digest(self) -> str:
+        return hashlib.blake2b("\n".join(self.outline).encode(), digest_size=8).hexdigest()
+
+    def initial_vector(self, rng: np.random.Generator, init: Init) -> Tensor:
+        """The weights that the user's code gives the module; `init` is for built-in layers.
+
+        Raises:
+            ConfigError: if the user's function makes other modules than at its first call.
+        """
+        (layer,) = self.layers
+        module = self.made(int(rng.integers(2**63)))
+        if entries_of(module) != layer.entries:
+            raise ConfigError(
+                expected="modules of the same shapes at every call", got="others", at=layer.place
+            )
+        return torch.cat([t.detach().float().flatten() for t in tensors_of(module, layer.entries)])
+
+    def with_weights(self, vector_P: Tensor) -> nn.Module:
+        """A copy of the module with a node's weights, on the CPU, ready to be used."""
+        (layer,) = self.layers
+        module = copied(layer.module).eval().requires_grad_(False)
+        views = self.views(vector_P.detach().cpu()[None])
+        targets = tensors_of(module, layer.entries)
+        for entry, target, view in zip(layer.entries, targets, views, strict=True):
+            target.copy_(entry.for_module(view[0]))
+        return module
+
+
+def register(code: Brought) -> str:
+    """The own name of a user's networks, by which `p2pgan.gan.models.model` finds them."""
+    pair = pair_of(code)
+    return models.OWN_MODELS.add(pair.name, pair)
+
+
+def pair_of(code: Brought) -> models.Model:
+    """The networks of two modules, a `Model`, or a function that returns either.
+
+    Raises:
+        ConfigError: naming file and line, for whatever cannot be trained.
+    """
+    with torch.inference_mode(False), torch.enable_grad(), seeded(0):
+        model = _made(code)
+        form_g, form_d = trial.forms(_copy(model, code.place), code.place)
+        latent = math.prod(form_g.latent_shape) + form_g.labels
+        if model.classes >= latent:
+            expected = f"fewer than {latent} classes, which are a part of the latent"
+            raise ConfigError(expected=expected, got=f"`{model.classes}`", at=code.place)
+        shapes: dict[Net, trial.Shape] = {"G": (latent,), "D": form_g.image_shape}
+        # Modules that came as objects may change in the user's hands: the copies count.
+        source = code if _is_function(code.value) else code._replace(value=model)
+
+        def adapter(net: Net, seed: int) -> Adapter:
+            with torch.inference_mode(False), seeded(seed):
+                made = _made(source)
+                if net == "G":
+                    return _filled(GeneratorAdapter(made.generator, form_g), shapes[net])
+                return _filled(DiscriminatorAdapter(made.discriminator, form_d), shapes[net])
+
+        def network(net: Net, title: str) -> ModuleNetwork:
+            module = adapter(net, 0)
+            layer = trial.tried_layer(module, shapes[net], code.place)
+            with blamed("a module that runs after `eval()`", code.place):
+                lines = outline(module, trial.noise(trial.BATCH, *shapes[net]))
+            lines = [f"{title}: {line}" for line in (f"takes {shapes[net]}", *lines)]
+            return ModuleNetwork((layer,), tuple(lines), lambda seed: adapter(net, seed))
+
+        generator, discriminator = network("G", "generator"), network("D", "discriminator")
+    return models.Model(
+        name=own_name(code.label or "modules", generator.digest() + discriminator.digest()),
+        latent=latent,
+        image_shape=form_g.image_shape,
+        classes=model.classes,
+        generator=generator,
+        discriminator=discriminator,
+        batch_size=model.batch_size,
+        learning_rate=model.learning_rate,
+        needs_labels=bool(form_g.labels),
+        outline=generator.outline + discriminator.outline,
+        place=code.place,
+    )
+
+
+def _is_function(value: object) -> bool:
+    return callable(value) and not isinstance(value, nn.Module)
+
+
+def _made(code: Brought) -> Model:
+    """Copies of the user's modules."""
+    value: Any = code.value
+    if _is_function(value):
+        with blamed("a function without arguments that makes two modules", code.place):
+            value = value()
+    if isinstance(value, Model):
+        return _copy(value, code.place)
+    parts = list(value) if isinstance(value, tuple | list) else [value]
+    if len(parts) != 2 or not all(isinstance(part, nn.Module) for part in parts):
+        raise ConfigError(
+            expected="a generator and a discriminator, two `nn.Module`s, or a `p2pgan.Model`",
+            got=", ".join(f"`{type(part).__name__}`" for part in parts) or "nothing",
+            at=code.place,
+            hint="such as `return Generator(), Discriminator()`",
+        )
+    return _copy(Model(*parts), code.place)
+
+
+def _copy(model: Model, place: str) -> Model:
+    trained = {p for p in model.generator.parameters() if p.requires_grad}
+    if trained & {*model.discriminator.parameters()}:
+        raise ConfigError(
+            expected="a generator and a discriminator with parameters of their own",
+            got="some that both have",
+            at=place,
+        )
+    hint = "every node needs its own; keep locks, files and generators out of its attributes"
+    with blamed("a module that can be copied", place, hint):
+        generator, discriminator = map(_for_training, (model.generator, model.discriminator))
+    return replace(model, generator=generator, discriminator=discriminator)
+
+
+def _for_training(module: nn.Module) -> nn.Module:
+    """A float32 copy on the CPU, without `torch.compile` or `DataParallel` around it. Parts that
+    are in evaluation mode within a module that trains stay so."""
+    module = getattr(module, "_orig_mod", module)
+    if isinstance(module, nn.DataParallel | nn.parallel.DistributedDataParallel):
+        return _for_training(module.module)
+    if any(isinstance(part, torch.jit.ScriptModule) for part in module.modules()):
+        raise TypeError("TorchScript takes no other tensors than its own")
+    if any(t.is_complex() for t in (*module.parameters(), *module.buffers())):
+        raise TypeError("a vector holds no complex numbers; see `torch.view_as_complex`")
+    own = copied(module).cpu().float()
+    return own if own.training else own.train()
+
+
+def _filled(adapter: Adapter, shape: trial.Shape) -> Adapter:
+    """Lazy layers get their tensors in a first pass."""
+    if any(map(nn.parameter.is_lazy, (*adapter.parameters(), *adapter.buffers()))):
+        with torch.no_grad():
+            adapter(trial.noise(trial.BATCH, *shape))
+    return adapter

@@ -1,0 +1,127 @@
+"""The state of a module: which of its tensors lie in a node's vector, copies of it, and the random
+numbers that it draws."""
+
+import copy
+import os
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+import torch
+from torch import Tensor, nn
+from torch.nn.modules.batchnorm import _NormBase
+
+from p2pgan.gan.layers import Role, Slot
+
+Module = TypeVar("Module", bound=nn.Module)
+
+CPU: Final = torch.device("cpu")
+
+EXCLUSIVE: Final = threading.RLock()
+"""Held while a module runs with a node's tensors or seed: nodes may be threads of one process."""
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=EXCLUSIVE.acquire,
+        after_in_parent=EXCLUSIVE.release,
+        after_in_child=EXCLUSIVE.release,
+    )
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A parameter or buffer, as the module has it and as a vector does."""
+
+    names: tuple[str, ...]
+    """More than one if it is tied."""
+    shape: tuple[int, ...]
+    dtype: torch.dtype
+    role: Role
+    is_channels_last: bool
+
+    @property
+    def slot(self) -> Slot:
+        return Slot(self.shape or (1,), self.role)
+
+    def for_module(self, values: Tensor) -> Tensor:
+        """One node's values of the slot, in the module's shape, type and memory format."""
+        if not self.shape:
+            values = values.view(())
+        if self.role == "integer":  # a mean of whole numbers is none
+            return values.round().to(self.dtype)
+        if self.is_channels_last:
+            return values.contiguous(memory_format=torch.channels_last)
+        return values
+
+
+def entries_of(module: nn.Module) -> tuple[Entry, ...]:
+    """What a vector holds of a module: trained parameters, then frozen ones and buffers.
+
+    Left out are masks with infinities, which no node takes from another, and the count of batches
+    of a batch norm that does not read it.
+    """
+    found: dict[Tensor, list[str]] = {}
+    for prefix, part in module.named_modules():
+        for named in (part.named_parameters, part.named_buffers):
+            for name, tensor in named(prefix, recurse=False, remove_duplicate=False):
+                if not _is_left_out(part, tensor):
+                    found.setdefault(tensor, []).append(name)
+    entries = [
+        Entry(tuple(names), tuple(t.shape), t.dtype, _role(names[0], t), _is_channels_last(t))
+        for t, names in found.items()
+    ]
+    return tuple(sorted(entries, key=lambda entry: entry.slot.is_buffer))
+
+
+def _is_left_out(owner: nn.Module, tensor: Tensor) -> bool:
+    if isinstance(owner, _NormBase) and tensor is owner.num_batches_tracked:
+        return owner.momentum is not None
+    return not tensor.numel() or (not tensor.requires_grad and bool(tensor.isinf().any()))
+
+
+def _role(name: str, tensor: Tensor) -> Role:
+    if not tensor.is_floating_point():
+        return "integer"
+    if isinstance(tensor, nn.Parameter) and tensor.requires_grad:
+        return "weight"
+    return "running_var" if name.endswith("running_var") else "buffer"
+
+
+def _is_channels_last(tensor: Tensor) -> bool:
+    return not tensor.is_contiguous() and tensor.is_contiguous(memory_format=torch.channels_last)
+
+
+def tensors_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
+    """The module's own tensor of each entry."""
+    places = (entry.names[0].rpartition(".") for entry in entries)
+    return [getattr(module.get_submodule(owner), name) for owner, _, name in places]
+
+
+def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> Module:
+    """A deep copy, with some tensors replaced.
+
+    Weights that a hook has computed (spectral and weight norm) are copied without their history,
+    which `deepcopy` refuses.
+    """
+    memo: dict[int, object] = {id(old): new for old, new in (replaced or {}).items()}
+    for part in module.modules():
+        for value in vars(part).values():
+            if isinstance(value, Tensor) and not value.is_leaf:
+                memo[id(value)] = value.detach().clone()
+    return copy.deepcopy(module, memo)
+
+
+@contextmanager
+def seeded(seed: int, device: torch.device = CPU) -> Iterator[torch.Generator]:
+    """While entered, PyTorch's global generator of a device, which modules draw from, follows from
+    a seed. Afterwards it is where it was."""
+    is_gpu = device.type == "cuda"
+    generator = torch.cuda.default_generators[device.index] if is_gpu else torch.default_generator
+    with EXCLUSIVE:
+        before = generator.get_state()
+        try:
+            yield generator.manual_seed(seed)
+        finally:
+            generator.set_state(before)

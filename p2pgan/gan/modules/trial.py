@@ -1,0 +1,273 @@
+"""Trial runs, by which a user's modules tell what they take, what they make and how they behave."""
+
+import inspect
+import math
+import warnings
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+from p2pgan.errors import ConfigError
+from p2pgan.gan.modules.adapters import DiscriminatorForm, GeneratorForm, Sigmoids, heads
+from p2pgan.gan.modules.layer import ModuleLayer, Traits
+from p2pgan.gan.modules.model import Model
+from p2pgan.gan.modules.state import copied, seeded, tensors_of
+from p2pgan.user_code import blamed, defined_at
+
+BATCH: Final = 8
+"""Of a trial; groups of mini-batch statistics divide it."""
+
+CHANNELS: Final = (1, 3)
+
+LATENT_NAMES: Final = ("latent", "latent_dim", "latent_size", "z_dim", "nz", "noise_dim")
+"""Attributes in which generators usually keep the size of their latent."""
+
+KEEP_RANGE: Final = (
+    *("View", "UnsafeView", "Reshape", "Squeeze", "Unsqueeze", "Select", "Slice", "Permute"),
+    *("Transpose", "Clone", "Alias", "ToCopy", "Mean", "AvgPool", "AdaptiveAvgPool", "Upsample"),
+)
+"""Beginnings of autograd's names for steps after which a probability still is one."""
+
+Shape = tuple[int, ...]
+
+
+def noise(*shape: int) -> Tensor:
+    """Inputs of a trial, the same every time."""
+    return torch.from_numpy(np.random.default_rng(0).uniform(-1, 1, shape).astype(np.float32))
+
+
+def forms(model: Model, place: str) -> tuple[GeneratorForm, DiscriminatorForm]:
+    """What both modules take and make. They are run, and their buffers change.
+
+    Raises:
+        ConfigError: naming file and line, if they are no generator and discriminator of images.
+    """
+    generator, made = _generator(model, _place_of(model.generator, place))
+    flat = (math.prod(made),)
+    shapes = list(dict.fromkeys([made, generator.image_shape, flat]))
+    at = _place_of(model.discriminator, place)
+    return generator, _discriminator(model, shapes, at, is_unit=generator.is_unit)
+
+
+def _generator(model: Model, at: str) -> tuple[GeneratorForm, Shape]:
+    """With the shape in which the module makes an image."""
+    names, required = _arguments(model.generator)
+    if required > 1 and not model.classes:
+        hint = "if the second is a label, say how many: `p2pgan.Model(G, D, classes=10)`"
+        raise _error("a generator of latents alone", f"`forward({', '.join(names)})`", at, hint)
+    is_label = names[1:2] in (["y"], ["c"], ["label"], ["labels"], ["classes"])
+    labels = model.classes if required > 1 or is_label else 0
+    hint = "say the size or shape of a latent: `p2pgan.Model(G, D, latent=100)`"
+    shapes = _latent_shapes(model, labels)
+    if not shapes:
+        raise _error("a generator whose first layer tells what it takes", "none", at, hint)
+    more = [torch.arange(BATCH) % labels] if labels else []
+    with blamed(f"a generator that takes latents of {shapes[0]}", at, hint):
+        shape, made, _ = _first_that_runs(model.generator, shapes, *more)
+    if not isinstance(made, Tensor) or made.shape[:1] != (BATCH,):
+        raise _error(f"a generator that makes {BATCH} images of {BATCH} latents", _told(made), at)
+    own = tuple(made.shape[1:])
+    form = GeneratorForm(
+        latent_shape=shape,
+        labels=labels,
+        image_shape=_image_shape(own, model.image_shape, at),
+        is_unit=_ends_with(made, "Sigmoid"),
+    )
+    return form, own
+
+
+def _latent_shapes(model: Model, labels: int) -> list[Shape]:
+    """What a generator may take, the most likely first."""
+    if isinstance(model.latent, Sequence):
+        return [tuple(model.latent)]
+    parts = list(model.generator.modules())
+    layers = [part for part in parts if isinstance(part, nn.Linear | nn.modules.conv._ConvNd)]
+    widths = [
+        part.in_features if isinstance(part, nn.Linear) else part.in_channels for part in layers
+    ]
+    codes = [0, labels, *(part.embedding_dim for part in parts if isinstance(part, nn.Embedding))]
+    said = [getattr(model.generator, name, None) for name in LATENT_NAMES]
+    guessed = [*said, *(width - code for width in widths for code in codes)]
+    sizes = [n for n in ([model.latent] if model.latent else guessed) if type(n) is int and n > 0]
+    return [shape for size in dict.fromkeys(sizes) for shape in ((size,), (size, 1, 1))]
+
+
+def _image_shape(made: Shape, said: Sequence[int] | None, at: str) -> tuple[int, int, int]:
+    """Images may be flat or lack their one channel; axes in another order are never reshaped."""
+    values = math.prod(made)
+    if said is not None:
+        possible = [tuple(said)]
+    elif len(made) == 1:
+        possible = [(c, *[math.isqrt(values // c)] * 2) for c in CHANNELS]
+    else:
+        possible = [(c, *made[-2:]) for c in CHANNELS if made]
+    for channels, height, width in possible:
+        is_laid_out = len(made) == 1 or made[-2:] == (height, width)
+        if is_laid_out and channels * height * width == values:
+            return channels, height, width
+    wanted = "(channels, height, width), with 1 or 3 channels" if said is None else tuple(said)
+    hint = "flat images that are not square need `p2pgan.Model(G, D, image_shape=(1, 6, 10))`"
+    is_open = said is None and len(made) == 1
+    raise _error(
+        f"a generator of images of {wanted}", f"one of {made}", at, hint if is_open else ""
+    )
+
+
+def _discriminator(
+    model: Model, shapes: Sequence[Shape], at: str, *, is_unit: bool
+) -> DiscriminatorForm:
+    names, required = _arguments(model.discriminator)
+    if required > 1:
+        hint = "with classes it has an output for each, and is not told the label (ACGAN)"
+        raise _error("a discriminator of images alone", f"`forward({', '.join(names)})`", at, hint)
+    with blamed(f"a discriminator that takes the generator's images of {shapes[0]}", at):
+        shape, made, sigmoids = _first_that_runs(model.discriminator, shapes)
+    parts = heads(made)
+    if not parts or not all(isinstance(p, Tensor) and p.shape[:1] == (BATCH,) for p in parts):
+        raise _error(f"a discriminator with outputs for each of {BATCH} images", _told(made), at)
+    outputs = sum(part.numel() for part in parts) // BATCH
+    if outputs != 1 + model.classes:
+        wanted = f"1 + {model.classes} outputs" if model.classes else "one output"
+        hint = f"if the others are classes: `p2pgan.Model(G, D, classes={outputs - 1})`; of "
+        hint = f"{hint}patches, return the mean" if outputs > 1 else "real or not, then each class"
+        raise _error(f"a discriminator with {wanted} for an image", f"{outputs}", at, hint)
+    if len(parts) > 1 and parts[0].numel() != BATCH:
+        raise _error("whether an image is real as the first output", _told(made), at)
+    steps = [result.grad_fn for result in sigmoids]
+    last = _last_step(parts[0])
+    if last is None or _ends_with(parts[0], "Softmax", "LogSoftmax"):
+        got = "one without a gradient" if last is None else "a softmax"
+        raise _error("a logit or its sigmoid as the discriminator's first output", got, at)
+    return DiscriminatorForm(
+        input_shape=shape,
+        is_unit=is_unit,
+        sigmoid=steps.index(last) if last in steps else None,
+        has_softmax=_ends_with(parts[-1], "Softmax"),
+    )
+
+
+def _first_that_runs(
+    module: nn.Module, shapes: Sequence[Shape], *more: Tensor
+) -> tuple[Shape, Any, list[Tensor]]:
+    """The first shape of inputs that a module takes, with its outputs and those of its sigmoids.
+
+    Raises:
+        Exception: if there is none, that of the try in which most of its parts have run.
+    """
+    failures: list[tuple[int, Exception]] = []
+    done: list[nn.Module] = []
+    hooks = [m.register_forward_hook(lambda m, *_: done.append(m)) for m in module.modules()]
+    try:
+        for shape in shapes:
+            done.clear()
+            try:
+                with Sigmoids() as sigmoids:
+                    made = module(noise(BATCH, *shape).requires_grad_().clone(), *more)
+                return shape, made, sigmoids.results
+            except Exception as error:  # noqa: BLE001 - one of them is raised below
+                failures.append((len(done), error))
+    finally:
+        for hook in hooks:
+            hook.remove()
+    raise max(failures, key=lambda failure: failure[0])[1]
+
+
+def _arguments(module: nn.Module) -> tuple[list[str], int]:
+    """Names of the positional arguments of `forward`, and how many have no default."""
+    every = inspect.signature(module.forward).parameters.values()
+    named = [p for p in every if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
+    return [p.name for p in named], sum(p.default is p.empty for p in named)
+
+
+def _last_step(output: Tensor) -> Any:
+    """The node of autograd that decides the range of an output."""
+    step = output.grad_fn
+    while step is not None and step.name().startswith(KEEP_RANGE):
+        step = step.next_functions[0][0]
+    return step
+
+
+def _ends_with(output: Tensor, *names: str) -> bool:
+    step = _last_step(output)
+    return step is not None and step.name().startswith(names)
+
+
+def _place_of(module: nn.Module, place: str) -> str:
+    is_torch = type(module).forward.__module__.startswith("torch.")
+    return place if is_torch else defined_at(type(module).forward) or place
+
+
+def _told(made: object) -> str:
+    return ", ".join(
+        f"a tensor of {tuple(p.shape)}" if isinstance(p, Tensor) else f"`{type(p).__name__}`"
+        for p in heads(made) or [made]
+    )
+
+
+def _error(expected: str, got: str, at: str, hint: str = "") -> ConfigError:
+    return ConfigError(expected=expected, got=got, at=at, hint=hint)
+
+
+def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
+    """The layer of a module, with the traits that it shows on inputs of that shape.
+
+    Raises:
+        ConfigError: if it cannot be trained with a node's tensors in the place of its own.
+    """
+    layer, x = ModuleLayer(module, place), noise(2, BATCH, *shape)
+    if layer.apply(_of_two(layer), x, training=True).requires_grad:
+        hint = "a lambda, a global or a plain list holds some; `nn.ModuleList` registers layers"
+        raise _error(
+            "a module whose copy has all its parameters", "one that uses others", place, hint
+        )
+    is_random, is_coupled = _draws_and_couples(layer, x[0])
+    looped = _results(layer, x)
+    is_stateful = not all(map(torch.equal, _of_two(layer), looped))
+    traits = Traits(is_random=is_random, couples_samples=is_coupled or is_stateful)
+    batched = replace(layer, traits=replace(traits, is_batched=True))
+    # vmap warns of functions that it loops over itself.
+    with suppress(ConfigError), warnings.catch_warnings(action="error"):
+        results = _results(batched, x)
+        if is_random or all(map(_is_near, results, looped)):
+            return batched
+    return replace(layer, traits=traits)
+
+
+def _of_two(layer: ModuleLayer) -> list[Tensor]:
+    """The module's tensors as those of two nodes."""
+    own = zip(tensors_of(layer.module, layer.entries), layer.slots(), strict=True)
+    return [torch.stack([t.detach().float().reshape(slot.shape)] * 2) for t, slot in own]
+
+
+def _results(layer: ModuleLayer, x: Tensor) -> list[Tensor]:
+    """Tensors after a pass forth and back, and its outputs."""
+    tensors = _of_two(layer)
+    y, pullback = layer.vjp(tensors, x)
+    pullback(noise(*y.shape), inputs=True, parameters=True)
+    return [*tensors, y]
+
+
+def _is_near(one: Tensor, other: Tensor) -> bool:
+    return torch.allclose(one, other, rtol=1e-3, atol=1e-4)
+
+
+def _draws_and_couples(layer: ModuleLayer, x: Tensor) -> tuple[bool, bool]:
+    """Whether a module draws random numbers, and whether other samples change the first's output.
+
+    Weights are shaken first: one that begins at 0 hides what its branch does.
+    """
+    shaken = copied(layer.module).requires_grad_(False)
+    for weight in tensors_of(shaken, layer.entries[: layer.trained]):
+        weight.add_(noise(weight.numel()).view(weight.shape), alpha=0.01)
+    outputs = []
+    for inputs in (x.clone(), torch.cat([x[:1], x[:1] + x[1:] / 100])):
+        with seeded(0) as generator, blamed("a module that runs", layer.place):
+            before = generator.get_state()
+            outputs.append(copied(shaken)(inputs)[0])
+            draws = not torch.equal(generator.get_state(), before)
+    return draws, not torch.equal(*outputs)
