@@ -10,7 +10,7 @@ import typer
 
 from p2pgan.cli.options import Sources, with_sources
 from p2pgan.cli.terminal import ended_by_interrupt
-from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.errors import ConfigError, DataError, unknown_name
 
 if TYPE_CHECKING:
     from p2pgan.config.run import RunConfig
@@ -137,6 +137,13 @@ class Wish(NamedTuple):
             return self
         return self._replace(id=only_owner(Path(config.keys)))
 
+    def resumed(self, directory: "RunDirectory") -> "Wish":
+        """The same, with the id of the only node that has a log there, if nobody has said one."""
+        logs = [log for log in directory.event_files() if log != directory.events]
+        if self.id is not None or len(logs) != 1:
+            return self
+        return self._replace(id=logs[0].parent.name)
+
     def local(self, config: "RunConfig") -> "RunConfig":
         """The configuration with what this node has for itself."""
         from msgspec.structs import replace
@@ -164,8 +171,11 @@ def _check_places(address: str | None, advertised: str | None, member: str | Non
 
 
 def _say(line: str) -> None:
-    """For whoever has started the node."""
+    """For whoever has started the node; to systemd, each line is a sign of life."""
+    from p2pgan.daemon.watchers import Notifier
+
     typer.echo(line, err=True)
+    Notifier(os.environ).starting()
 
 
 def _plan(sources: Sources, wish: Wish) -> "tuple[NodePlan, Experiment]":
@@ -173,7 +183,6 @@ def _plan(sources: Sources, wish: Wish) -> "tuple[NodePlan, Experiment]":
     from p2pgan.cli.options import data_dir
     from p2pgan.daemon import directory as directories
     from p2pgan.daemon import process
-    from p2pgan.data.private_store import remember
     from p2pgan.node import roles
     from p2pgan.run.prepare import prepare
     from p2pgan.types import COORDINATOR
@@ -182,6 +191,7 @@ def _plan(sources: Sources, wish: Wish) -> "tuple[NodePlan, Experiment]":
     wish = wish.named(config)
     there = _run_there(sources, wish) if wish.resume else None
     if there is not None:
+        wish = wish.resumed(there)
         config = wish.local(directories.resumed_config(there, sources.given()))
         config = _with_known_data(config, there, wish.id)
         wish = wish._replace(run=wish.run or directories.name_of(there), out=there.path)
@@ -206,7 +216,7 @@ def _plan(sources: Sources, wish: Wish) -> "tuple[NodePlan, Experiment]":
     path = wish.out or Path("runs") / name
     directory = directories.share_directory(experiment, path, name, node, resume=wish.resume)
     if data is not None:
-        remember(directory.path, node, data)
+        _remember(directory.path, node, data)
     plan = process.NodePlan(
         config=experiment.config,
         node=node,
@@ -236,6 +246,16 @@ def _run_there(sources: Sources, wish: Wish) -> "RunDirectory | None":
         directory = RunDirectory(wish.out or Path("runs") / str(wish.run))
         return directory if directory.run_toml.is_file() else None
     return find_run(Path("runs"), wish.id, sources.given())
+
+
+def _remember(run: Path, node: str, data: str) -> None:
+    """Takes note of where the images lie; a disk that refuses is no reason to stop."""
+    from p2pgan.data.private_store import remember
+
+    try:
+        remember(run, node, data)
+    except DataError as error:
+        _say(f"`--resume`, `score` and `export` will need `--data`: {error}")
 
 
 def _with_known_data(
@@ -299,8 +319,7 @@ def _joining(sources: Sources, member: str, wish: Wish) -> "tuple[NodePlan, Expe
     """A node that comes to a run that is under way."""
     from p2pgan.cli.options import data_dir
     from p2pgan.daemon import joining, process
-    from p2pgan.daemon.directory import join_directory
-    from p2pgan.data.private_store import remember
+    from p2pgan.daemon.directory import join_directory, resumed_config
     from p2pgan.run.prepare import prepare, with_worker
 
     if wish.role is not Role.auto or wish.run is not None:
@@ -315,16 +334,22 @@ def _joining(sources: Sources, member: str, wish: Wish) -> "tuple[NodePlan, Expe
     _warn_of_own_settings(sources.given())
     wish = wish.named(sources.config())
     charter = joining.ask(member, keys=_keys_to_join(sources.config(), wish))
-    new = joining.newcomer(charter, wish.id)
     directory = joining.own_folder(wish.out, charter)
-    config = wish.local(sources.config((joining.settings_of(charter), f"the run at {member}")))
+    layers = [(joining.settings_of(charter), f"the run at {member}")]
+    if wish.resume:
+        wish = wish.resumed(directory)
+        if own := joining.own_settings(directory):
+            resumed_config(directory, {"site": sources.given().get("site", {})})  # or refused
+            layers.append((own, str(directory.run_toml)))
+    new = joining.newcomer(charter, wish.id)
+    config = wish.local(sources.config(*layers))
     config = _with_known_data(config, directory, new.node)
     experiment = prepare(joining.settle(config, directory, new, member), data_dir(), _say)
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
     join_directory(experiment, directory, charter.run, new.node, resume=wish.resume)
     if config.data is not None:
-        remember(directory.path, new.node, config.data)
+        _remember(directory.path, new.node, config.data)
     plan = process.NodePlan(
         config=experiment.config,
         node=new.node,

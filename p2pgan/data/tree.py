@@ -49,6 +49,11 @@ class Found:
     others: tuple[str, ...] = ()
     """Its subfolders but those of its part and its class."""
 
+    @property
+    def stored(self) -> tuple[str, ...]:
+        """`inside` as a cache has it."""
+        return tuple(map(as_text, self.inside))
+
 
 @dataclass(frozen=True)
 class Tree:
@@ -118,6 +123,8 @@ def _collect(
                 stat = entry.stat()
                 stamp = (stat.st_size, stat.st_mtime_ns, stat.st_ino)
                 files.append(Found((*inside, entry.name), stamp))
+            elif not suffix and entry.is_symlink() and not os.path.exists(entry.path):
+                others[f"link that leads nowhere, `{'/'.join((*inside, entry.name))}`"] += 1
             else:
                 others[DICOM if _is_dicom(folder / entry.name, suffix) else suffix] += 1
     except OSError as error:
@@ -170,14 +177,19 @@ def classified(tree: Tree, agreed: Sequence[str] = ()) -> Tree:
     if not tops:
         return replace(tree, files=tuple(files))
     _check_one_folder(tree.root, tops, files)
-    spelled = _spellings(tree.root, sorted(tops))
+    spelled = spellings(tree.root, sorted(tops))
     files = [replace(file, label=spelled[file.others[0]], others=file.others[1:]) for file in files]
     return replace(tree, files=tuple(files))
 
 
 def plain(name: str) -> str:
     """A name in the one form in which its accents count: file systems differ in it."""
-    return unicodedata.normalize("NFC", name)
+    return unicodedata.normalize("NFC", as_text(name))
+
+
+def as_text(name: str) -> str:
+    """A file's name as it can be stored and shown: bytes that are no UTF-8 are spelled out."""
+    return name.encode(errors="surrogateescape").decode(errors="backslashreplace")
 
 
 def loose(name: str) -> str:
@@ -224,7 +236,7 @@ def _check_one_folder(root: Path, tops: set[str], files: Sequence[Found]) -> Non
         )
 
 
-def _spellings(root: Path, tops: Sequence[str]) -> dict[str, str]:
+def spellings(root: Path, tops: Sequence[str]) -> dict[str, str]:
     """The class that each folder stands for; two that differ in their writing alone are refused."""
     first: dict[str, str] = {}
     for top in tops:
@@ -234,7 +246,7 @@ def _spellings(root: Path, tops: Sequence[str]) -> dict[str, str]:
                 expected="classes with names of their own",
                 got=f"`{other}` and `{top}`",
                 at=str(root),
-                hint="if they are one class, put their images together",
+                hint="if they are one class, give them one name",
             )
     return {top: plain(top) for top in tops}
 
@@ -260,11 +272,12 @@ def _named(root: Path, file: Found, names: dict[str, str]) -> Found:
             at=str(root),
         )
     meant = {loose(name): name for name in names.values()}
-    near = [meant[loose(label)] for label in labels if loose(label) in meant]
-    place = root.joinpath(*file.inside[: len(file.inside) - len(file.others)])
+    depth = next((depth for depth, label in enumerate(labels) if loose(label) in meant), 0)
+    near = meant.get(loose(labels[depth]))
+    place = root.joinpath(*file.inside[: len(file.inside) - len(file.others) + depth])
     raise DataError(
         expected=f"subfolders that are named as the classes, {listed}",
-        got=f"`{labels[0]}`",
+        got=f"`{labels[depth]}`",
         at=str(place),
-        hint=f"it means `{near[0]}`? Rename it" if near else nearest(labels[0], names.values()),
+        hint=f"it means `{near}`? Rename it" if near else nearest(labels[0], names.values()),
     )

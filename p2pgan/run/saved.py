@@ -19,7 +19,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.data.catalog import LABELS
 from p2pgan.data.datasets import OWN
 from p2pgan.data.private_store import remembered
-from p2pgan.errors import CheckpointError, RecordError, unknown_name
+from p2pgan.errors import CheckpointError, ConfigError, RecordError, unknown_name
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.latents import image_parts
 from p2pgan.gan.models import Model
@@ -97,7 +97,14 @@ class Run:
 
     @cached_property
     def overlay(self) -> Overlay:
-        return overlay_files.read(self.directory.overlay_json)
+        return overlay_files.read(self._overlay_file)
+
+    @property
+    def _overlay_file(self) -> Path:
+        """That of the run, or on a newcomer's machine the one that it was told of last."""
+        first = self.directory.overlay_json
+        later = () if first.is_file() else self.directory.path.glob(f"nodes/*/{first.name}")
+        return max(later, key=lambda path: path.stat().st_mtime_ns, default=first)
 
     @property
     def saved_nodes(self) -> list[str]:
@@ -225,7 +232,7 @@ class Run:
             raise RecordError(
                 expected="saved networks", got="none", at=str(self.directory.path / "nodes")
             )
-        overlay = str(self.directory.overlay_json)
+        overlay = str(self._overlay_file)
         config = msgspec.structs.replace(self.config, overlay=overlay, nodes=None, score=score)
 
         @cache
@@ -234,7 +241,14 @@ class Run:
 
         def of_node(node: str) -> Experiment:
             if data is None and config.dataset == OWN:
-                return of_images(remembered(self.directory.path, node))
+                if (place := remembered(self.directory.path, node)) is None:
+                    raise ConfigError(
+                        expected=f"images to score the generator of `{node}` against",
+                        got="none on this machine",
+                        at="--data",
+                        hint="such as `--data ./scans`; `p2pgan logs summary` has the run's scores",
+                    )
+                return of_images(place)
             return of_images(data)
 
         return of_node

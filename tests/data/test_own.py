@@ -1,6 +1,8 @@
 """A node's own images: what is read, how they are cut, and what is kept."""
 
+import os
 import shutil
+import sys
 from pathlib import Path
 
 import numpy as np
@@ -30,6 +32,12 @@ def scans(tmp_path: Path) -> Path:
 
 def read(path: Path, wanted: Wanted = WANTED, store: Path | None = None) -> Own:
     return read_own(path, wanted, store=store, say=lambda line: None)
+
+
+def told(path: Path, wanted: Wanted = WANTED, store: Path | None = None) -> str:
+    lines: list[str] = []
+    read_own(path, wanted, store=store, say=lines.append)
+    return "\n".join(lines)
 
 
 def greys(images: np.ndarray) -> set[int]:
@@ -163,3 +171,84 @@ def test_images_beside_the_folders_of_nodes_are_refused(scans: Path) -> None:
     paint(scans.parent / "0.png", 0)
     with pytest.raises(DataError, match=r"`0\.png` beside them"):
         read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
+
+
+@pytest.mark.filterwarnings("ignore::UserWarning")
+def test_a_stack_that_is_cut_off_is_a_damaged_image(scans: Path) -> None:
+    page, stack = Image.new("L", (8, 8), 250), scans / "covid" / "stack.tif"
+    page.save(stack, save_all=True, append_images=[page, page])
+    whole = stack.read_bytes()
+    for size in range(0, len(whole) // 2, 16):
+        stack.write_bytes(whole[:size])
+        assert f"left out: {stack}: a damaged one" in told(scans)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems refuse such names")
+def test_names_in_another_encoding_are_read(scans: Path) -> None:
+    paint(scans / "covid" / os.fsdecode(b"M\xfcller_1.png"), 250)
+    for _ in range(2):
+        wanted = Wanted(shape=(1, 8, 8), together="name:_")
+        assert "`covid` 21" in told(scans, wanted, scans.parent / "store")
+
+
+@pytest.mark.parametrize("name", ["Covid", "cövid"])
+def test_sites_that_write_a_class_in_two_ways_are_refused(scans: Path, name: str) -> None:
+    shutil.copytree(scans / "covid", scans.parent / "other" / name)
+    with pytest.raises(DataError, match=f"names of their own, got .*`{name}`"):
+        read_sites(scans.parent, WANTED, store=None, say=lambda line: None)
+
+
+def test_the_folder_to_rename_is_that_of_the_class(tmp_path: Path) -> None:
+    paint(tmp_path / "p7" / "Covid" / "0.png", 0)
+    with pytest.raises(DataError, match=r"got `Covid` - at .*p7.Covid .*it means `covid`"):
+        read(tmp_path, Wanted(shape=(1, 8, 8), classes=("covid",)))
+
+
+def test_a_class_on_a_disk_that_is_gone_is_named(scans: Path) -> None:
+    (scans / "flu").symlink_to(scans.parent / "unmounted")
+    assert "link that leads nowhere, `flu`" in told(scans)
+
+
+def test_withdrawn_images_leave_the_cache_though_the_start_fails(scans: Path) -> None:
+    store = scans.parent / "store"
+    read(scans, store=store)
+    assert list(store.rglob("*.images"))
+    for image in list(scans.rglob("*.png")):
+        image.unlink()
+    with pytest.raises(DataError, match="got none"):
+        read(scans, store=store)
+    assert not list(store.rglob("*.images"))
+
+
+def test_one_stack_is_enough(tmp_path: Path) -> None:
+    slices = [Image.new("L", (8, 8), grey) for grey in range(10)]
+    slices[0].save(tmp_path / "0.tif", save_all=True, append_images=slices[1:])
+    data = read(tmp_path).dataset
+    assert len(data.images) + len(data.test_images) == 10
+
+
+@pytest.mark.parametrize("together", ["folder", "name:_"])
+def test_a_rule_that_keeps_nothing_together_is_told_of(scans: Path, together: str) -> None:
+    assert "no images that belong" in told(scans, Wanted(shape=(1, 8, 8), together=together))
+    assert "warning" not in told(scans)
+
+
+def test_a_patient_in_both_given_parts_is_told_of(tmp_path: Path) -> None:
+    for grey, name in enumerate(("train/a_0", "train/b_0", "val/b_1", "val/c_0")):
+        paint(tmp_path / f"{name}.png", grey)
+    assert "divide 1 of the groups" in told(tmp_path, Wanted(shape=(1, 8, 8), together="name:_"))
+
+
+def test_groups_of_arrays_that_are_not_heeded_are_told_of(scans: Path) -> None:
+    path = scans.parent / "scans.npz"
+    np.savez(path, images=read(scans).dataset.images[:20], patients=np.arange(20) // 2)
+    assert "stay together only with" in told(path)
+    assert "warning" not in told(path, Wanted(shape=(1, 8, 8), together="folder"))
+
+
+def test_another_share_counts_for_images_that_were_read_before(scans: Path) -> None:
+    store, more = scans.parent / "store", Wanted(shape=(1, 8, 8), test_share=0.4)
+    read(scans, store=store)
+    assert "chosen anew" in told(scans, more, store)
+    kept, fresh = (read(scans, more, each).dataset for each in (store, None))
+    assert greys(kept.test_images) == greys(fresh.test_images)
