@@ -22,6 +22,7 @@ from typing import Literal
 import torch
 
 from p2pgan.gan.models import Model
+from p2pgan.gan.modules.state import EXCLUSIVE
 
 # --------------------------------------------------------------------------------------------------
 # How precisely a GPU multiplies.
@@ -29,6 +30,10 @@ from p2pgan.gan.models import Model
 Precision = Literal["float32", "tf32"]
 
 _SWITCH = {"float32": "ieee", "tf32": "tf32"}
+
+_entered: list[list[str]] = []
+"""The switches as each `products_in` has found them. Threads leave in any order, and the last one
+restores what the first has found."""
 
 
 @contextmanager
@@ -38,15 +43,20 @@ def products_in(precision: Precision) -> Iterator[None]:
     They belong to the whole process. Left alone, PyTorch multiplies in float32 and convolves in
     TF32; we round nothing unless asked to.
     """
+    if not torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
+        yield  # no tensor is on a GPU
+        return
     switches = (torch.backends.cuda.matmul, torch.backends.cudnn.conv)  # type: ignore[attr-defined]
-    before = [switch.fp32_precision for switch in switches]
-    for switch in switches:
-        switch.fp32_precision = _SWITCH[precision]
+    with EXCLUSIVE:
+        _entered.append([switch.fp32_precision for switch in switches])
+        for switch in switches:
+            switch.fp32_precision = _SWITCH[precision]
     try:
         yield
     finally:
-        for switch, value in zip(switches, before, strict=True):
-            switch.fp32_precision = value
+        with EXCLUSIVE:
+            for switch, value in zip(switches, _entered.pop(), strict=True):
+                switch.fp32_precision = value
 
 
 BYTES_PER_PARAMETER = 12
