@@ -7,7 +7,7 @@ in the cache. There is no exchange.
 """
 
 import itertools
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import torch
 from torch import Tensor, nn
@@ -68,11 +68,13 @@ def _module(layer: Layer, *, is_image: bool) -> nn.Module:
 class PlainNode:
     """One node: two modules, two optimisers, its images `(M, C, H, W)` in [-1, 1]."""
 
-    def __init__(self, model: Model, images: Tensor, batch: int) -> None:
+    def __init__(
+        self, model: Model, images: Tensor, batch: int, modules: Sequence[nn.Module] = ()
+    ) -> None:
         defaults = TrainConfig()
         betas = (defaults.beta1, defaults.beta2)
         self._images, self._shape = images, (batch, model.latent)
-        self._g, self._d = module(model.generator), module(model.discriminator)
+        self._g, self._d = modules or map(module, model.networks.values())
         self._weights_g = list(self._g.parameters())
         rate = model.learning_rate
         self._adam_g = torch.optim.Adam(self._weights_g, rate, betas, fused=True)

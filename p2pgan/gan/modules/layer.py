@@ -7,14 +7,14 @@ Shape letters: N nodes, B batch.
 """
 
 import zlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 from typing import Final
 
 import torch
 from torch import Tensor, nn
-from torch.func import functional_call, vmap
+from torch.func import functional_call
 
 from p2pgan.gan.layers import Layer, Pullback, Slot
 from p2pgan.gan.modules.state import EXCLUSIVE, Entry, copied, entries_of, seeded, tensors_of
@@ -117,7 +117,7 @@ class ModuleLayer(Layer):
     ) -> Tensor:
         """The outputs; in training, buffers are brought up to date."""
         call = partial(self._call, self._pattern(x.device, training))
-        run = vmap(call, randomness="different") if batched else call
+        run = partial(_vmapped, call) if batched else call
         alone = seeded(self.seed(tensors, x), x.device) if self.is_random else EXCLUSIVE
         with alone, blamed("a module that runs", self.place):
             y, *buffers = run(x, *tensors)
@@ -163,6 +163,19 @@ class ModuleLayer(Layer):
     @cached_property
     def _patterns(self) -> dict[tuple[torch.device, bool], nn.Module]:
         return {}
+
+
+def _vmapped(call: Callable[..., Sequence[Tensor]], *inputs: Tensor) -> list[Tensor]:
+    """`torch.func.vmap(call, randomness="different")(*inputs)` without its walks over nested
+    arguments, which take a quarter of a small network's time. If a PyTorch lacks these functions,
+    the trial fails and nodes take the loop."""
+    functorch, nodes = torch._C._functorch, len(inputs[0])
+    level = functorch._vmap_increment_nesting(nodes, "different")
+    try:
+        outputs = call(*(functorch._add_batch_dim(x, 0, level) for x in inputs))
+        return [functorch._remove_batch_dim(y, level, nodes, 0) for y in outputs]
+    finally:
+        functorch._vmap_decrement_nesting()
 
 
 def _recordable(tensor: Tensor) -> Tensor:

@@ -17,7 +17,7 @@ from p2pgan.gan.modules.adapters import Adapter, DiscriminatorAdapter, Generator
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.outline import outline
-from p2pgan.gan.modules.state import copied, entries_of, seeded, tensors_of
+from p2pgan.gan.modules.state import copied, entries_of, seeded, tensors_of, values_of
 from p2pgan.gan.networks import Init, Network
 from p2pgan.types import Net
 from p2pgan.user_code import Brought, blamed, own_name
@@ -47,7 +47,7 @@ class ModuleNetwork(Network):
             raise ConfigError(
                 expected="modules of the same shapes at every call", got="others", at=layer.place
             )
-        return torch.cat([t.detach().float().flatten() for t in tensors_of(module, layer.entries)])
+        return torch.cat([values.flatten() for values in values_of(module, layer.entries)])
 
     def with_weights(self, vector_P: Tensor) -> nn.Module:
         """A copy of the module with a node's weights, on the CPU, ready to be used."""

@@ -20,7 +20,8 @@ Module = TypeVar("Module", bound=nn.Module)
 CPU: Final = torch.device("cpu")
 
 EXCLUSIVE: Final = threading.RLock()
-"""Held while a module runs with a node's tensors or seed: nodes may be threads of one process."""
+"""Held while shared state is a node's, such as a module or the global generator: nodes may be
+threads of one process."""
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(
@@ -43,10 +44,24 @@ class Entry:
 
     @property
     def slot(self) -> Slot:
-        return Slot(self.shape or (1,), self.role)
+        return Slot(self.shape[::-1] if self.is_transposed else self.shape or (1,), self.role)
+
+    @property
+    def is_transposed(self) -> bool:
+        """Trained matrices lie as `(inputs, outputs)`, as those of built-in layers do: batched
+        products are faster so, and their gradients need no copy."""
+        return len(self.shape) == 2 and self.role == "weight"
+
+    def for_vector(self, tensor: Tensor) -> Tensor:
+        """A tensor of the module's as one node's values of the slot."""
+        return (
+            (tensor.mT if self.is_transposed else tensor).detach().float().reshape(self.slot.shape)
+        )
 
     def for_module(self, values: Tensor) -> Tensor:
         """One node's values of the slot, in the module's shape, type and memory format."""
+        if self.is_transposed:
+            return values.mT
         if not self.shape:
             values = values.view(())
         if self.role == "integer":  # a mean of whole numbers is none
@@ -97,6 +112,11 @@ def tensors_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
     """The module's own tensor of each entry."""
     places = (entry.names[0].rpartition(".") for entry in entries)
     return [getattr(module.get_submodule(owner), name) for owner, _, name in places]
+
+
+def values_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
+    """The same as a vector holds them."""
+    return list(map(Entry.for_vector, entries, tensors_of(module, entries)))
 
 
 def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> Module:

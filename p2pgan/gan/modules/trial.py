@@ -16,7 +16,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.adapters import DiscriminatorForm, GeneratorForm, Sigmoids, heads
 from p2pgan.gan.modules.layer import ModuleLayer, Traits
 from p2pgan.gan.modules.model import Model
-from p2pgan.gan.modules.state import copied, seeded, tensors_of
+from p2pgan.gan.modules.state import copied, seeded, tensors_of, values_of
 from p2pgan.user_code import blamed, defined_at
 
 BATCH: Final = 8
@@ -240,8 +240,7 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
 
 def _of_two(layer: ModuleLayer) -> list[Tensor]:
     """The module's tensors as those of two nodes."""
-    own = zip(tensors_of(layer.module, layer.entries), layer.slots(), strict=True)
-    return [torch.stack([t.detach().float().reshape(slot.shape)] * 2) for t, slot in own]
+    return [torch.stack([values] * 2) for values in values_of(layer.module, layer.entries)]
 
 
 def _results(layer: ModuleLayer, x: Tensor) -> list[Tensor]:

@@ -7,6 +7,13 @@ from torch import nn
 from torch.nn import functional
 from torch.nn.utils import parametrizations
 
+from p2pgan.gan.modules.pair import pair_of
+from p2pgan.user_code import Brought
+
+
+def pair(value):
+    return pair_of(Brought(value, "", "here"))
+
 
 def generator(*middle):
     first, last = nn.Linear(6, 12), nn.Linear(12, 64)

@@ -14,7 +14,7 @@ from p2pgan.gan.cohort import game_of
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.modules.pair import pair_of
-from p2pgan.gan.modules.state import copied, entries_of, seeded, tensors_of
+from p2pgan.gan.modules.state import Entry, copied, entries_of, seeded, tensors_of, values_of
 from p2pgan.gan.players import Adam, Player
 from p2pgan.user_code import Brought
 from tests.gan.modules.pairs import PAIRS, around, discriminator, generator
@@ -92,8 +92,12 @@ def drawn(make, nodes, iterations=ITERATIONS):
 
 def assert_same(found, modules, node):
     for (vectors, gradients), module in zip(found, modules, strict=True):
-        tensors = tensors_of(module, entries_of(module))
-        expected = flat(torch.zeros(t.shape) if t.grad is None else t.grad for t in tensors)
+        entries = entries_of(module)
+        tensors = values_of(module, entries)
+        own = [
+            torch.zeros(t.shape) if t.grad is None else t.grad for t in tensors_of(module, entries)
+        ]
+        expected = flat(map(Entry.for_vector, entries, own))
         size = len(expected)
         torch.testing.assert_close(gradients[node, :size], expected, atol=1e-5, rtol=0)
         torch.testing.assert_close(vectors[node, :size], flat(tensors), atol=1e-5, rtol=0)
@@ -164,7 +168,7 @@ def test_the_users_modules_stay_as_they_are():
 def test_each_images_gradient_has_the_length_that_autograd_finds():
     (g, d), real, _ = drawn(lambda: (generator(), discriminator(nn.LayerNorm(12))), 1)
     network = pair_of(Brought((g, d), "", "here")).discriminator
-    tensors = network.views(flat(d.parameters())[None])
+    tensors = network.views(flat(values_of(d, entries_of(d)))[None])
     with torch.inference_mode():
         found = network.layers[0].squared_lengths(tensors, real[0], torch.ones(1, BATCH, 1))
     own = [flat(torch.autograd.grad(d(x[None]), [*d.parameters()])) for x in real[0, 0]]
