@@ -7,6 +7,10 @@ from typing import Annotated, Any, Literal
 import typer
 
 from p2pgan.cli.dashboard import KeysOption, mirror_of
+from p2pgan.cli.options import Sources
+from p2pgan.cli.results import ModelOption
+from p2pgan.config.toml import keys_without_code
+from p2pgan.errors import ConfigError
 from p2pgan.inspect.exchanges import By, Nets, What
 from p2pgan.types import Net
 
@@ -385,6 +389,14 @@ def replay(
         str | None, typer.Option(metavar="ID", help="Only this node; else all with a tape.")
     ] = None,
     as_json: AsJson = False,
+    model: ModelOption = None,
+    algorithm: Annotated[
+        str | None, typer.Option(metavar="FILE.py:NAME", help="The same for its algorithm.")
+    ] = None,
+    code: Annotated[
+        list[str] | None,
+        typer.Option("--set", metavar="KEY=FILE.py:NAME", help="The same for a loss or a rule."),
+    ] = None,
 ) -> None:
     """Tell machines once more what they were told, and check that they answer the same.
 
@@ -397,6 +409,11 @@ def replay(
     from p2pgan.record.rundir import RunDirectory
 
     directory = RunDirectory.open(run)
+    given = Sources({"model": model, "algorithm": algorithm}, assignments=code or ()).given()
+    if settings := keys_without_code(given):
+        raise ConfigError(
+            expected="your copies of the run's code alone", got=f"`{settings[0]}`", at="options"
+        )
     if directory.read_run_toml().get(RUN_TABLE, {}).get("clock") == "virtual":
         from p2pgan.cli.virtual import check_replay
 

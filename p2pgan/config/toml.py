@@ -101,6 +101,19 @@ def own_code(config: RunConfig) -> dict[str, str]:
     return {key: name for key, name in names.items() if is_own(name)}
 
 
+def keys_without_code(tables: Mapping[str, Any]) -> list[str]:
+    """The keys of nested settings whose values are no code of a user's."""
+    return [key for key, value in flat(tables).items() if not (key in CODE_KEYS and is_own(value))]
+
+
+def without_code(config: RunConfig) -> RunConfig:
+    """The configuration with defaults for a user's algorithm, rules and loss, on which neither
+    images nor scores depend."""
+    keys = own_code(config).keys() - {"model"}
+    usual = [nested(key, value_of(RunConfig(), key)) for key in keys]
+    return config_from(merge(to_tables(config), *usual), at="the run's settings")
+
+
 def without_places(config: RunConfig) -> RunConfig:
     """The configuration as other machines may see it where nodes have images of their own: of paths
     the last name alone."""

@@ -17,12 +17,13 @@ from p2pgan.config.toml import (
     read_tables,
     to_toml,
 )
-from p2pgan.errors import ConfigError, RecordError
+from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.saved import Run
 from p2pgan.run.summary import commit, versions
 
 TOLD_KEYS: Final = 3
@@ -193,7 +194,7 @@ def _was_started(directory: RunDirectory, node: str | None) -> bool:
 
 
 def _has(directory: RunDirectory, given: Mapping[str, Any]) -> bool:
-    with suppress(ConfigError):
+    with suppress(ConfigError, CheckpointError):
         resumed_config(directory, given)
         return True
     return False
@@ -210,6 +211,7 @@ def resumed_config(
         has_its_overlay: whether the overlay is that of its `run.toml`, and no other will do.
     Raises:
         ConfigError: if its `run.toml` is not ours, or something else is wanted otherwise.
+        CheckpointError: if other networks of the user's are named, with what differs.
     """
     at = str(directory.run_toml)
     tables = read_settings(directory.run_toml)
@@ -230,6 +232,8 @@ def resumed_config(
             at=f"--resume {directory}",
             hint="leave them out: they are in its `run.toml`",
         )
+    if wanted.model != was.model:
+        Run.open(directory.path, wanted.model)  # refuses own networks that are not the run's
     return wanted
 
 

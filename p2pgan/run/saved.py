@@ -14,7 +14,7 @@ import numpy as np
 from torch import nn
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, read_settings
+from p2pgan.config.toml import config_from, read_settings, without_code
 from p2pgan.config.training import ScoreConfig
 from p2pgan.data.catalog import LABELS
 from p2pgan.data.datasets import OWN
@@ -233,7 +233,9 @@ class Run:
                 expected="saved networks", got="none", at=str(self.directory.path / "nodes")
             )
         overlay = str(self._overlay_file)
-        config = msgspec.structs.replace(self.config, overlay=overlay, nodes=None, score=score)
+        config = msgspec.structs.replace(
+            without_code(self.config), overlay=overlay, nodes=None, score=score
+        )
 
         @cache
         def of_images(place: str | None) -> Experiment:

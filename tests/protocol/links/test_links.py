@@ -12,7 +12,7 @@ from p2pgan.protocol.links.links import (
     check_hello,
     check_welcome,
 )
-from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, Welcome
+from p2pgan.protocol.messages import MAX_TEXT_CHARS, PROTOCOL_VERSION, Hello, Welcome
 
 US = Identity(node="A", run="run", architecture="same", boot="our boot")
 
@@ -108,3 +108,20 @@ def test_a_neighbor_is_waited_for_until_vectors_go_both_ways(
 ) -> None:
     """Else a node would train alone while its neighbors still try to reach it."""
     assert Link(peer="B", outward=outward, route=route, left=left).is_settled == is_settled
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "said"),
+    [
+        (("a", "b", "c"), ("a", "x", "y"), "`A` has `b`"),
+        (("a",), ("a", "b"), "`A` has `nothing more`"),
+        (("é\n" * 999,) * 9999, (), "`A` has `\\xe9\\n"),
+        ((), ("a",), "built-in"),
+    ],
+)
+def test_a_refusal_names_the_first_line_in_which_networks_differ(ours, theirs, said):
+    us, link = replace(US, outline=ours), Link(peer="B")
+    assert check_hello(hello(outline=us.outline_hashes), us, link) is None
+    refusal = check_hello(hello(outline=replace(US, outline=theirs).outline_hashes), us, link)
+    assert said in refusal.text
+    assert len(refusal.text) <= MAX_TEXT_CHARS

@@ -1,0 +1,124 @@
+"""The page about one's own networks, run as it stands, and its file in every kind of run."""
+
+import json
+import os
+import re
+import runpy
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import torch
+from typer.testing import CliRunner
+
+from p2pgan.cli.app import app
+from p2pgan.gan.models import OWN_MODELS
+from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.run.saved import Run
+
+PAGE = (Path(__file__).parents[2] / "docs/guides/own-networks.md").read_text("utf-8")
+FILE = re.search(r"```python\n(.*?)```", PAGE, re.DOTALL)[1]
+BRIEF = "-n 3 -i 4 --exchange-every 2 --set score.samples=20 --out run"
+MODEL = "--model nets.py:pair"
+
+
+@pytest.fixture(autouse=True)
+def in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("nets.py").write_text(FILE)
+    Path("other.py").write_text(FILE.replace("0.2", "0.1"))
+
+
+def p2pgan(command):
+    """A command in a process that has loaded no networks yet."""
+    OWN_MODELS._values.clear()
+    return CliRunner().invoke(app, shlex.split(command))
+
+
+def done(command):
+    result = p2pgan(command)
+    assert result.exit_code == 0, (result.output, result.exception)
+    return result.stdout
+
+
+def simulate(options=""):
+    return json.loads(done(f"simulate {MODEL} {BRIEF} --no-pictures --json {options}"))
+
+
+def test_the_commands_of_the_page():
+    assert len(FILE.splitlines()) <= 15
+    for command in re.findall(r"^\$ p2pgan (.+)$", PAGE, re.MULTILINE):
+        done(command)
+    run, z = Run.open(Path("runs/mine"), "nets.py:pair"), torch.randn(5, 16)
+    trained = run.module(json.loads(Path("mine.json").read_text())["node"])
+    torch.testing.assert_close(torch.export.load("mine.pt2").module()(z).flatten(1), trained(z))
+    generator, _ = runpy.run_path("nets.py")["pair"]()
+    exec(done(f"export runs/mine {MODEL} --out nets.safetensors"), {"generator": generator})
+    torch.testing.assert_close(generator.eval()(z), trained(z))
+    assert Path("nets.py").read_text() == FILE
+    assert not [p for p in Path("runs").rglob("*.*") if b"nets.py" in p.read_bytes()]
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        *(f"--algorithm {name}" for name in ALGORITHMS),
+        "--final agree --set train.loss=wgan-gp --set train.ema=0.9",
+        "--set codec.format=int8 --set codec.factored=true --set exchange.moments=travel",
+    ],
+)
+def test_every_algorithm_trains_them(options):
+    assert simulate(options)["scores"]["fid"]["mean"] > 0
+
+
+def test_a_run_in_virtual_time_is_played_again_with_its_file():
+    simulate("--clock virtual")
+    assert "your own copy of the networks" in str(p2pgan("logs replay run").exception)
+    assert "the same" in done(f"logs replay run {MODEL}")
+    done(f"simulate --replay run {MODEL} --out again")
+
+
+def test_a_stored_run_says_which_networks_it_needs_and_how_others_differ():
+    name = simulate()["model"]
+    done("logs summary run")
+    done("logs report run")
+    assert name in str(p2pgan("score run").exception)
+    assert name in str(p2pgan("score run --model mlp-digits").exception)
+    said = str(p2pgan("score run --model other.py:pair").exception)
+    assert re.search(r"slope=0.2\)`, got .*slope=0.1\)` - at other.py:4", said)
+    Path("renamed.py").write_text(FILE.replace("pair", "mine"))
+    done("score run --model renamed.py:mine")
+
+
+def test_code_that_a_file_of_settings_names_is_never_run():
+    name, settings = simulate("--clock virtual")["model"], Path("run/run.toml")
+    Path("theirs.py").write_text(f"open('ran', 'w').close()\n{FILE}")
+    settings.write_text(settings.read_text().replace(name, "theirs.py:pair"))
+    for command in (
+        *("score run", "sample run --out x.png", "export run --out x.pt2", "logs replay run"),
+        *("simulate --config run/run.toml", "compare --config run/run.toml --out grid"),
+        "node start --resume --out run --id 0",
+    ):
+        assert "is never loaded" in str(p2pgan(command).exception), command
+    assert not Path("ran").exists()
+
+
+def test_images_of_another_shape_are_told_with_file_and_line():
+    Path("nets.py").write_text(FILE.replace("8 * 8", "9 * 9"))
+    assert re.search(r"\(1, 9, 9\) - at nets.py:4", str(p2pgan(f"simulate {MODEL}").exception))
+
+
+@pytest.mark.slow
+def test_daemons_train_them_and_go_on_with_the_same_alone():
+    subprocess.run(
+        [sys.executable, "-m", "p2pgan", *shlex.split(f"up {MODEL} {BRIEF}")],
+        env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])},
+        check=True,
+    )
+    assert Run.open(Path("run"), "nets.py:pair").checkpoint("2").iterations == 4
+    assert "vector_mixed" in "".join(log.read_text() for log in Path("run").rglob("events.jsonl"))
+    resume = "node start --resume --out run --id 0"
+    assert "own-pair-" in str(p2pgan(resume).exception)
+    assert "slope=0.1" in str(p2pgan(f"{resume} --model other.py:pair").exception)
