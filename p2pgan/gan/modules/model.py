@@ -1,0 +1,59 @@
+"""What a user says of a pair of modules: `p2pgan.Model`."""
+
+import math
+from dataclasses import KW_ONLY, dataclass
+
+from torch import nn
+
+from p2pgan.errors import ConfigError
+from p2pgan.user_code import caller
+
+
+@dataclass(frozen=True)
+class Model:
+    """A generator and a discriminator, with what a trial run cannot find out about them.
+
+    The modules are copied, and stay as they are.
+
+    >>> generator = nn.Sequential(nn.Linear(16, 6 * 10), nn.Tanh())
+    >>> Model(generator, nn.Linear(6 * 10, 1), image_shape=(1, 6, 10)).image_shape
+    (1, 6, 10)
+    """
+
+    generator: nn.Module
+    """Maps latents, or latents and labels, to images in [-1, 1]; in [0, 1] after a sigmoid."""
+    discriminator: nn.Module
+    """Maps images to a logit each, or a probability after a sigmoid; class outputs may follow."""
+    _: KW_ONLY
+    latent: int | tuple[int, ...] | None = None
+    """Size or shape of one latent; `None`: what the generator's first layer takes."""
+    image_shape: tuple[int, int, int] | None = None
+    """Channels, height and width; `None`: what the generator makes, a square if that is flat."""
+    classes: int = 0
+    """Class outputs of the discriminator."""
+    batch_size: int = 32
+    """Images per step, unless the run's settings say."""
+    learning_rate: float = 2e-4
+    """Adam's step size of both, unless the run's settings say."""
+
+    def __post_init__(self) -> None:
+        latent, shape, rate = self.latent, self.image_shape, self.learning_rate
+        is_latent = latent is None or _are_sizes(latent) or _are_sizes([latent])
+        is_image = shape is None or (_are_sizes(shape) and len(shape) == 3 and shape[0] in (1, 3))
+        for name, is_right, expected in (
+            ("generator", isinstance(self.generator, nn.Module), "an `nn.Module`"),
+            ("discriminator", isinstance(self.discriminator, nn.Module), "an `nn.Module`"),
+            ("latent", is_latent, "a size or a shape"),
+            ("image_shape", is_image, "(channels, height, width), with 1 or 3 channels"),
+            ("classes", self.classes == 0 or _are_sizes([self.classes]), "their number"),
+            ("batch_size", _are_sizes([self.batch_size]), "a whole number above 0"),
+            ("learning_rate", isinstance(rate, int | float) and 0 < rate < math.inf, "above 0"),
+        ):
+            if not is_right:
+                at = f"{caller() or 'Model'}: {name}"
+                raise ConfigError(expected=expected, got=f"`{getattr(self, name)}`", at=at)
+
+
+def _are_sizes(values: object) -> bool:
+    sizes = values if isinstance(values, tuple | list) else ()
+    return bool(sizes) and all(type(size) is int and size > 0 for size in sizes)
