@@ -13,10 +13,11 @@ from urllib.parse import urlsplit
 import msgspec
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import LOCAL_KEYS, tables_of
+from p2pgan.config.toml import LOCAL_KEYS, read_settings, tables_of
 from p2pgan.daemon.doctor import reach
 from p2pgan.daemon.network.conversation import conversation
 from p2pgan.daemon.network.keys import Keyring
+from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay import nodelink
@@ -128,7 +129,21 @@ def any_name() -> str:
 def settings_of(charter: Charter) -> dict[str, Any]:
     """The settings that all nodes of the run share, as tables."""
     tables = tables_of(charter.config, "the run's settings")
-    return {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
+    common = {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
+    score = tables.get("score")
+    if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:
+        common["score"] = {"scorer": score["scorer"]}  # the handshake refuses any other
+    return common
+
+
+def own_settings(directory: RunDirectory) -> dict[str, Any]:
+    """What a newcomer had for itself at its first start, as tables; nothing where the directory is
+    that of other nodes as well."""
+    is_own = not directory.overlay_json.exists() and len(directory.event_files()) == 1
+    if not is_own or not directory.run_toml.is_file():
+        return {}
+    kept = set(LOCAL_KEYS) - {"keys", "overlay"}
+    return {key: value for key, value in read_settings(directory.run_toml).items() if key in kept}
 
 
 def settle(

@@ -23,7 +23,7 @@ from p2pgan.data.fitting import Fitted, Say, fitted, fitted_arrays, tests_first
 from p2pgan.data.image_cache import forget_withdrawn, private, private_folder, shape_name
 from p2pgan.data.image_file import SUFFIXES
 from p2pgan.data.published import MissingDataError, published_in, read_published
-from p2pgan.data.tree import Found, Tree, classified, images_below, plain
+from p2pgan.data.tree import Found, Tree, classified, images_below, plain, spellings
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import made_whole, natural
 
@@ -69,6 +69,7 @@ class _Parts(msgspec.Struct):
     together: str
     tests: list[bytes]
     training: list[bytes]
+    test_share: float = Wanted.test_share
 
 
 def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own:
@@ -121,19 +122,26 @@ def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
         parts, passed_over = read_arrays(path)
         if passed_over:
             say(f"passed over: {', '.join(sorted(passed_over))}")
+        if wanted.together == "none" and any(part.groups for part in parts):
+            say('warning: its groups stay together only with `site.together = "folder"`')
         return _fitted_parts(path, parts, wanted)
     if published := published_in(path):
         return _fitted_parts(path, _published_parts(*published), wanted)
-    tree = classified(images_below(path), wanted.classes)
-    if tree.passed_over:
-        say(tree.passed_over_text)
-    if len(tree.files) < IMAGES_MIN:
-        raise _too_few(path, len(tree.files), tree)
+    tree = images_below(path)
     cache = None if kept is None else kept / shape_name(wanted.shape)
-    if cache is not None:
-        forget_withdrawn(cache, {file.inside: file.stamp for file in tree.files})
-    found = fitted(tree, wanted.shape, cache, say)
+    try:
+        tree = classified(tree, wanted.classes)
+        if tree.passed_over:
+            say(tree.passed_over_text)
+        if not tree.files:
+            raise _too_few(path, 0, tree)
+        found = fitted(tree, wanted.shape, cache, say)
+    finally:
+        if kept is not None:
+            forget_withdrawn(kept, {file.stored: file.stamp for file in tree.files})
     _check_damaged(path, tree, found, say)
+    if len(found.files) < IMAGES_MIN:
+        raise _too_few(path, len(found.files), tree)
     return found
 
 
@@ -174,6 +182,8 @@ def _fitted_parts(path: Path, parts: Sequence[ArrayPart], wanted: Wanted) -> Fit
                     at = f"{path}, where an array `classes` may name the labels"
                     raise unknown_name(DataError, "an agreed class", label, wanted.classes, at)
         parts = [replace(part, labels=[names[plain(a)] for a in part.labels]) for part in parts]
+    else:
+        parts = [replace(part, labels=[plain(a) for a in part.labels]) for part in parts]
     return fitted_arrays(parts, wanted.shape)
 
 
@@ -188,13 +198,16 @@ def read_sites(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> d
         store: as for `read_own`.
         say: as for `read_own`; each line begins with the node's name.
     Raises:
-        DataError: as `read_own`, or if there are no nodes.
+        DataError: as `read_own`, if there are no nodes, or they write a class in two ways.
     """
     sites = {
         node: read_own(place, wanted, store=store, say=_named(node, say))
         for node, place in site_places(path)
     }
-    return sites if wanted.classes else _with_all_classes(sites)
+    if wanted.classes:
+        return sites
+    spellings(path, sorted({name for own in sites.values() for name in own.classes}))
+    return _with_all_classes(sites)
 
 
 def site_places(path: Path) -> list[tuple[str, Path]]:
@@ -221,19 +234,28 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
 
 def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.ndarray:
     """Which images are for tests: those that the folder names so, or by their content."""
+    groups = [_group(file, wanted.together) for file in found.files]
+    sizes = Counter(filter(None, groups))
+    if wanted.together != "none" and max(sizes.values(), default=0) < 2:
+        say(f"warning: `site.together = {wanted.together}` finds no images that belong together")
     if all(file.is_test is not None for file in found.files):
         is_test = np.array([file.is_test for file in found.files], dtype=bool)
         tests = {found.digests[place] for place in np.flatnonzero(is_test).tolist()}
         training = np.flatnonzero(~is_test).tolist()
         if copies := sum(found.digests[place] in tests for place in training):
             say(f"{copies:,} of the images to train on are among those for tests as well")
+        tested = Counter(group for group, each in zip(groups, is_test, strict=True) if each)
+        if both := sorted(group for group, count in tested.items() if count < sizes[group]):
+            say(
+                f"warning: the given parts divide {len(both):,} of the groups that "
+                f"`site.together` names, such as `{both[0]}`"
+            )
         return is_test
-    groups = [_group(file, wanted.together) for file in found.files]
     origins = list(map(Origin, found.keys, found.digests, groups))
-    known = {} if ledger is None else _known(ledger, wanted.together)
+    known = {} if ledger is None else _known(ledger, wanted, say)
     is_test = chosen_for_tests(origins, wanted.test_share, known)
     if ledger is not None:
-        parts = _Parts(wanted.together, [], [])
+        parts = _Parts(wanted.together, [], [], wanted.test_share)
         for key, each in zip(found.keys, is_test.tolist(), strict=True):
             (parts.tests if each else parts.training).append(key)
         try:
@@ -244,12 +266,13 @@ def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.nda
     return is_test
 
 
-def _known(ledger: Path, together: str) -> dict[bytes, bool]:
-    """Which images were for tests at the last start; nothing is known if others stayed together."""
+def _known(ledger: Path, wanted: Wanted, say: Say) -> dict[bytes, bool]:
+    """Which images were for tests at the last start; nothing is known if it had other settings."""
     with suppress(OSError, msgspec.DecodeError):
         parts = msgspec.msgpack.decode(ledger.read_bytes(), type=_Parts)
-        if parts.together == together:
+        if (parts.together, parts.test_share) == (wanted.together, wanted.test_share):
             return dict.fromkeys(parts.training, False) | dict.fromkeys(parts.tests, True)
+        say("test images are chosen anew: `site` had other settings at the last start")
     return {}
 
 
