@@ -20,6 +20,7 @@ MOVED: Final = {
     "daemon.process": "daemon.directory",
     "checks": "run.checks",
     "cli.doctor": "cli.machine",
+    "cli.grid_progress": "library.grid_progress",
     "cli.interrupts": "cli.terminal",
     "cli.keys": "cli.machine",
     "cli.lines": "cli.terminal",

@@ -8,21 +8,17 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan.cli.options import Layer, Sources, toml_value, with_sources
-from p2pgan.cli.recipes import RecipeArgument, recipe_named, usual_nodes
+from p2pgan.cli.options import Sources, toml_value, with_sources
+from p2pgan.cli.recipes import RecipeArgument, recipe_named
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
+from p2pgan.library.grids import DEFAULTS as DEFAULTS
+from p2pgan.library.grids import SEEDS_MAX as SEEDS_MAX
+from p2pgan.library.grids import GivenAxes, base_of, grid_from
 
 if TYPE_CHECKING:
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import Grid
-    from p2pgan.comparison.recipes import Recipe
-
-DEFAULTS: Layer = ({"score": {"final_samples": 10_000}}, "defaults of compare")
-"""FID falls with the number of samples; comparisons deserve as many as are usual."""
-
-SEEDS_MAX = 1000
-"""More are more likely a seed than a number of seeds."""
 
 
 @with_sources("algorithm", "nodes")
@@ -34,7 +30,7 @@ def compare(
         str | None,
         typer.Option(
             metavar="A,B,…",
-            help="Algorithms, or variants of the recipe.  "
+            help="Algorithms, your own as FILE.py:NAME, or variants of the recipe.  "
             "[default: standalone,fl-gan,gossip,gossip-ind,centralised]",
         ),
     ] = None,
@@ -86,7 +82,7 @@ def compare(
     if draw_only:
         _check_nothing_said(sources, axes)
     else:
-        base, usual = _wanted(sources, named, directory)
+        base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes)
         if left_out := without_a_run(grid):
             typer.echo(left_out, err=True)
@@ -123,84 +119,16 @@ def _check_nothing_said(sources: Sources, axes: Axes) -> None:
         )
 
 
-def _wanted(
-    sources: Sources, named: "Recipe | None", directory: "ComparisonDirectory"
-) -> "tuple[RunConfig, Grid | None]":
-    """The base settings, and the axes that hold where nobody says others; `None`: nobody does.
-
-    A comparison that is there is extended as it is, if nothing but axes and the use of the machine
-    is said.
-
-    Raises:
-        P2PGanError: for what cannot be read.
-    """
-    from p2pgan.comparison.directory import decides_runs
-    from p2pgan.comparison.grid import AXES, grid_there
-
-    given = sources.given()
-    is_more = any(decides_runs(key) for key in _keys_of(given) if key not in AXES)
-    if named is not None or sources.file is not None or is_more or not directory.is_there:
-        layers = (DEFAULTS, *([] if named is None else [(named.settings, named.at)]))
-        return sources.config(*layers), None if named is None else named.grid
-    manifest = directory.read()
-    there = grid_there(manifest)
-    first = {"seed": there.seeds[0]} if there.seeds else {}
-    layer = {**manifest.base, **first}, str(directory.compare_toml)
-    return sources.config(layer), there
-
-
-def _keys_of(tables: Mapping[str, Any], above: str = "") -> list[str]:
-    """Keys of nested tables, with a dot: `train.loss`."""
-    found: list[str] = []
-    for key, value in tables.items():
-        if isinstance(value, Mapping):
-            found += _keys_of(value, f"{above}{key}.")
-        else:
-            found.append(above + key)
-    return found
-
-
 def grid_of(base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: Axes) -> "Grid":
-    """The axes: from their options, else from what is said for a single run, else as is usual.
+    """As `grid_from`, of options as they are typed.
 
-    Args:
-        base: the configuration.
-        given: the part of it that somebody said.
-        named: the axes of a recipe, or of the comparison that is there.
-        axes: the options.
     Raises:
         ConfigError: for a list that cannot be read.
     """
-    from p2pgan.comparison.grid import Grid
-
     algorithms, nodes, seeds, vary = axes
-    usual = named or Grid()
-    chosen, sizes, all_seeds = usual.algorithms, usual.nodes, usual.seeds
-    if algorithms is not None:
-        chosen = tuple(_parts(algorithms, ",", "--algorithms"))
-    elif "algorithm" in given:
-        chosen = (base.algorithm,)
-    if nodes is not None:
-        sizes = tuple(_whole(text) for text in _parts(nodes, ",", "--nodes"))
-    elif "nodes" in given:
-        sizes = (base.nodes or 1,)
-    elif named is None:
-        sizes = (usual_nodes(base),)
-    if seeds is not None or "seed" in given:
-        all_seeds = tuple(base.seed + number for number in range(seeds or len(all_seeds)))
-    kept = {key: values for key, values in usual.vary.items() if not _is_given(given, key)}
-    return Grid(
-        algorithms=chosen,
-        nodes=sizes,
-        seeds=all_seeds,
-        vary=kept | _all_varied(vary),
-        variants=usual.variants,
-    )
-
-
-def _is_given(given: Mapping[str, Any], key: str) -> bool:
-    table, _, below = key.rpartition(".")
-    return below in (given.get(table, {}) if table else given)
+    names = None if algorithms is None else _parts(algorithms, ",", "--algorithms")
+    sizes = None if nodes is None else [_whole(text) for text in _parts(nodes, ",", "--nodes")]
+    return grid_from(base, given, named, GivenAxes(names, sizes, seeds, _all_varied(vary)))
 
 
 def _all_varied(vary: Sequence[str]) -> dict[str, tuple[Any, ...]]:
@@ -242,10 +170,10 @@ def _whole(text: str) -> int:
 
 def _train(base: RunConfig, grid: "Grid", directory: "ComparisonDirectory") -> bool:
     """Runs what is missing, telling about it on stderr; whether it was interrupted."""
-    from p2pgan.cli.grid_progress import grid_progress
     from p2pgan.cli.options import data_dir
     from p2pgan.cli.simulate import place_from
     from p2pgan.comparison.play import compare as run
+    from p2pgan.library.grid_progress import grid_progress
 
     if place_from(os.environ) is not None:
         raise ConfigError(

@@ -1,16 +1,13 @@
 """Recipes on the command line: the argument that names one, and the list of all."""
 
 import sys
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from p2pgan.cli.options import Layer
-from p2pgan.config.run import RunConfig
-
-if TYPE_CHECKING:
-    from p2pgan.comparison.recipes import Recipe
+from p2pgan.library.recipes import recipe_layers as recipe_layers
+from p2pgan.library.recipes import recipe_named as recipe_named
+from p2pgan.library.recipes import usual_nodes as usual_nodes
 
 RecipeArgument = Annotated[
     str | None,
@@ -20,46 +17,6 @@ RecipeArgument = Annotated[
         help="Named settings, which `--list` of simulate shows, or a file of your own.",
     ),
 ]
-
-
-def recipe_named(name: str | None) -> "Recipe | None":
-    """The recipe that was asked for.
-
-    Raises:
-        ConfigError: if there is none of that name.
-    """
-    # Here, since the rules of algorithms are slow to import, and help must not wait for them.
-    from p2pgan.comparison.recipes import recipe
-
-    return None if name is None else recipe(name)
-
-
-def recipe_layers(name: str | None) -> tuple[Layer, ...]:
-    """The configuration of a recipe, as a layer beneath all others.
-
-    Raises:
-        ConfigError: if there is none of that name.
-    """
-    found = recipe_named(name)
-    return () if found is None else ((found.settings, found.at),)
-
-
-def usual_nodes(config: RunConfig) -> int:
-    """As many as a single run has: those of the configuration, of its sites, or of its overlay.
-
-    Raises:
-        OverlayError, DataError: for an overlay or sites that cannot be read.
-    """
-    kind, _, path = config.dataset.partition(":")
-    if kind == "sites" and config.nodes is None:
-        from p2pgan.data.own import site_places
-
-        return len(site_places(Path(path)))
-    from p2pgan.overlay.resolve import resolve
-    from p2pgan.seeds import EVERYONE, stream
-
-    rng = stream(config.seed, EVERYONE, "overlay")
-    return len(resolve(config.overlay, config.nodes, rng, allow_disconnected=True).nodes)
 
 
 def print_recipes(*, as_json: bool) -> None:

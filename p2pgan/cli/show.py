@@ -2,26 +2,24 @@
 
 import math
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from dataclasses import asdict
-from datetime import timedelta
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from rich.console import Console, RenderableType
-from rich.progress import BarColumn, Progress, TextColumn
+from rich.console import Console
 from rich.table import Table
-from rich.text import Text
 
 from p2pgan.config.scorers import RANDOM, RESNET, WITHOUT_CLASSES
 from p2pgan.inspect.tables import least_share_text, quality_head
-from p2pgan.inspect.text import bytes_text, count_text, printable
+from p2pgan.inspect.text import bytes_text, count_text
+from p2pgan.library.progress import KEPT as KEPT
+from p2pgan.library.progress import STOPPING as STOPPING
+from p2pgan.library.progress import RoundBar as RoundBar
+from p2pgan.library.progress import print_line, split_line
+from p2pgan.library.progress import round_progress as round_progress
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.run.design import DISTANCE
-from p2pgan.run.images import check_small, has_own
 from p2pgan.run.saved import Run
-from p2pgan.sim.lockstep.simulation import Simulation
 
 QUALITY_TITLES = {
     "fid": "FID (lower is better)",
@@ -38,80 +36,11 @@ NEED_CLASSES: Final = ("ms", "classes", "class_kl")
 """Figures that say nothing where the scorer sorts images into no classes."""
 
 
-class RoundBar(Progress):
-    """A bar over the rounds, and below it where the time went."""
-
-    def __init__(self, console: Console, head: str = "") -> None:
-        self._costs = ""  # looked at while the bar is made
-        self._head = head
-        super().__init__(
-            TextColumn("{task.description}"),
-            BarColumn(bar_width=None),  # as wide as the rest leaves
-            TextColumn("{task.fields[figures]}"),
-            console=console,
-            expand=True,
-            disable=not console.is_terminal,
-        )
-        self._rounds = self.add_task(f"{head}preparing, first round", total=None, figures="")
-
-    def get_renderables(self) -> Iterator[RenderableType]:
-        yield from super().get_renderables()
-        if self._costs:
-            yield Text(self._costs, no_wrap=True, overflow="ellipsis")
-
-    def show(self, simulation: Simulation) -> None:
-        """How far the simulation is, how fast, how good, and when it will end."""
-        done, experiment = simulation.round, simulation.experiment
-        speed = simulation.iterations * experiment.round_nodes / max(simulation.busy_s, 1e-9)
-        costs = asdict(simulation.costs)
-        left_s = sum(costs.values()) / done * (experiment.rounds - done)
-        figures = [f"{speed:,.0f} node-iterations/s", f"{timedelta(seconds=round(left_s))} left"]
-        if scores := simulation.scores:
-            fid = sum(score.fid for score in scores) / len(scores)
-            ms = sum(score.ms for score in scores) / len(scores)
-            has_ms = experiment.scorer_name not in WITHOUT_CLASSES
-            figures.insert(0, f"FID {fid:.1f}{f'  MS {ms:.2f}' if has_ms else ''}")
-        self._costs = _split_line(costs)
-        self.update(
-            self._rounds,
-            description=f"{self._head}round {done}/{experiment.rounds}",
-            completed=done,
-            total=experiment.rounds,
-            figures="  ".join(figures),
-        )
-
-
-STOPPING = "Stopping after this round; Ctrl-C again stops at once."
-KEPT = "A simulation cannot go on later; what it has so far is saved."
 APART: Final = 0.6
 """Below this ratio of FIDs, of images of all nodes together to those of each, nodes differ much: it
 is 0.5 with one class each and averages, and above 0.9 with equal shards."""
 FOR_UNEVEN: Final = ("gossip-swap", "gossip-samples")
 """Algorithms that bring nodes beyond their own shards, without a coordinator."""
-
-
-@contextmanager
-def round_progress() -> Iterator[tuple[Callable[[Simulation], None], Callable[[], None]]]:
-    """A bar over the rounds of a simulation, if stderr is a terminal; first, what is wrong with
-    shards that are images of a node's own.
-
-    Yields what is to be told after every round, and at an interrupt that waits for one.
-    """
-    console = Console(stderr=True)
-
-    def on_interrupt() -> None:
-        console.print(f"{STOPPING}\n{KEPT}")
-
-    def on_round(simulation: Simulation) -> None:
-        experiment = simulation.experiment
-        if simulation.round == 1 and has_own(experiment.config):
-            check_small(
-                experiment.config, experiment.shards, lambda line: _print_line(console, line)
-            )
-        bar.show(simulation)
-
-    with RoundBar(console) as bar:
-        yield on_round, on_interrupt
 
 
 def print_results(
@@ -124,7 +53,7 @@ def print_results(
         return
     console = Console()
     for line in _settings_lines(summary):
-        _print_line(console, line)
+        print_line(console, line)
     console.print()
     if summary["scores"]:
         console.print(_scores_table(summary))
@@ -136,13 +65,13 @@ def print_results(
             *_scorer_lines(summary),
             *_final_lines(summary),
         ):
-            _print_line(console, line)
+            print_line(console, line)
     else:
-        _print_line(console, "not scored: the run ended before the first scores were due")
+        print_line(console, "not scored: the run ended before the first scores were due")
     if summary["quality"]:
         _print_quality(console, summary["quality"], summary["scorer"])
     for line in _privacy_lines(summary):
-        _print_line(console, line)
+        print_line(console, line)
     console.print()
     for line in (
         *_cost_lines(summary),
@@ -150,12 +79,7 @@ def print_results(
         "",
         *(str(_shown(p)) for p in (*drawn, directory.summary)),
     ):
-        _print_line(console, line)
-
-
-def _print_line(console: Console, line: str) -> None:
-    """Plainly: names and paths are neither taken for markup nor wrapped."""
-    console.print(printable(line), soft_wrap=True, highlight=False, markup=False)
+        print_line(console, line)
 
 
 def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
@@ -177,13 +101,13 @@ def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
 
 def _print_quality(console: Console, quality: Mapping[str, Any], scorer: str) -> None:
     console.print()
-    _print_line(console, quality_head(quality))
+    print_line(console, quality_head(quality))
     console.print()
     told = {name: title for name, title in QUALITY_TITLES.items() if says(name, scorer)}
     console.print(_spread_table(told, quality, quality["real"], "{:.3f}"))
     shares = [least_share_text(quality)] if says("classes", scorer) else []
     for line in (*shares, *_together_lines(quality.get("together"), scorer)):
-        _print_line(console, line)
+        print_line(console, line)
 
 
 def says(figure: str, scorer: str) -> bool:
@@ -313,7 +237,7 @@ def _cost_lines(summary: Mapping[str, Any]) -> list[str]:
         f"consensus distance {distances or 'not measured'}"
     )
     took = f"{speed['wall_s']:.1f} s, {speed['node_iterations_per_s']:.0f} node-iterations/s"
-    return [sent, took, *([_split_line(speed)] if "train_s" in speed else [])]
+    return [sent, took, *([split_line(speed)] if "train_s" in speed else [])]
 
 
 def _virtual_lines(summary: Mapping[str, Any]) -> list[str]:
@@ -331,17 +255,6 @@ def _virtual_lines(summary: Mapping[str, Any]) -> list[str]:
         f"{count_text(told['survivors'], 'node')} ended in good order"
     )
     return [length, trouble]
-
-
-def _split_line(costs: Mapping[str, float]) -> str:
-    """Where the time went, of `p2pgan.run.summary.Costs` as in `summary.json`."""
-    names = {
-        "train_s": "training",
-        "exchange_s": "exchanges",
-        "score_s": "scores",
-        "log_s": "log and checkpoints",
-    }
-    return ", ".join(f"{name} {costs[key]:.1f} s" for key, name in names.items())
 
 
 def _shown(path: Path) -> Path:

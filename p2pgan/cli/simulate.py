@@ -13,8 +13,8 @@ from p2pgan.cli.options import Sources, with_sources
 from p2pgan.cli.recipes import RecipeArgument, print_recipes, recipe_layers
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, merge, nested
-from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
+from p2pgan.library.sources import check_clock
 
 if TYPE_CHECKING:
     from p2pgan.sim.parallel.ranks import Place
@@ -118,12 +118,7 @@ def simulate(
 
 def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:
     """With what `--train` says, which only virtual time can do."""
-    if clock != "virtual" and config.virtual != VirtualConfig():
-        raise ConfigError(
-            expected="`--clock virtual`, which `[virtual]` is about",
-            got=f"`--clock {clock}`",
-            at="--clock",
-        )
+    check_clock(config, clock)
     if train is None:
         return config
     if clock != "virtual":

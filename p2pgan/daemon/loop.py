@@ -75,6 +75,11 @@ class NodeLoop:
         self._records_lost: Callable[[], int] = lambda: 0
         self._librarian: Librarian | None = None
 
+    @property
+    def addresses(self) -> tuple[str, str]:
+        """Where the node listens to peers, and where to its owner."""
+        return self._transport.address, self._transport.control
+
     def provide(
         self,
         snapshot: Mapping[Net, bytes],

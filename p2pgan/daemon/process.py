@@ -7,7 +7,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -82,6 +82,9 @@ Told = TypeVar("Told")
 Say = Callable[[str], None]
 """Shows a line to whoever started the node."""
 
+Steering = Callable[[NodeLoop], AbstractContextManager[None]]
+"""Entered while a node listens and its loop takes wishes."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class NodePlan:
@@ -124,7 +127,11 @@ def check_addresses(
 
 
 def run_node(
-    plan: NodePlan, say: Say, experiment: Experiment | None = None, reached: Reached = unwatched
+    plan: NodePlan,
+    say: Say,
+    experiment: Experiment | None = None,
+    reached: Reached = unwatched,
+    steering: Steering | None = None,
 ) -> int:
     """Runs one node until it is done or stopped; its exit status.
 
@@ -133,6 +140,7 @@ def run_node(
         say: takes lines for people; a terminal that is gone or a full disk does not stop the node.
         experiment: what `plan.config` stands for, if it was prepared already.
         reached: told of the points in saving, in the training thread.
+        steering: what stops the node; `None`: the process's signals.
     Raises:
         P2PGanError: for whatever keeps it from running, or made it fail.
     """
@@ -141,10 +149,12 @@ def run_node(
         is_hub = plan.node == COORDINATOR
         experiment = prepare(plan.config, plan.data_dir, undaunted(say), is_coordinator=is_hub)
     with sole(RunDirectory(plan.directory), plan.node):
-        return _run_alone(plan, undaunted(say), experiment, reached)
+        return _run_alone(plan, undaunted(say), experiment, reached, steering or _signals)
 
 
-def _run_alone(plan: NodePlan, say: Say, experiment: Experiment, reached: Reached) -> int:
+def _run_alone(
+    plan: NodePlan, say: Say, experiment: Experiment, reached: Reached, steering: Steering
+) -> int:
     """Runs a node that no other process is."""
     experiment = with_secret(experiment)
     overlay = overlay_files.read(plan.overlay_file)
@@ -197,7 +207,7 @@ def _run_alone(plan: NodePlan, say: Say, experiment: Experiment, reached: Reache
             for watcher in told:
                 loop.watch(watcher)
             say(_ready_line(plan, transport))
-            with _signals(loop):
+            with steering(loop):
                 ended = loop.run(os.getpid())
     finally:
         _close(trainer, transport, ended)

@@ -95,8 +95,8 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
         return name
 
     classes = beside("", CLASSES)
-    ordered = {name: _in_order(arrays[name], f"`{name}` in {path}") for name in images}
-    ends = {name: _ends(array, f"`{name}` in {path}") for name, array in ordered.items()}
+    ordered = {name: channels_first(arrays[name], f"`{name}` in {path}") for name in images}
+    ends = {name: ends_of(array, f"`{name}` in {path}") for name, array in ordered.items()}
     found = []
     for name, part in zip(images, parts, strict=True):
         labels, groups = beside(part, LABELS), beside(part, GROUPS)
@@ -106,9 +106,9 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
         lowest, highest = float(np.min(alike)), float(np.max(alike))
         found.append(
             ArrayPart(
-                images=_bytes(ordered[name], lowest, highest, f"`{name}` in {path}"),
-                labels=_names(arrays, labels, count, path, classes) if labels else (),
-                groups=_names(arrays, groups, count, path) if groups else (),
+                images=as_bytes(ordered[name], lowest, highest, f"`{name}` in {path}"),
+                labels=label_names(arrays, labels, count, path, classes) if labels else (),
+                groups=label_names(arrays, groups, count, path) if groups else (),
                 is_test=part in TESTS if len(parts) > 1 else None,
             )
         )
@@ -146,7 +146,7 @@ def _arrays(path: Path) -> dict[str, npt.NDArray[Any]]:
         ) from None
 
 
-def _in_order(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:
+def channels_first(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:
     """The images as `[M, C, H, W]`."""
     shape = array.shape
     if array.ndim == 3 and shape[-1] not in CHANNELS:
@@ -162,16 +162,16 @@ def _in_order(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:
     )
 
 
-def _ends(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
+def ends_of(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
     """The lowest and the highest value."""
     if array.dtype.kind not in "buif" or not array.size:
         raise DataError(expected="images of numbers", got=f"{_times(array)} {array.dtype}", at=at)
     return float(array.min()), float(array.max())
 
 
-def _bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
+def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
     """Values of any usual range as `0 … 255`."""
-    offset, white = _range(lowest, highest, is_float=array.dtype.kind == "f", at=at)
+    offset, white = range_of(lowest, highest, is_float=array.dtype.kind == "f", at=at)
     if array.dtype == np.uint8 and white == WHITES[0]:
         return np.ascontiguousarray(array)
     pixels = np.empty(array.shape, dtype=np.uint8)
@@ -182,7 +182,7 @@ def _bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> I
     return pixels
 
 
-def _range(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple[float, float]:
+def range_of(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple[float, float]:
     """What is added to the values, and what is white then."""
     if is_float and -1 <= lowest < 0 and highest <= 1:
         return 1, 2
@@ -202,11 +202,11 @@ def _range(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple[f
     )
 
 
-def _names(
+def label_names(
     arrays: Mapping[str, npt.NDArray[Any]],
     name: str,
     count: int,
-    path: Path,
+    path: Path | str,
     classes: str | None = None,
 ) -> list[str]:
     """The labels or groups in an array, as text; numbers are places in `classes`, if any."""

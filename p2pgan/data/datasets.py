@@ -33,6 +33,9 @@ SITES = "sites"
 OWN = "own"
 """Name of the data set that a node's own images are."""
 
+MEMORY = "memory"
+"""Kind of a data set that a program has handed over (`p2pgan.data.memory`)."""
+
 FOLDER_SHAPE = (3, 128, 128)
 """What images of a folder are made when nobody says: CelebA's size in the thesis."""
 
@@ -112,13 +115,13 @@ def load(
 
 
 def kind_of(name: str) -> str:
-    """The name of a data set without its path: one of `DATASETS`, `folder`, `sites` or `own`.
+    """A data set's name without its path: one of `DATASETS`, `folder`, `sites`, `memory` or `own`.
 
     Raises:
         DataError: if there is none of that name.
     """
     kind, _, path = name.partition(":")
-    if name == OWN or (kind in (FOLDER, SITES) and path):
+    if name == OWN or (kind in (FOLDER, SITES, MEMORY) and path):
         return kind
     if name not in _LOADERS:
         known = (*DATASETS, "folder:PATH", "sites:PATH", OWN)

@@ -85,7 +85,16 @@ def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own
         DataError: if they cannot be read, are too few, or have classes without an agreed name.
     """
     kept = _kept(store, path, say)
-    found = _read(path, wanted, kept, say)
+    return _parted(path, _read(path, wanted, kept, say), wanted, kept, say)
+
+
+def own_of_arrays(parts: Sequence[ArrayPart], wanted: Wanted, at: str, say: Say) -> Own:
+    """As `read_own`, of images in memory, of which nothing is kept; `at` names them in errors."""
+    return _parted(at, _fitted_parts(at, parts, wanted), wanted, None, say)
+
+
+def _parted(path: Path | str, found: Fitted, wanted: Wanted, kept: Path | None, say: Say) -> Own:
+    """Fitted images as a data set."""
     if len(found.files) < IMAGES_MIN:
         raise _too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
@@ -162,7 +171,7 @@ def _published_parts(name: str, folder: Path) -> list[ArrayPart]:
     return [replace(parts[0], is_test=None)] if missing else parts
 
 
-def _fitted_parts(path: Path, parts: Sequence[ArrayPart], wanted: Wanted) -> Fitted:
+def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: Wanted) -> Fitted:
     """Images that were in arrays, with their classes by the agreed names."""
     if wanted.together != "none" and not all(part.groups for part in parts):
         raise DataError(
@@ -207,7 +216,7 @@ def read_sites(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> d
     if wanted.classes:
         return sites
     spellings(path, sorted({name for own in sites.values() for name in own.classes}))
-    return _with_all_classes(sites)
+    return with_all_classes(sites)
 
 
 def site_places(path: Path) -> list[tuple[str, Path]]:
@@ -326,7 +335,7 @@ def _say_found(dataset: Dataset, names: Sequence[str], found: Fitted, say: Say) 
         say(f"the images are dark: nothing is brighter than {brightest} of 255")
 
 
-def _too_few(path: Path, count: int, tree: Tree | None = None) -> DataError:
+def _too_few(path: Path | str, count: int, tree: Tree | None = None) -> DataError:
     kinds = tree.passed_over if tree else Counter[str]()
     hint = "name the file itself" if any(kinds[each] for each in ARRAYS) else ""
     got = f"{count}" if count else "none"
@@ -338,7 +347,7 @@ def _too_few(path: Path, count: int, tree: Tree | None = None) -> DataError:
     )
 
 
-def _not_parted(path: Path, training: int, tests: int) -> DataError:
+def _not_parted(path: Path | str, training: int, tests: int) -> DataError:
     return DataError(
         expected=f"images to train on, and {TEST_MIN} or more for tests",
         got=f"{training} and {tests}",
@@ -356,7 +365,7 @@ def _named(node: str, say: Say) -> Say:
     return lambda line: say(f"{node}: {line}")
 
 
-def _with_all_classes(sites: dict[str, Own]) -> dict[str, Own]:
+def with_all_classes(sites: dict[str, Own]) -> dict[str, Own]:
     """The same, with one list of classes for all who have any."""
     names = tuple(sorted({name for own in sites.values() for name in own.classes}, key=natural))
     result = {}

@@ -22,7 +22,7 @@ from p2pgan.inspect.text import natural
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
+    from matplotlib.figure import Figure, SubFigure
     from matplotlib.lines import Line2D
 
 Pixels = npt.NDArray[np.float64]
@@ -56,14 +56,24 @@ def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> N
     """
     from matplotlib.figure import Figure
 
-    has_distances = any(curve.consensus for curve in curves.values())
-    panels = 3 if has_distances else 2
+    panels = 2 + any(curve.consensus for curve in curves.values())
     figure = Figure(figsize=(4 * panels, 3.9), dpi=DPI, layout="constrained")
-    fid, ms, *rest = figure.subplots(1, panels)
+    draw_curves(figure, curves, title)
+    save(figure, path)
+
+
+def draw_curves(
+    figure: "Figure | SubFigure", curves: Mapping[str, Curves], title: str, *, has_ms: bool = True
+) -> None:
+    """Fills a figure with the panels of `score_curves`; `has_ms`: whether MS gets one."""
+    panels = 1 + has_ms + any(curve.consensus for curve in curves.values())
+    fid, *others = figure.subplots(1, panels, squeeze=False)[0]
+    of_ms, rest = others[:has_ms], others[has_ms:]
     colors = list(itertools.islice(itertools.cycle(COLORS), len(curves)))
     for curve, color in zip(curves.values(), colors, strict=True):
         _band(fid, curve.scores, lambda point: point.fid, color, positive=True)
-        _band(ms, curve.scores, lambda point: point.ms, color)
+        for ms in of_ms:
+            _band(ms, curve.scores, lambda point: point.ms, color)
         for consensus in rest:
             _distance(consensus, curve.consensus, lambda point: point.g, color, "-")
             _distance(consensus, curve.consensus, lambda point: point.d, color, "--")
@@ -72,8 +82,9 @@ def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> N
     times = (point.time_s for curve in curves.values() for point in curve.scores)
     x = "iterations" if all(time_s is None for time_s in times) else "virtual time, s"
     finish(fid, f"FID{on}, lower is better", x=x, log=True)
-    finish(ms, f"MS{on}, higher is better", x=x)
-    from_zero([ms])
+    for ms in of_ms:
+        finish(ms, f"MS{on}, higher is better", x=x)
+        from_zero([ms])
     for consensus in rest:
         finish(consensus, "Consensus distance", x=x)
         from_zero([consensus])
@@ -89,7 +100,6 @@ def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> N
         )
     told = "mean over nodes, and the band from the lowest to the highest"
     figure.suptitle(f"{title}: {told}" if title else told, fontsize=12, x=0.01, ha="left")
-    save(figure, path)
 
 
 def sample_grid(

@@ -13,7 +13,8 @@ import msgspec
 import numpy as np
 
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import OWN, SITES, Dataset, kind_of, load
+from p2pgan.data.datasets import MEMORY, OWN, SITES, Dataset, kind_of, load
+from p2pgan.data.memory import Held, held, is_held
 from p2pgan.data.own import Own, Wanted, read_own, read_sites, site_places
 from p2pgan.data.partition import Indices
 from p2pgan.data.private_store import usual_store
@@ -40,7 +41,7 @@ class RunImages:
     whole: Dataset
     """The same with all its training images, of which `dataset` may have fewer."""
     classes: tuple[str, ...] = ()
-    """Names, by label, where images are a node's own."""
+    """Names, by label, where images are a node's own or in memory."""
     sites: Mapping[str, tuple[Indices, Indices | None]] = field(default_factory=dict)
     """Positions of the training images of each node, and of the test images that only it has."""
 
@@ -48,6 +49,16 @@ class RunImages:
 def has_own(config: RunConfig) -> bool:
     """Whether nodes bring images of their own."""
     return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
+
+
+def held_images(config: RunConfig) -> Held | None:
+    """The images of a run, if a program has handed them over.
+
+    Raises:
+        MissingDataError: if that was another process.
+    """
+    name = config.data or config.dataset.removeprefix(f"{SITES}:")
+    return held(name) if is_held(name) else None
 
 
 def shared_images(config: RunConfig, shape: tuple[int, int, int], data_dir: Path) -> RunImages:
@@ -60,10 +71,16 @@ def shared_images(config: RunConfig, shape: tuple[int, int, int], data_dir: Path
     Raises:
         DataError: if it is not there, damaged, or has fewer images than `images` asks for.
     """
-    dataset = whole = load(config.dataset, data_dir, image_shape=shape, seed=config.seed)
+    classes: tuple[str, ...] = ()
+    if is_held(config.dataset):
+        found = _one_held(config, held(config.dataset), _wanted(config, shape), unheard)
+        whole, classes = replace(found.whole, name=MEMORY), found.classes
+    else:
+        whole = load(config.dataset, data_dir, image_shape=shape, seed=config.seed)
+    dataset = whole
     if config.images is not None:
         dataset = whole.reduced(config.images, stream(config.seed, EVERYONE, "images"))
-    return RunImages(dataset, whole)
+    return RunImages(dataset, whole, classes)
 
 
 def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
@@ -115,12 +132,11 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
         DataError: if they cannot be read.
     """
     check_apart(config)
-    wanted = Wanted(
-        shape=shape,
-        classes=config.classes,
-        together=config.site.together,
-        test_share=config.site.test_share,
-    )
+    wanted = _wanted(config, shape)
+    if (given := held_images(config)) is not None:
+        if config.data is None:
+            return _joined(config, given.read(wanted, say))
+        return _one_held(config, given, wanted, say)
     kind, _, path = config.dataset.partition(":")
     if config.data is not None:
         own = read_own(Path(config.data).expanduser(), wanted, store=usual_store(), say=say)
@@ -135,6 +151,21 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
         at="--data",
         hint="such as `--data ./scans`; only a coordinator needs none",
     )
+
+
+def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> Wanted:
+    return Wanted(
+        shape=shape,
+        classes=config.classes,
+        together=config.site.together,
+        test_share=config.site.test_share,
+    )
+
+
+def _one_held(config: RunConfig, given: Held, wanted: Wanted, say: Say) -> RunImages:
+    (own,) = given.read(wanted, say).values()
+    _check_classes(config, own)
+    return RunImages(own.dataset, own.dataset, own.classes)
 
 
 def _joined(config: RunConfig, sites: Mapping[str, Own]) -> RunImages:
@@ -194,7 +225,8 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
         names = ", ".join(f"`{name}`" for name in images.classes)
         say(f"other nodes are told the names of the classes, so that they have the same: {names}")
     kind, _, path = config.dataset.partition(":")
-    dataset = f"{SITES}:{Path(path).expanduser().absolute()}" if kind == SITES else OWN
+    place = path if is_held(path) else Path(path).expanduser().absolute()
+    dataset = f"{SITES}:{place}" if kind == SITES else OWN
     return msgspec.structs.replace(
         config,
         data=None,
@@ -239,8 +271,9 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
 
 def _check_classes(config: RunConfig, own: Own) -> None:
     if config.train.conditional and not own.classes:
+        labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
         raise ConfigError(
-            expected="a subfolder for each class, with `train.conditional=true`",
+            expected=f"{labels}, with `train.conditional=true`",
             got="images without classes",
             at="--data" if config.data is not None else "--dataset",
         )

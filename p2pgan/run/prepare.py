@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -10,6 +11,7 @@ import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, MissingDataError, kind_of
+from p2pgan.data.memory import Held
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.errors import ConfigError
 from p2pgan.gan.losses import loss
@@ -46,6 +48,7 @@ from p2pgan.run.images import (
     check_small,
     for_scores,
     has_own,
+    held_images,
     named,
     own_images,
     shared_images,
@@ -55,6 +58,9 @@ from p2pgan.run.images import (
 from p2pgan.run.private_data import with_noise
 from p2pgan.run.shared_scores import most_nodes
 from p2pgan.seeds import EVERYONE, stream
+
+BY_SIZE: Final = ("mlp-digits", "mlp-mnist", "cnn-cifar10", "cnn-celeba")
+"""The usual models of images in memory, from small to large."""
 
 
 def prepare(
@@ -73,10 +79,10 @@ def prepare(
     """
     chosen = algorithm(config.algorithm)
     loss(config.train.loss)
-    usual = USUAL_MODEL[OWN if config.data is not None else kind_of(config.dataset)]
-    pair = model(config.model or usual)
+    config = with_model(config)
+    pair = model(config.model or "")
     batch_size = config.batch_size or pair.batch_size
-    config = msgspec.structs.replace(config, model=pair.name, batch_size=batch_size)
+    config = msgspec.structs.replace(config, batch_size=batch_size)
     gather = _from_own if has_own(config) else _from_shared
     if is_coordinator and chosen.has_coordinator:
         gather = _for_coordinator
@@ -119,6 +125,44 @@ def prepare(
     return experiment
 
 
+def with_model(config: RunConfig) -> RunConfig:
+    """The configuration with its model named, and conditional if the generator takes labels.
+
+    Raises:
+        ConfigError: if there is no such model, or a user's is for other images than are in memory.
+    """
+    given = held_images(config)
+    kind = OWN if config.data is not None else kind_of(config.dataset)
+    pair = model(config.model or (USUAL_MODEL[kind] if given is None else _fitting(given)))
+    if given is not None and pair.outline and (others := given.shapes - {pair.image_shape}):
+        raise ConfigError(
+            expected=f"a generator of images of {min(others)}, as in `data`",
+            got=f"one of {pair.image_shape}",
+            at=pair.place,
+            hint="resize the images; `p2pgan.Model(G, D, image_shape=...)` shapes a flat output",
+        )
+    conditional = config.train.conditional or pair.needs_labels
+    train = msgspec.structs.replace(config.train, conditional=conditional)
+    return msgspec.structs.replace(config, model=pair.name, train=train)
+
+
+def _fitting(given: Held) -> str:
+    """The smallest usual model that loses neither colours nor pixels; else the largest."""
+    for name in BY_SIZE if given.shapes else ():
+        channels, side, _ = model(name).image_shape
+        if all(min(c, 3) <= channels and min(h, w) <= side for c, h, w in given.shapes):
+            return name
+    return BY_SIZE[-1]
+
+
+def _numbered_classes(config: RunConfig) -> tuple[str, ...]:
+    """All classes of a user's modules, for a node whose labels are numbers of some of them."""
+    given, pair = held_images(config), model(config.model or "")
+    if config.data is None or given is None or not (pair.outline and config.train.conditional):
+        return ()
+    return tuple(map(str, range(pair.classes))) if given.is_numbered else ()
+
+
 def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> None:
     """Why some nodes share no statistics of their test images, though they would.
 
@@ -154,6 +198,11 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     assert config.batch_size is not None
     pair = model_of(config)
     images = shared_images(config, pair.image_shape, data_dir)
+    if config.train.conditional and images.classes:
+        config = msgspec.structs.replace(config, classes=images.classes)
+        pair = model_of(config)
+    elif config.train.conditional and pair.outline:
+        pair = pair.with_classes(images.dataset.classes)
     check_fits(pair, images.dataset, config, config.batch_size)
     if not chosen.is_pooled:
         check_enough(config, images.dataset, config.batch_size)
@@ -172,7 +221,9 @@ def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) ->
     del data_dir
     batch_size = config.batch_size or 1
     if not config.classes:
-        config = msgspec.structs.replace(config, classes=classes_of(config.overlay))
+        config = msgspec.structs.replace(
+            config, classes=classes_of(config.overlay) or _numbered_classes(config)
+        )
     images = own_images(config, model(config.model or "").image_shape, say)
     if images.sites and config.nodes is None and is_family(config.overlay):
         config = msgspec.structs.replace(config, nodes=len(images.sites))
@@ -190,7 +241,9 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
     shape = model(config.model or "").image_shape
     if has_own(config):
         if not config.classes:
-            config = msgspec.structs.replace(config, classes=classes_of(config.overlay))
+            config = msgspec.structs.replace(
+                config, classes=classes_of(config.overlay) or _numbered_classes(config)
+            )
         images = for_scores(config, shape, say)
         config = msgspec.structs.replace(named(config, images, say), dataset=OWN)
     else:

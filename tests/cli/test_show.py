@@ -10,6 +10,7 @@ from rich.console import Console
 
 from p2pgan.cli import show
 from p2pgan.config.run import RunConfig
+from p2pgan.library import progress
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.summary import Costs
 
@@ -199,7 +200,7 @@ def bar(monkeypatch: pytest.MonkeyPatch, *, is_terminal: bool, width: int = 80) 
     """All that is written on the way to the second of four rounds, line by line."""
     file = io.StringIO()
     console = Console(file=file, force_terminal=is_terminal, width=width, _environ={})
-    monkeypatch.setattr(show, "Console", lambda **_: console)
+    monkeypatch.setattr(progress, "Console", lambda **_: console)
     with show.round_progress() as (on_round, _):
         for round_ in (1, 2):
             standing: Any = Standing(round_, scored=round_ - 1)
@@ -240,7 +241,7 @@ def test_a_site_with_few_images_is_told_of_once(monkeypatch: pytest.MonkeyPatch)
 
 def test_an_interrupt_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     file = io.StringIO()
-    monkeypatch.setattr(show, "Console", lambda **_: Console(file=file, _environ={}))
+    monkeypatch.setattr(progress, "Console", lambda **_: Console(file=file, _environ={}))
     with show.round_progress() as (_, on_interrupt):
         on_interrupt()
     assert file.getvalue().splitlines() == [

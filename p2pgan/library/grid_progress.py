@@ -8,10 +8,10 @@ from typing import Any
 
 from rich.console import Console
 
-from p2pgan.cli.show import STOPPING, RoundBar
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import Planned
 from p2pgan.inspect.text import count_text, number_text, printable
+from p2pgan.library.progress import STOPPING, RoundBar
 from p2pgan.sim.lockstep.simulation import Simulation
 
 GOES_ON = "the same command goes on; the run that was interrupted starts again"
@@ -86,9 +86,9 @@ def _node_iterations(planned: Planned) -> int:
 
 
 @contextmanager
-def grid_progress() -> Iterator[GridProgress]:
+def grid_progress(*, is_shown: bool = True) -> Iterator[GridProgress]:
     """Who tells on stderr how a comparison goes."""
-    progress = GridProgress(Console(stderr=True))
+    progress = GridProgress(Console(stderr=True, quiet=not is_shown))
     try:
         yield progress
     finally:

@@ -14,6 +14,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
 from p2pgan.daemon.process import NodePlan
 from p2pgan.errors import ConfigError
+from p2pgan.library.planning import plan_node
 from p2pgan.overlay import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.protocol.links.charter import Charter
@@ -45,7 +46,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def planned(*settings: str, joins: bool = True, **wishes: Any) -> NodePlan:
     """The plan of a node, which leaves a log."""
     sources, wish = Sources({}, None, list(settings), {}), WISH._replace(**wishes)
-    plan, _ = start._joining(sources, PLACES["0"], wish) if joins else start._plan(sources, wish)
+    plan, _ = plan_node(sources, wish, PLACES["0"] if joins else None, start._say)
     log = RunDirectory(plan.directory).node_events(plan.node)
     log.parent.mkdir(parents=True, exist_ok=True)
     log.write_text("{}\n")

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from p2pgan.cli.grid_progress import GOES_ON, GridProgress, grid_progress
 from p2pgan.comparison.grid import Grid, Planned, plan
 from p2pgan.config.run import RunConfig
+from p2pgan.library.grid_progress import GOES_ON, GridProgress, grid_progress
 
 RUNS = plan(RunConfig(iterations=50), Grid(algorithms=("centralised", "gossip"), nodes=(3,)))
 

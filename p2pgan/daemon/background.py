@@ -1,0 +1,179 @@
+"""A daemon in the background of a user's program.
+
+It runs in a fork, which has the program's modules and images without pickling them, and its own
+interpreter lock, random generators and threads. Neither CUDA nor autograd beside an accelerator
+survives a fork, so there it runs in threads. Either way one pipe carries orders down and news up.
+"""
+
+import atexit
+import multiprocessing
+import os
+import signal
+import sys
+import threading
+import traceback
+import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
+from typing import Final
+
+import torch
+
+from p2pgan.daemon.loop import NodeLoop
+from p2pgan.daemon.process import ABORTED, NodePlan, Say, run_node
+from p2pgan.errors import P2PGanError
+from p2pgan.protocol import events as ev
+from p2pgan.run.experiment import Experiment
+
+LOOK_S: Final = 0.1
+"""Seconds between two looks at whether the other side is still there."""
+
+
+def can_fork() -> bool:
+    """Whether a fork of this process can train."""
+    is_free = sys.platform == "linux" and not multiprocessing.current_process().daemon
+    return is_free and not torch.accelerator.device_count()
+
+
+class Background:
+    """One daemon, seen from the program. It is stopped in good order when the program ends.
+
+    Args:
+        plan, experiment: what it runs.
+        say: takes its lines, in another thread.
+    """
+
+    def __init__(self, plan: NodePlan, experiment: Experiment, say: Say) -> None:
+        self.address = self.control = ""
+        self.error: P2PGanError | None = None
+        self.started, self.ended = threading.Event(), threading.Event()
+        """The first is set when it listens, or has ended without."""
+        self._plan, self._say, self._owner = plan, say, os.getpid()
+        self._pipe, theirs = multiprocessing.Pipe()
+        side = _Daemon(plan, experiment, theirs)
+        self._runner: BaseProcess | threading.Thread
+        if can_fork():
+            self._runner = multiprocessing.get_context("fork").Process(
+                target=side.run_forked, args=(self._owner,), name="p2pgan-node", daemon=True
+            )
+            with warnings.catch_warnings():  # Python 3.12 and later warn of forks beside threads
+                warnings.simplefilter("ignore", DeprecationWarning)
+                self._runner.start()
+            theirs.close()
+        else:
+            torch.get_num_threads()  # fixes this thread's number before the node sets its own
+            self._runner = threading.Thread(target=side.run, name="p2pgan-node", daemon=True)
+            self._runner.start()
+        atexit.register(self.stop)
+        threading.Thread(target=self._listen, name="p2pgan-news", daemon=True).start()
+
+    def stop(self) -> None:
+        """Has it save and leave, and waits for that; Ctrl-C meanwhile stops it at once."""
+        if os.getpid() != self._owner:  # a fork inherits what is done at exit
+            return
+        try:
+            self._order(ev.StopRequested(reason="stopped"))
+            self.ended.wait()
+        except KeyboardInterrupt:
+            self._order(ev.Abort(reason=ABORTED))
+            raise
+
+    def _order(self, wish: ev.Event) -> None:
+        with suppress(OSError):  # it has ended
+            self._pipe.send(wish)
+
+    def _listen(self) -> None:
+        try:
+            while (news := self._pipe.recv()) is not None:
+                if isinstance(news, P2PGanError):
+                    self.error = news
+                elif isinstance(news, str):
+                    with suppress(OSError, ValueError):  # a closed stderr stops no node
+                        self._say(news)
+                else:
+                    self.address, self.control = news
+                    self.started.set()
+        except (EOFError, OSError):
+            self.error = _failure(self._plan, "a process that has died")
+        self._runner.join()
+        self._pipe.close()
+        atexit.unregister(self.stop)
+        self.ended.set()
+        self.started.set()
+
+
+class _Daemon:
+    """The other end of the pipe. It sends lines, its addresses, an error, and `None` at last."""
+
+    def __init__(self, plan: NodePlan, experiment: Experiment, pipe: Connection) -> None:
+        self._plan, self._experiment, self._pipe = plan, experiment, pipe
+        self._sending, self._steering = threading.Lock(), threading.Lock()
+        self._loop: NodeLoop | None = None
+        self._wishes: list[ev.Event] = []
+        self._parent: int | None = None
+
+    def run_forked(self, parent: int) -> None:
+        """Ctrl-C is the program's affair. SIGTERM, and the program's death, stop the node."""
+        self._parent = parent
+        signal.set_wakeup_fd(-1)
+        for number in signal.valid_signals():
+            if callable(signal.getsignal(number)):  # the program's handlers must not run twice
+                signal.signal(number, signal.SIG_IGN)
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        signal.signal(signal.SIGTERM, lambda *_: self._terminate())
+        self.run()
+        os._exit(0)
+
+    def run(self) -> None:
+        """Passes wishes on until the node has ended."""
+        # A new thread has none of the caller's modes of torch, nor OpenMP's pool of before a fork.
+        node = threading.Thread(target=self._run_node, name="p2pgan-loop", daemon=True)
+        node.start()
+        while node.is_alive():
+            if self._pipe.poll(LOOK_S):
+                self._wishes.append(self._pipe.recv())
+            if self._parent not in (None, os.getppid()):
+                self._parent = None
+                self._terminate()
+            with self._steering:
+                while self._wishes and self._loop is not None:
+                    self._loop.wish(self._wishes.pop(0))
+        self._send(None)
+        self._pipe.close()
+
+    def _terminate(self) -> None:
+        self._wishes.append(ev.StopRequested(reason="terminated"))
+
+    def _run_node(self) -> None:
+        try:
+            run_node(self._plan, self._send, self._experiment, steering=self._steered)
+        except P2PGanError as error:
+            self._send(error)
+        except Exception as error:  # noqa: BLE001 - the program has to hear of any end
+            self._send(traceback.format_exc().rstrip())
+            self._send(_failure(self._plan, f"`{error!r}`"))
+
+    @contextmanager
+    def _steered(self, loop: NodeLoop) -> Iterator[None]:
+        self._loop = loop
+        self._send(loop.addresses)
+        try:
+            yield
+        finally:
+            with self._steering:
+                self._loop = None
+
+    def _send(self, news: str | tuple[str, str] | P2PGanError | None) -> None:
+        with self._sending, suppress(OSError):
+            self._pipe.send(news)
+
+
+def _failure(plan: NodePlan, got: str) -> P2PGanError:
+    return P2PGanError(
+        expected="a node that ends in good order",
+        got=got,
+        at=f"node `{plan.node}` of run `{plan.run}`",
+        hint="`resume=True` goes on from its last checkpoint",
+    )

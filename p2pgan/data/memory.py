@@ -1,0 +1,116 @@
+"""Images that a program has handed over. They stay in memory, and are never written.
+
+A configuration names them `memory:DIGEST`, where it would have a path. The name can be looked up in
+this process and its forks, as long as the `Held` is referred to.
+"""
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from weakref import WeakValueDictionary
+
+from p2pgan.data.arrays import ArrayPart
+from p2pgan.data.datasets import MEMORY
+from p2pgan.data.fitting import Say
+from p2pgan.data.own import Own, Wanted, own_of_arrays, read_own, with_all_classes
+from p2pgan.data.private_store import usual_store
+from p2pgan.data.published import MissingDataError
+from p2pgan.errors import DataError
+
+Site = Sequence[ArrayPart] | Path
+"""The images of one node, or where they lie."""
+
+
+@dataclass(frozen=True, eq=False)
+class Held:
+    """One set of images, or one for each node."""
+
+    name: str
+    sites: Mapping[str, Site]
+    """By node; the key of a single set is empty."""
+    classes: tuple[str, ...]
+    """Names in the order of the program's labels; empty: it has given no order."""
+
+    @property
+    def shapes(self) -> set[tuple[int, ...]]:
+        """Every `(C, H, W)` among the arrays."""
+        arrays = [site for site in self.sites.values() if not isinstance(site, Path)]
+        return {part.images.shape[1:] for parts in arrays for part in parts}
+
+    @property
+    def is_numbered(self) -> bool:
+        """Whether classes have numbers alone, and no names."""
+        return bool(self.classes) and self.classes == tuple(map(str, range(len(self.classes))))
+
+    def read(self, wanted: Wanted, say: Say) -> dict[str, Own]:
+        """Each site's images, fitted and cut as files are.
+
+        Raises:
+            DataError: if they are too few, or of classes that the run does not have.
+        """
+        wanted = replace(wanted, classes=wanted.classes or self.classes)
+        found = {}
+        for node, site in self.sites.items():
+            if isinstance(site, Path):
+                found[node] = read_own(site, wanted, store=usual_store(), say=say)
+            else:
+                parts = [self._named(part, wanted.classes) for part in site]
+                found[node] = own_of_arrays(parts, wanted, place_of(node), say)
+        return found if wanted.classes else with_all_classes(found)
+
+    def _named(self, part: ArrayPart, classes: Sequence[str]) -> ArrayPart:
+        """Numbers are places among the run's classes, unless those have numbers as names."""
+        if not self.is_numbered or all(name.isdecimal() for name in classes):
+            return part
+        if len(self.classes) > len(classes):
+            raise DataError(
+                expected=f"labels from 0 to {len(classes) - 1}, the places in `classes`",
+                got=f"`{self.classes[-1]}`",
+                at="data",
+            )
+        return replace(part, labels=[classes[int(label)] for label in part.labels])
+
+
+_held: WeakValueDictionary[str, Held] = WeakValueDictionary()
+
+
+def hold(sites: Mapping[str, Site], classes: tuple[str, ...] = ()) -> Held:
+    """Gives images a name, which is the same for the same content in any process."""
+    digest = hashlib.sha256(repr(classes).encode())
+    for node, site in sites.items():
+        if isinstance(site, Path):
+            digest.update(repr((node, str(site))).encode())
+            continue
+        for part in site:
+            about = node, part.images.shape, [*part.labels], [*part.groups], part.is_test
+            digest.update(repr(about).encode())
+            digest.update(part.images.data)
+    name = f"{MEMORY}:{digest.hexdigest()[:16]}"
+    return _held.setdefault(name, Held(name, sites, classes))
+
+
+def is_held(name: str) -> bool:
+    """Whether a name stands for images in memory, of this process or another."""
+    return name.startswith(f"{MEMORY}:")
+
+
+def held(name: str) -> Held:
+    """The images of that name.
+
+    Raises:
+        MissingDataError: if this process does not have them.
+    """
+    if (found := _held.get(name)) is None:
+        raise MissingDataError(
+            expected="the images that a Python program gave the run",
+            got="none: a run does not store them",
+            at=f"`{name}`",
+            hint="pass them as `data` in Python, or name a file or folder of them with `--data`",
+        )
+    return found
+
+
+def place_of(node: str) -> str:
+    """What errors call the images of a node."""
+    return f"data[{node}]" if node else "data"

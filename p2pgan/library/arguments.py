@@ -1,0 +1,89 @@
+"""Arguments of a call in Python as sources of settings: objects become names and plain values."""
+
+import hashlib
+import os
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+from platformdirs import user_cache_path
+
+from p2pgan.config.run import RunConfig
+from p2pgan.data.memory import Held
+from p2pgan.errors import ConfigError, OverlayError
+from p2pgan.files import write_atomic
+from p2pgan.gan.models import model
+from p2pgan.library.data import settings_of
+from p2pgan.library.paths import PathLike, absolute, temporary
+from p2pgan.library.remarks import warn
+from p2pgan.library.sources import Sources
+from p2pgan.overlay import nodelink
+from p2pgan.overlay.given import overlay_of_graph
+
+
+class Arguments(NamedTuple):
+    """What a call says of a run."""
+
+    sources: Sources
+    images: Held | None
+    """Those that the settings name in memory; the name is valid while they are referred to."""
+
+    def warn_of_fitting(self, config: RunConfig) -> None:
+        """Tells if images have another shape than the model, which the configuration names."""
+        shape = model(config.model or "").image_shape
+        if self.images is not None and (others := self.images.shapes - {shape}):
+            warn(f"images of {min(others)} are cut and resized to {shape}, for `{config.model}`")
+
+
+def read_arguments(
+    settings: Mapping[str, Any], config: PathLike | None, *, is_own: bool = False
+) -> Arguments:
+    """The sources that keyword arguments stand for.
+
+    Args:
+        settings: by the configuration's names; `None` is as good as left out.
+        config: a TOML file with more.
+        is_own: whether `data` is that of one daemon.
+    Raises:
+        P2PGanError: for settings, code, images or a graph that cannot be used.
+    """
+    given = {key: value for key, value in settings.items() if value is not None}
+    data, images = given.pop("data", None), None
+    tables = {key: plain(key, value) for key, value in given.items()}
+    if not isinstance(tables.get("dataset", ""), str):
+        got = f"`{type(given['dataset']).__name__}`"
+        raise ConfigError(expected="a name", got=got, at="dataset", hint="pass images as `data`")
+    if data is not None:
+        if "dataset" in tables and not (is_own and tables["dataset"] == "own"):
+            raise ConfigError(expected="`data` or `dataset`", got="both", at="arguments")
+        named, images = settings_of(data, is_own=is_own)
+        tables |= named
+    file = None if config is None else absolute(config)
+    return Arguments(Sources({}, file, arguments=tables), images)
+
+
+def plain(key: str, value: Any) -> Any:
+    """Paths, NumPy's values and graphs as a file of settings has them; code stays as it is."""
+    if isinstance(value, os.PathLike):
+        return str(absolute(value))
+    if key == "overlay" and not isinstance(value, str):
+        return _overlay_file(value)
+    if isinstance(value, np.generic | np.ndarray):
+        return value.tolist()
+    if isinstance(value, Mapping):
+        return {inner: plain(f"{key}.{inner}", below) for inner, below in value.items()}
+    return value
+
+
+def _overlay_file(graph: object) -> str:
+    """A graph as a file in the user's cache. It is named by its content, so that a comparison can
+    go on and a run be replayed in another process."""
+    content = nodelink.render(overlay_of_graph(graph))
+    name = f"graph-{hashlib.blake2b(content, digest_size=8).hexdigest()}.json"
+    path = user_cache_path("p2pgan", appauthor=False) / "overlays" / name
+    try:
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_atomic(path, content, OverlayError)
+    except (OSError, OverlayError):
+        write_atomic(path := temporary(name), content, OverlayError)
+    return str(path)

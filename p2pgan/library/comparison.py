@@ -1,0 +1,164 @@
+"""`p2pgan.compare`: the same data under several algorithms, sizes and settings."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Unpack
+
+from msgspec.structs import replace
+
+from p2pgan.comparison import play
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.grid import without_a_run
+from p2pgan.comparison.read import read
+from p2pgan.comparison.results import Results, write_results
+from p2pgan.config.toml import flat
+from p2pgan.config.values import check
+from p2pgan.data.memory import Held
+from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.library.arguments import plain, read_arguments
+from p2pgan.library.grid_progress import grid_progress
+from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from
+from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
+from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
+from p2pgan.library.recipes import recipe_named
+from p2pgan.library.remarks import warn
+from p2pgan.library.run import Run
+from p2pgan.library.settings import Settings
+from p2pgan.run import saved
+from p2pgan.run.prepare import with_model
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+
+class Comparison:
+    """What `compare` returns. Printed, or as the value of a cell, it is a table of FIDs."""
+
+    def __init__(self, path: Path, results: Results, images: Held | None, *, interrupted: bool):
+        self.path = path
+        """The directory, with tables, figures and runs."""
+        self.interrupted = interrupted
+        """Whether Ctrl-C has left runs out; the same call with `out=path` goes on."""
+        self.figures = {file.stem: file for file in results.paths if file.suffix == ".png"}
+        """The files of its figures, by name."""
+        self._directory = ComparisonDirectory(path)
+        self._overview, self._images = results.overview, images
+
+    @property
+    def scores(self) -> list[dict[str, Any]]:
+        """A row for each run, with the columns of `table.csv`, as `pandas.DataFrame` takes them."""
+        found = read(self._directory)
+        return [
+            {"run": row.cell.run, "algorithm": row.cell.name}
+            | {"nodes": row.cell.nodes, "seed": row.cell.seed}
+            | {key: row.cell.vary.get(key) for key in found.manifest.vary}
+            | {"state": row.state}
+            | {name: row.figures.get(name) for name in found.figures}
+            for row in found.rows
+        ]
+
+    @property
+    def runs(self) -> dict[str, Run]:
+        """The runs that have a result, by name."""
+        places = {cell.run: self._directory.run(cell) for cell in self._directory.read().cells}
+        return {
+            name: Run(saved.Run.open(place.path), self._images)
+            for name, place in places.items()
+            if place.summary.is_file()
+        }
+
+    def plot(self, name: str | None = None) -> "Figure":
+        """One of `figures`; the first, the score curves, if none is named."""
+        from p2pgan.library.figures import file_figure
+
+        name = name or next(iter(self.figures), "scores")
+        if name not in self.figures:
+            raise unknown_name(ConfigError, "a figure of finished runs", name, self.figures, "plot")
+        return file_figure(self.figures[name])
+
+    def __repr__(self) -> str:
+        return self._overview
+
+    def _repr_markdown_(self) -> str:
+        return self._overview
+
+
+def compare(
+    recipe: PathLike | None = None,
+    *,
+    algorithms: Sequence[AlgorithmLike] | None = None,
+    nodes: int | Sequence[int] | None = None,
+    seeds: int | Sequence[int] | None = None,
+    vary: Mapping[str, Iterable[Any]] | None = None,
+    overlay: OverlayLike | None = None,
+    data: Data | None = None,
+    model: ModelLike | None = None,
+    out: PathLike | None = None,
+    config: PathLike | None = None,
+    progress: bool = True,
+    **settings: Unpack[Settings],
+) -> Comparison:
+    """Trains a grid of runs and makes tables and figures of them, as `p2pgan compare` does.
+
+    Runs that lie in `out` are not trained again, so the same call goes on after an interrupt.
+
+    >>> import p2pgan
+    >>> found = p2pgan.compare(
+    ...     algorithms=["gossip", "fl-gan"], nodes=2, iterations=20, score={"final_samples": 0}
+    ... )
+    >>> sorted(row["algorithm"] for row in found.scores)
+    ['fl-gan', 'gossip']
+
+    Args:
+        recipe: named settings and axes, or a file of them, which all others refine.
+        algorithms: names, your own, or variants of the recipe.
+        nodes: one number of nodes, or several.
+        seeds: how many, from `seed` upwards; or each of them.
+        vary: more axes, such as `{"train.loss": ["hinge", "lsgan"]}`.
+        out: the directory, new or to be continued. Left out: one that is removed when Python ends.
+        overlay, data, model, config, progress, settings: as for `simulate`.
+    Raises:
+        P2PGanError: for whatever cannot be run, before anything is trained.
+    """
+    axes = _axes(algorithms, plain("nodes", nodes), plain("seeds", seeds), vary or {})
+    given = read_arguments({**settings, "overlay": overlay, "data": data, "model": model}, config)
+    directory = ComparisonDirectory(temporary("compare") if out is None else absolute(out))
+    named = recipe_named(None if recipe is None else str(recipe))
+    base, usual = base_of(given.sources, named, directory)
+    grid = grid_from(base, given.sources.given(), usual, axes)
+    warn(without_a_run(grid))
+    for name in grid.vary.get("model", [base.model]) if given.images else ():
+        given.warn_of_fitting(with_model(replace(base, model=name)))
+    with grid_progress(is_shown=progress) as watcher:
+        interrupted = play.compare(base, grid, directory, data_dir(), watcher)
+    results = write_results(directory)
+    if results.mixed:
+        warn(f"runs of different code: {'; '.join(results.mixed)}")
+    for line in results.damaged:
+        warn(line)
+    if interrupted:
+        warn(f"interrupted; the same call with `out={str(directory)!r}` goes on")
+    return Comparison(directory.path, results, given.images, interrupted=interrupted)
+
+
+def _axes(algorithms: object, nodes: object, seeds: object, vary: Mapping[str, Any]) -> GivenAxes:
+    check(isinstance(vary, Mapping), "vary", "a dictionary of keys and their values", vary)
+    if isinstance(seeds, int):
+        check(1 <= seeds <= SEEDS_MAX, "seeds", f"1 to {SEEDS_MAX} seeds, or a list", seeds)
+    return GivenAxes(
+        None if algorithms is None else _values("algorithms", algorithms),
+        None if nodes is None else _numbers("nodes", [nodes] if isinstance(nodes, int) else nodes),
+        seeds if seeds is None or isinstance(seeds, int) else _numbers("seeds", seeds),
+        {key: _values(key, values) for key, values in flat(vary).items()},
+    )
+
+
+def _values(key: str, values: Any) -> list[Any]:
+    check(isinstance(values, Iterable) and not isinstance(values, str), key, "a list", values)
+    return [plain(key, value) for value in values]
+
+
+def _numbers(key: str, values: object) -> list[int]:
+    found = _values(key, values)
+    check(all(type(value) is int for value in found), key, "whole numbers", values)
+    return found

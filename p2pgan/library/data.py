@@ -1,0 +1,194 @@
+"""The argument `data`: what it means, as settings and as images in memory.
+
+Layouts and ranges are read by the rules for files of arrays. What could be meant in two ways is
+refused, and what is unusual is warned of.
+"""
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+
+from p2pgan.data import arrays
+from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES
+from p2pgan.data.memory import Held, Site, hold, place_of
+from p2pgan.data.own import DARK
+from p2pgan.errors import DataError
+from p2pgan.library.paths import absolute
+from p2pgan.library.remarks import warn
+from p2pgan.library.tensors import Stack, stack_of
+
+CLASSES_MAX: Final = 100_000
+"""Greater numbers are ids of something else."""
+
+PALE: Final = -0.5
+"""Images in -1 … 1 without a darker spot are more likely in another range."""
+
+SCALE_HINT: Final = "scale them to 0 … 1 or -1 … 1, without normalising by mean and deviation"
+
+
+def settings_of(data: object, *, is_own: bool) -> tuple[dict[str, str], Held | None]:
+    """The settings that `data` stands for, and the images to keep while they are in use.
+
+    Args:
+        data: as the user has given it.
+        is_own: whether images are those of one daemon, and not of all nodes.
+    Raises:
+        DataError: if it cannot be read, or in more than one way.
+    """
+    if isinstance(data, str) and data.partition(":")[0] in (*DATASETS, FOLDER, SITES, OWN):
+        return {"dataset": data}, None
+    if isinstance(data, str | os.PathLike):
+        return ({"data": str(absolute(data))}, None) if is_own else _of_path(data)
+    if not isinstance(data, list | Mapping):
+        found = _held({"": data})
+        return {"data" if is_own else "dataset": found.name}, found
+    if is_own or not data:
+        raise DataError(
+            expected="the images of this node alone" if is_own else "images for each node",
+            got=f"a `{type(data).__name__}` of {len(data)}",
+            at="data",
+        )
+    sites = data.items() if isinstance(data, Mapping) else enumerate(data)
+    found = _held({str(node): site for node, site in sites})
+    return {"dataset": f"{SITES}:{found.name}"}, found
+
+
+def _of_path(data: str | os.PathLike[str]) -> tuple[dict[str, str], Held | None]:
+    path = absolute(data)
+    if path.suffix.lower() in arrays.SUFFIXES:
+        found = hold({"": _of_file(path)})
+        return {"dataset": found.name}, found
+    is_name = isinstance(data, str) and data == path.name and not path.exists()
+    return {"dataset": path.name if is_name else f"{FOLDER}:{path}"}, None
+
+
+def _of_file(path: Path) -> Site:
+    if path.suffix.lower() not in arrays.SUFFIXES:
+        return path
+    parts, passed_over = arrays.read_arrays(path)
+    if passed_over:
+        warn(f"passed over in {path}: {', '.join(sorted(passed_over))}")
+    _warn_of_dark(max(int(part.images.max()) for part in parts), str(path))
+    return parts
+
+
+def _held(given: Mapping[str, Any]) -> Held:
+    stacks = {
+        node: _stack(value, node)
+        for node, value in given.items()
+        if not isinstance(value, str | os.PathLike)
+    }
+    ends = _common_ends(stacks)
+    parts = {node: _part(stack, ends[node], place_of(node)) for node, stack in stacks.items()}
+    sites = {
+        node: [parts[node]] if node in parts else _of_file(absolute(value))
+        for node, value in given.items()
+    }
+    return hold(sites, _classes(stacks) if len(stacks) == len(given) else ())
+
+
+def _stack(value: object, node: str) -> Stack:
+    """With images as `[M, C, H, W]`."""
+    at = place_of(node)
+    stack = stack_of(value, at)
+    shape = stack.images.shape
+    is_single = len(shape) == 3 and bool({shape[0], shape[2]} & {*arrays.CHANNELS})
+    if is_single or (node and len(shape) < 3):
+        raise DataError(
+            expected="several images, each with a height and a width",
+            got=f"the shape {shape}",
+            at=at,
+            hint="a list has the images of each node; `torch.stack` joins single images, and "
+            "labels come in a tuple, `(images, labels)`",
+        )
+    return stack._replace(images=arrays.channels_first(stack.images, at))
+
+
+def _common_ends(stacks: Mapping[str, Stack]) -> dict[str, tuple[float, float]]:
+    """The lowest and highest value among all sites with numbers of a site's type: they have one
+    scale, so that a dark site stays darker."""
+    ends = {node: arrays.ends_of(stack.images, place_of(node)) for node, stack in stacks.items()}
+    types = {node: stack.images.dtype for node, stack in stacks.items()}
+    ranges = {node: _range(ends[node], types[node], place_of(node)) for node in stacks}
+    common = {}
+    for kind in {*types.values()}:
+        nodes = [node for node in stacks if types[node] == kind]
+        odd = [node for node in nodes if ranges[node] != ranges[nodes[0]]]
+        if odd and kind.kind == "f":
+            raise DataError(
+                expected=f"values in the range of {place_of(nodes[0])}, {_text(ends[nodes[0]])}",
+                got=_text(ends[odd[0]]),
+                at=place_of(odd[0]),
+                hint="scale the images of all nodes to 0 … 1",
+            )
+        values = [value for node in nodes for value in ends[node]]
+        common[kind] = min(values), max(values)
+    return {node: common[types[node]] for node in stacks}
+
+
+def _range(ends: tuple[float, float], kind: np.dtype[Any], at: str) -> tuple[float, float]:
+    try:
+        found = arrays.range_of(*ends, is_float=kind.kind == "f", at=at)
+    except DataError as error:
+        raise DataError(expected=error.expected, got=error.got, at=at, hint=SCALE_HINT) from None
+    if kind != np.uint8 and 1 < ends[1] < DARK:
+        expected = "values in 0 … 1, -1 … 1 or 0 … 255 that come near white"
+        raise DataError(expected=expected, got=_text(ends), at=at, hint=SCALE_HINT)
+    if PALE <= ends[0] < 0:
+        warn(f"{at} has values in {_text(ends)}, and is read with -1 as black and 1 as white")
+    return found
+
+
+def _part(stack: Stack, ends: tuple[float, float], at: str) -> arrays.ArrayPart:
+    pixels = arrays.as_bytes(stack.images, *ends, at)
+    if np.may_share_memory(pixels, stack.images):  # which the user may change
+        pixels = pixels.copy()
+    _warn_of_dark(int(pixels.max()), at)
+    if stack.labels is None:
+        return arrays.ArrayPart(pixels, ())
+    labels = stack.labels
+    if labels.dtype == object:  # as pandas has text
+        labels = np.array(labels.tolist())
+    if labels.dtype.kind in "iuf" and not ((labels >= 0) & (labels < CLASSES_MAX)).all():
+        raise DataError(
+            expected=f"labels that are names, or numbers from 0 to {CLASSES_MAX - 1:,}",
+            got=_text((labels.min(), labels.max())),
+            at=at,
+        )
+    named = {"labels": labels, "classes": np.array(stack.classes)}
+    classes = "classes" if stack.classes else None
+    return arrays.ArrayPart(pixels, arrays.label_names(named, "labels", len(pixels), at, classes))
+
+
+def _classes(stacks: Mapping[str, Stack]) -> tuple[str, ...]:
+    """Names in an order that keeps the user's numbers: class 3 of the generator is label 3."""
+    labels = [stack.labels for stack in stacks.values() if stack.labels is not None]
+    kinds = {node: _kind_of_labels(stack) for node, stack in stacks.items()}
+    first, *_ = kinds
+    for node, kind in kinds.items():
+        if kind != kinds[first]:
+            expected = f"{kinds[first]}, as in {place_of(first)}"
+            raise DataError(expected=expected, got=kind, at=place_of(node))
+    if kinds[first] == "numbered classes":
+        return tuple(map(str, range(1 + max(int(each.max()) for each in labels))))
+    names = {stack.classes for stack in stacks.values()}
+    return names.pop() if len(names) == 1 else ()
+
+
+def _kind_of_labels(stack: Stack) -> str:
+    if stack.labels is None:
+        return "no labels"
+    is_named = stack.classes or stack.labels.dtype.kind in "USO"
+    return "named classes" if is_named else "numbered classes"
+
+
+def _warn_of_dark(brightest: int, at: str) -> None:
+    if brightest < DARK:
+        warn(f"the images of {at} are dark: nothing is brighter than {brightest} of 255")
+
+
+def _text(ends: tuple[float, float]) -> str:
+    return f"{ends[0]:.8g} … {ends[1]:.8g}"

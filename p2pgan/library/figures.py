@@ -1,0 +1,52 @@
+"""Figures that a notebook shows and a script saves, without pyplot and without a display."""
+
+import io
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+from matplotlib.figure import Figure
+from matplotlib.image import imread
+
+from p2pgan.inspect.pictures import DPI, draw_curves, tiles
+from p2pgan.inspect.summary import RunSummary
+
+
+class NotebookFigure(Figure):
+    """A figure that is shown as the value of a cell, whatever matplotlib's backend is."""
+
+    def _repr_png_(self) -> bytes:
+        file = io.BytesIO()
+        self.savefig(file, format="png")
+        return file.getvalue()
+
+
+def run_figure(summary: RunSummary, images: Mapping[str, npt.NDArray[Any]]) -> Figure:
+    """The curves of a run, and below them a row of `images` for each of some nodes."""
+    heights = [3.7, *([0.4 + 0.55 * len(images)] if images else [])]
+    figure = NotebookFigure(figsize=(11, sum(heights)), dpi=DPI, layout="constrained")
+    parts = figure.subfigures(len(heights), squeeze=False, height_ratios=heights)[:, 0]
+    draw_curves(parts[0], {summary.run: summary.curves}, summary.run, has_ms=summary.has_ms)
+    if images:
+        every = np.concatenate([*images.values()])
+        grid = tiles(every, len(every) // len(images))
+        axes = parts[1].subplots()
+        axes.imshow(grid, interpolation="nearest")
+        axes.set_yticks((np.arange(len(images)) + 0.5) * len(grid) / len(images), [*images])
+        axes.set_xticks([])
+        axes.set_title("Generated images, by node", loc="left", fontsize=11)
+        axes.tick_params(length=0)
+        axes.spines[:].set_visible(False)
+    return figure
+
+
+def file_figure(path: Path) -> Figure:
+    """A PNG file, pixel for pixel."""
+    pixels = imread(path)
+    figure = NotebookFigure(figsize=(pixels.shape[1] / DPI, pixels.shape[0] / DPI), dpi=DPI)
+    axes = figure.add_axes((0, 0, 1, 1))
+    axes.imshow(pixels)
+    axes.set_axis_off()
+    return figure

@@ -1,0 +1,127 @@
+"""From what a user says of a comparison to its base settings and its grid."""
+
+from collections.abc import Container, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import flat
+from p2pgan.errors import ConfigError
+from p2pgan.library.recipes import usual_nodes
+from p2pgan.library.sources import Layer, Sources
+from p2pgan.run.admission import admit
+from p2pgan.user_code import is_own
+
+if TYPE_CHECKING:
+    from p2pgan.comparison.directory import ComparisonDirectory
+    from p2pgan.comparison.grid import Grid
+    from p2pgan.comparison.recipes import Recipe
+
+DEFAULTS: Layer = ({"score": {"final_samples": 10_000}}, "defaults of compare")
+"""FID falls with the number of samples; comparisons deserve as many as are usual."""
+
+SEEDS_MAX = 1000
+"""More are more likely a seed than a number of seeds."""
+
+
+class GivenAxes(NamedTuple):
+    """The axes that the user of this process has given, which may name code; `None`: not given."""
+
+    algorithms: Sequence[object] | None
+    nodes: Sequence[int] | None
+    seeds: int | Sequence[int] | None
+    """Their number, or each of them."""
+    vary: Mapping[str, Sequence[Any]]
+
+
+def base_of(
+    sources: Sources, named: "Recipe | None", directory: "ComparisonDirectory"
+) -> "tuple[RunConfig, Grid | None]":
+    """The base settings, and the axes that hold where nobody says others; `None`: nobody does.
+
+    A comparison that is there is extended as it is, if nothing but axes and the use of the machine
+    is said.
+
+    Raises:
+        P2PGanError: for what cannot be read.
+    """
+    from p2pgan.comparison.directory import decides_runs
+    from p2pgan.comparison.grid import AXES, grid_there
+
+    given = sources.given()
+    is_more = any(decides_runs(key) for key in flat(given) if key not in AXES)
+    if named is not None or sources.file is not None or is_more or not directory.is_there:
+        layers = (DEFAULTS, *([] if named is None else [(named.settings, named.at)]))
+        return sources.config(*layers), None if named is None else named.grid
+    manifest = directory.read()
+    there = grid_there(manifest)
+    first = {"seed": there.seeds[0]} if there.seeds else {}
+    layer = {**manifest.base, **first}, str(directory.compare_toml)
+    return sources.config(layer), there
+
+
+def grid_from(
+    base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: GivenAxes
+) -> "Grid":
+    """The axes: as given, else from what is said for a single run, else as is usual.
+
+    Args:
+        base: the configuration.
+        given: the part of it that somebody said.
+        named: the axes of a recipe, or of the comparison that is there.
+        axes: those that are given.
+    Raises:
+        ConfigError: for code that cannot be loaded.
+    """
+    from p2pgan.comparison.grid import Grid
+
+    algorithms, nodes, seeds, vary = axes
+    usual = named or Grid()
+    chosen, sizes, all_seeds = usual.algorithms, usual.nodes, usual.seeds
+    if algorithms is not None:
+        chosen = _admitted("algorithm", algorithms, usual.variants)
+    elif "algorithm" in given:
+        chosen = (base.algorithm,)
+    if nodes is not None:
+        sizes = tuple(nodes)
+    elif "nodes" in given:
+        sizes = (base.nodes or 1,)
+    elif named is None:
+        sizes = (usual_nodes(base),)
+    if isinstance(seeds, Sequence):
+        all_seeds = tuple(seeds)
+    elif seeds is not None or "seed" in given:
+        all_seeds = tuple(base.seed + number for number in range(seeds or len(all_seeds)))
+    kept = {key: values for key, values in usual.vary.items() if not _is_given(given, key)}
+    return Grid(
+        algorithms=chosen,
+        nodes=sizes,
+        seeds=all_seeds,
+        vary=kept | {key: _admitted(key, vary[key]) for key in vary},
+        variants=usual.variants,
+    )
+
+
+def _admitted(key: str, values: Sequence[Any], variants: Container[str] = ()) -> tuple[Any, ...]:
+    """The values of an axis, with own names for code.
+
+    Raises:
+        ConfigError: if two get one name, and would be one run.
+    """
+    names = tuple(
+        value if isinstance(value, str) and value in variants else admit(key, value)
+        for value in values
+    )
+    own = [name for name in names if isinstance(name, str) and is_own(name)]
+    if twice := [name for name in own if own.count(name) > 1]:
+        raise ConfigError(
+            expected="values that differ in their names or their structure",
+            got=f"`{twice[0]}` twice",
+            at=f"the axis `{key}`",
+            hint="modules have the name of the function that returns them",
+        )
+    return names
+
+
+def _is_given(given: Mapping[str, Any], key: str) -> bool:
+    table, _, below = key.rpartition(".")
+    return below in (given.get(table, {}) if table else given)

@@ -1,0 +1,225 @@
+"""`p2pgan.Node`: one daemon beside a user's own program."""
+
+import dataclasses
+import sys
+from typing import Any, Self, Unpack
+
+import msgspec
+
+from p2pgan.daemon import control
+from p2pgan.daemon.background import Background
+from p2pgan.errors import ConfigError, TransportError
+from p2pgan.gan.models import OWN_MODELS
+from p2pgan.inspect.summary import summarise
+from p2pgan.library.arguments import read_arguments
+from p2pgan.library.kinds import AlgorithmLike, Images, ModelLike, OverlayLike
+from p2pgan.library.paths import PathLike, absolute
+from p2pgan.library.planning import plan_node
+from p2pgan.library.run import Run
+from p2pgan.library.settings import Settings
+from p2pgan.library.wish import Role, Wish
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run import saved
+from p2pgan.user_code import is_own
+
+
+class Node:
+    """A daemon, as `p2pgan node start` runs one, in the background of your program.
+
+    `start` or `with` starts it. It trains copies of your modules until it is done, `stop` is
+    called, the `with` block is left or the program ends; then it saves and leaves in good order.
+
+    >>> import p2pgan
+    >>> with p2pgan.Node("0", nodes=1, address="tcp://127.0.0.1:*", iterations=20) as node:
+    ...     run = node.wait()
+    >>> run.sample(4).shape
+    torch.Size([4, 1, 8, 8])
+
+    Args:
+        id: which node of the overlay it is, or `coordinator`. A newcomer needs none.
+        overlay: a file or a networkx graph, whose nodes have an `address`.
+        join: in its place, the address of a member of a run, from which the settings come.
+        data: this node's own images, in any form that `simulate` takes; they stay here. Of a name
+            such as `mnist` it takes its shard.
+        address: where to listen, if not at the overlay's address.
+        advertise: where others reach it, if not there.
+        run: the name of the run. Left out: one made of settings and overlay.
+        out: the run directory, which nodes of one run can share. Left out: `runs/RUN`.
+        resume: go on after an earlier start, from its checkpoint.
+        insecure: listen without `keys` even where other machines can call.
+        progress: whether stderr tells what it does; warnings come either way.
+        nodes, algorithm, model, config, settings: as for `simulate`.
+    Raises:
+        P2PGanError: for settings, code or images that cannot be used.
+    """
+
+    def __init__(
+        self,
+        id: str | int | None = None,
+        *,
+        overlay: OverlayLike | None = None,
+        join: str | None = None,
+        data: Images | None = None,
+        model: ModelLike | None = None,
+        algorithm: AlgorithmLike | None = None,
+        nodes: int | None = None,
+        address: str | None = None,
+        advertise: str | None = None,
+        run: str | None = None,
+        out: PathLike | None = None,
+        resume: bool = False,
+        insecure: bool = False,
+        config: PathLike | None = None,
+        progress: bool = True,
+        **settings: Unpack[Settings],
+    ) -> None:
+        self.id = "" if id is None else str(id)
+        """If none was given, it is known after the start."""
+        self._wish = Wish(
+            id=self.id or None,
+            role=Role.auto,
+            address=address,
+            advertised=advertise,
+            run=run,
+            out=None if out is None else absolute(out),
+            resume=resume,
+            http=None,
+            insecure=insecure,
+        )
+        self._wish.check_places(join)
+        named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
+        self._given = read_arguments({**settings, **named, "data": data}, config, is_own=True)
+        name = self._given.sources.given().get("model", "")
+        self._pair = OWN_MODELS[name] if is_own(name) else None
+        self._member, self._is_shown = join, progress
+        self._started: tuple[Background, Run] | None = None
+
+    def start(self) -> Self:
+        """Starts the node, and returns once it listens.
+
+        Raises:
+            P2PGanError: for whatever keeps it from running.
+        """
+        if self._started is not None:
+            raise self._refusal("that was not started", "one that was", "`Node(..., resume=True)`")
+        if self._pair is not None:  # later modules of the same structure have taken the name
+            OWN_MODELS.add(self._pair.name, self._pair)
+        plan, experiment = plan_node(self._given.sources, self._wish, self._member, self._say)
+        self._given.warn_of_fitting(experiment.config)
+        plan = dataclasses.replace(plan, directory=absolute(plan.directory))
+        self.id = plan.node
+        run = Run(saved.Run.open(plan.directory), self._given.images)
+        daemon = Background(plan, experiment, self._say)
+        self._started = daemon, run
+        try:
+            daemon.started.wait()
+        except KeyboardInterrupt:
+            daemon.stop()
+            raise
+        self._result()
+        return self
+
+    @property
+    def address(self) -> str:
+        """Where it listens, which a newcomer takes as `join`."""
+        return self._daemon.address
+
+    @property
+    def running(self) -> bool:
+        """Whether it was started and has not ended."""
+        return self._started is not None and not self._daemon.ended.is_set()
+
+    @property
+    def run(self) -> Run:
+        """Its run directory: the scores so far, and the generator of its last checkpoint."""
+        return self._parts()[1]
+
+    def status(self) -> dict[str, Any]:
+        """What `p2pgan node status --json` says of it: `phase`, `iterations`, `peers` and more.
+
+        Of a node that has ended, `phase` is `stopped`, with `node`, `round` and `iterations` alone.
+        """
+        try:
+            return msgspec.structs.asdict(self._ask(control.StatusRequest()))
+        except (ConfigError, TransportError):
+            if not self._daemon.ended.wait(control.ANSWER_TIMEOUT_S):
+                raise
+        log = RunDirectory(self._result().path).node_events(self.id)
+        summary = summarise(log)
+        done = {"round": summary.rounds, "iterations": summary.iterations}
+        return {"node": self.id, "phase": "stopped", **done}
+
+    def pause(self) -> None:
+        """Has it train no more for now; it goes on answering its peers."""
+        self._ask(control.PauseRequest())
+
+    def resume(self) -> None:
+        """Has it go on after `pause`."""
+        self._ask(control.ResumeRequest())
+
+    def checkpoint(self) -> None:
+        """Has it save soon, and go on."""
+        self._ask(control.CheckpointRequest())
+
+    def wait(self, timeout_s: float | None = None) -> Run:
+        """Waits until it has ended; its run. Ctrl-C ends the wait, and not the node.
+
+        Raises:
+            TimeoutError: if it still runs after `timeout_s` seconds.
+            P2PGanError: what made it fail.
+        """
+        if not self._daemon.ended.wait(timeout_s):
+            raise TimeoutError(f"node `{self.id}` still runs after {timeout_s} s")
+        return self._result()
+
+    def stop(self) -> Run:
+        """Has it save and leave, unless it has ended; its run.
+
+        Raises:
+            P2PGanError: what made it fail.
+        """
+        self._daemon.stop()
+        return self._result()
+
+    def __enter__(self) -> Self:
+        return self.start() if self._started is None else self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._daemon.stop()
+        if kind is None:
+            self._result()
+
+    def __repr__(self) -> str:
+        if self._started is None:
+            return f"<Node {self.id!r}, not started>"
+        return f"<Node {self.id!r}, {'running' if self.running else 'ended'} at {self.address}>"
+
+    @property
+    def _daemon(self) -> Background:
+        return self._parts()[0]
+
+    def _parts(self) -> tuple[Background, Run]:
+        if self._started is None:
+            raise self._refusal("that was started", "one that was not", "`node.start()`")
+        return self._started
+
+    def _result(self) -> Run:
+        if self._daemon.error is not None:
+            raise self._daemon.error
+        return self.run
+
+    def _ask(self, question: control.Request) -> control.Answer:
+        self._result()
+        if not self.running:
+            raise self._refusal("that runs", "one that has ended")
+        answer = control.request(self._daemon.control, question)
+        if isinstance(answer, control.Declined):
+            raise self._refusal("that can do it", f"`{answer.reason}`")
+        return answer
+
+    def _refusal(self, expected: str, got: str, hint: str = "") -> ConfigError:
+        return ConfigError(expected=f"a node {expected}", got=got, at=repr(self), hint=hint)
+
+    def _say(self, line: str) -> None:
+        if self._is_shown or line.startswith(("warning", "Traceback")):
+            sys.stderr.write(f"[{self.id or 'node'}] {line}\n")

@@ -1,0 +1,269 @@
+"""From settings and a wish to the plan of one daemon, with its images and its run directory."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import LOCAL_KEYS, flat
+from p2pgan.daemon import directory as directories
+from p2pgan.daemon import joining, process
+from p2pgan.daemon.directory import find_run, join_directory, resumed_config
+from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
+from p2pgan.daemon.network.keys import Keyring, folder_of
+from p2pgan.daemon.process import NodePlan
+from p2pgan.data.memory import is_held
+from p2pgan.data.private_store import remember, remembered
+from p2pgan.errors import ConfigError, DataError, unknown_name
+from p2pgan.library.paths import data_dir
+from p2pgan.library.sources import Sources
+from p2pgan.library.wish import Role, Wish
+from p2pgan.node import roles
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import Say
+from p2pgan.run.prepare import prepare, with_model, with_worker
+from p2pgan.types import COORDINATOR
+from p2pgan.user_code import identity, is_own
+
+
+def plan_node(
+    sources: Sources, wish: Wish, member: str | None, say: Say
+) -> tuple[NodePlan, Experiment]:
+    """What a node is to run. Its run directory is there afterwards; nothing listens yet.
+
+    Args:
+        sources: of its settings.
+        wish: who it is, and where.
+        member: the address at which it joins a run; `None`: it is a node of the overlay.
+        say: takes lines for the node's owner.
+    Raises:
+        P2PGanError: for whatever keeps it from running.
+    """
+    return _plan(sources, wish, say) if member is None else _joining(sources, member, wish, say)
+
+
+def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]:
+    """A node of the overlay."""
+    config = wish.local(sources.config())
+    wish = wish.named(config)
+    there = _run_there(sources, wish) if wish.resume else None
+    if there is not None:
+        wish = wish.resumed(there)
+        config = wish.local(directories.resumed_config(there, sources.given()))
+        config = _with_known_data(config, there, wish.id)
+        wish = wish._replace(run=wish.run or directories.name_of(there), out=there.path)
+    data = config.data
+    is_hub = COORDINATOR in (wish.id, wish.role)
+    config = _with_agreed_classes(config, wish)
+    experiment = prepare(config, data_dir(), say, is_coordinator=is_hub)
+    roles.check_algorithm(experiment)
+    overlay = roles.whole_overlay(experiment)
+    if wish.role is Role.coordinator and not experiment.algorithm.has_coordinator:
+        raise ConfigError(
+            expected="an algorithm with a coordinator, `fl-gan` or `md-gan`",
+            got=f"`{experiment.algorithm.name}`",
+            at="--algorithm, --role",
+        )
+    if wish.resume and wish.id not in overlay.nodes:
+        _check_came_early(wish)
+    node = _node_id(wish.id, wish.role, overlay.nodes)
+    _tell_left_out(experiment, node, say)
+    process.check_addresses(experiment, overlay, node, wish.address)
+    name = wish.run or directories.run_name(experiment)
+    path = wish.out or Path("runs") / name
+    directory = directories.share_directory(experiment, path, name, node, resume=wish.resume)
+    if data is not None:
+        _remember(directory.path, node, data, say)
+    plan = NodePlan(
+        config=experiment.config,
+        node=node,
+        run=name,
+        directory=directory.path,
+        data_dir=data_dir(),
+        overlay_file=directory.overlay_json,
+        address=wish.address,
+        advertised=wish.advertised,
+        is_insecure=wish.insecure,
+        environment=dict(sources.environment),
+        resume=wish.resume,
+    )
+    return plan, experiment
+
+
+def _run_there(sources: Sources, wish: Wish) -> RunDirectory | None:
+    """The run that a node goes on with; `None`: only a name made of its settings can tell.
+
+    Raises:
+        RecordError: if several runs could be meant.
+    """
+    if wish.out is not None or wish.run is not None:
+        directory = RunDirectory(wish.out or Path("runs") / str(wish.run))
+        return directory if directory.run_toml.is_file() else None
+    return find_run(Path("runs"), wish.id, sources.given())
+
+
+def _remember(run: Path, node: str, data: str, say: Say) -> None:
+    """Takes note of where the images lie; a disk that refuses is no reason to stop."""
+    if is_held(data):
+        return
+    try:
+        remember(run, node, data)
+    except DataError as error:
+        say(f"`--resume`, `score` and `export` will need `--data`: {error}")
+
+
+def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | None) -> RunConfig:
+    """The configuration with the place of the node's own images, if this machine knows it."""
+    if config.data is None and config.dataset == "own" and node is not None:
+        return replace(config, data=remembered(directory.path, node))
+    return config
+
+
+def _with_agreed_classes(config: RunConfig, wish: Wish) -> RunConfig:
+    """The configuration with the classes of the run, if a neighbor that is up knows them and nobody
+    else has said."""
+    if config.data is None or config.classes or wish.id is None:
+        return config
+    if not with_model(config).train.conditional:
+        return config
+    keys = _keys_to_join(config, wish)
+    return replace(config, classes=classes_of_neighbors(config.overlay, wish.id, keys))
+
+
+def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
+    """A folder of one's own is not meant to be cut into shards for others."""
+    shard, images = len(experiment.shards.get(node, ())), len(experiment.dataset.images)
+    if experiment.dataset.name == "folder" and 0 < shard < images:
+        say(
+            f"warning: trains on {shard:,} of the folder's {images:,} images, the shard of node "
+            f"`{node}`: the folder is taken to be the same on all machines. For images that only "
+            "this one has, name it with `--data`"
+        )
+
+
+def _check_came_early(wish: Wish) -> None:
+    """Who came to a run that was under way goes on in the same way.
+
+    Raises:
+        ConfigError: if the node has come so.
+    """
+    if wish.id is None or wish.out is None:
+        return
+    if overlay_file(RunDirectory(wish.out), wish.id).is_file():
+        raise ConfigError(
+            expected="a node of the run's first overlay",
+            got=f"`{wish.id}`, which came later",
+            at="--id",
+            hint="add `--join ADDRESS` of any member",
+        )
+
+
+def _joining(sources: Sources, member: str, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]:
+    """A node that comes to a run that is under way."""
+    if wish.role is not Role.auto or wish.run is not None:
+        raise ConfigError(
+            expected="a member's address alone",
+            got="`--run` or `--role` beside it",
+            at="--join",
+            hint="the member says what run it is",
+        )
+    if wish.address is None:
+        wish = wish._replace(address=joining.place_beside(member))
+    wish = wish.named(sources.config())
+    charter = joining.ask(member, keys=_keys_to_join(sources.config(), wish))
+    directory = joining.own_folder(wish.out, charter)
+    common = joining.settings_of(charter)
+    _warn_of_own_settings(sources.given(), common, say)
+    layers = [(common, f"the run at {member}")]
+    if wish.resume:
+        wish = wish.resumed(directory)
+        if own := joining.own_settings(directory):
+            resumed_config(directory, {"site": sources.given().get("site", {})})  # or refused
+            layers.append((own, str(directory.run_toml)))
+    new = joining.newcomer(charter, wish.id)
+    config = wish.local(sources.config(*layers))
+    config = _with_known_data(config, directory, new.node)
+    experiment = prepare(joining.settle(config, directory, new, member), data_dir(), say)
+    if new.is_worker:
+        experiment = with_worker(experiment, new.node, new.since)
+    join_directory(experiment, directory, charter.run, new.node, resume=wish.resume)
+    if config.data is not None:
+        _remember(directory.path, new.node, config.data, say)
+    plan = NodePlan(
+        config=experiment.config,
+        node=new.node,
+        run=charter.run,
+        directory=directory.path,
+        data_dir=data_dir(),
+        overlay_file=Path(experiment.config.overlay),
+        address=wish.address,
+        advertised=wish.advertised,
+        newcomer=new,
+        is_insecure=wish.insecure,
+        environment=dict(sources.environment),
+        resume=wish.resume,
+    )
+    return plan, experiment
+
+
+def _keys_to_join(config: RunConfig, wish: Wish) -> Keyring | None:
+    """What a newcomer shows to a member, if it has keys; its run directory may not be there yet.
+
+    Raises:
+        ConfigError: if there are keys, and none is its own.
+    """
+    if wish.out is None and config.keys == "auto":
+        return None
+    folder = folder_of(config.keys, RunDirectory(wish.out or Path()).keys)
+    if folder is None:
+        return None
+    if wish.id is None:
+        raise ConfigError(
+            expected="the id of the newcomer, or a folder with its key pair alone",
+            got="neither",
+            at=f"--id, --keys {folder}",
+            hint=f"`p2pgan keys new --out {folder}` makes one",
+        )
+    return Keyring(folder, wish.id)
+
+
+def _warn_of_own_settings(given: Mapping[str, Any], common: Mapping[str, Any], say: Say) -> None:
+    """A newcomer may have settings of the run otherwise, and hardly ever should."""
+    local = {*LOCAL_KEYS, "dataset"}
+    ours = flat({key: value for key, value in given.items() if key not in local})
+    theirs = flat(common)
+    own = sorted(key for key in ours if not _is_same_code(str(ours[key]), str(theirs.get(key))))
+    if own:
+        names = ", ".join(f"`{key}`" for key in own)
+        say(f"warning: --join takes settings from the run, but not {names}: yours")
+
+
+def _is_same_code(ours: str, theirs: str) -> bool:
+    return is_own(ours) and identity(ours) == identity(theirs)
+
+
+def _node_id(id: str | None, role: Role, nodes: Sequence[str]) -> str:
+    """The node that is meant.
+
+    Raises:
+        ConfigError: if there is no such node, or it has another role.
+    """
+    named = id or (COORDINATOR if role is Role.coordinator else "")
+    if not named:
+        raise ConfigError(
+            expected="the id of a node",
+            got="none",
+            at="--id",
+            hint="`--role coordinator` needs none, nor does `--keys` with a single key pair in it",
+        )
+    if named not in nodes:
+        raise unknown_name(ConfigError, "a node of the overlay", named, nodes, "--id")
+    is_hub = named == COORDINATOR
+    if role is not Role.auto and is_hub != (role is Role.coordinator):
+        raise ConfigError(
+            expected=f"a node that is a {role.value}", got=f"`{named}`", at="--id, --role"
+        )
+    return named

@@ -1,0 +1,86 @@
+"""`p2pgan.simulate`: an overlay of nodes on this machine, in lockstep or in virtual time."""
+
+from pathlib import Path
+from typing import Literal, Unpack
+
+from p2pgan.config.run import RunConfig
+from p2pgan.library.arguments import read_arguments
+from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
+from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
+from p2pgan.library.progress import round_progress, virtual_progress
+from p2pgan.library.recipes import recipe_layers
+from p2pgan.library.remarks import warn
+from p2pgan.library.run import Run
+from p2pgan.library.settings import Settings
+from p2pgan.library.sources import check_clock
+from p2pgan.run import saved
+from p2pgan.run.prepare import with_model
+from p2pgan.sim import run as lockstep
+
+
+def simulate(
+    recipe: PathLike | None = None,
+    *,
+    nodes: int | None = None,
+    algorithm: AlgorithmLike | None = None,
+    overlay: OverlayLike | None = None,
+    data: Data | None = None,
+    model: ModelLike | None = None,
+    clock: Literal["lockstep", "virtual"] = "lockstep",
+    out: PathLike | None = None,
+    config: PathLike | None = None,
+    progress: bool = True,
+    **settings: Unpack[Settings],
+) -> Run:
+    """Trains an overlay of nodes on this machine, as `p2pgan simulate` does.
+
+    Ctrl-C, or a notebook's stop button, ends the training after its round. What there is so far is
+    saved and returned, with a warning, and `run.interrupted` is true.
+
+    >>> import p2pgan
+    >>> run = p2pgan.simulate(nodes=3, overlay="ring", iterations=20, train={"ema": 0.9})
+    >>> run.sample(4).shape
+    torch.Size([4, 1, 8, 8])
+
+    Args:
+        recipe: named settings, or a file of them, which all others refine.
+        nodes: their number. Left out: those of `overlay` or of `data`, else 10.
+        algorithm: a name such as `gossip`, the default, or `fl-gan`; or your own.
+        overlay: a family such as `watts-strogatz:4,0.2`, a file, or a networkx graph.
+        data: an array, a tensor, `(images, labels)`, a torch `Dataset`, a path, or a name such as
+            `mnist`, which is cut into shards; or a list with the images of each node.
+        model: a name, `(generator, discriminator)`, a `Model`, or a function that returns either.
+            Left out: a built-in one that fits the images.
+        clock: `lockstep`: all nodes step together. `virtual`: each at its own pace, with the
+            machines, links and faults of `virtual={...}`.
+        out: the run directory, new or empty. Left out: one that is removed when Python ends.
+        config: a TOML file of settings; arguments win over it.
+        progress: whether a terminal or a notebook shows how far it is.
+        settings: any other key of the configuration, tables as dictionaries.
+    Raises:
+        P2PGanError: for whatever cannot be run, read or written.
+    """
+    named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
+    given = read_arguments({**settings, **named, "data": data}, config)
+    wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
+    check_clock(wanted, clock)
+    warn(given.sources.unread(wanted))
+    if given.images is not None:
+        given.warn_of_fitting(with_model(wanted))
+    path = temporary(wanted.algorithm) if out is None else absolute(out)
+    _play(wanted, clock, path, is_shown=progress)
+    run = Run(saved.Run.open(path), given.images)
+    if run.interrupted:
+        warn(f"interrupted; what was trained so far is in {path}")
+    return run
+
+
+def _play(config: RunConfig, clock: str, out: Path, *, is_shown: bool) -> None:
+    if clock == "virtual":
+        from p2pgan.sim.virtual import run as virtual
+
+        with virtual_progress(is_shown=is_shown) as (on_progress, on_interrupt):
+            virtual.simulate(config, data_dir(), out, on_progress, on_interrupt)
+    else:
+        with round_progress(is_shown=is_shown) as (on_round, on_interrupt):
+            lockstep.simulate(config, data_dir(), out, on_round, on_interrupt)

@@ -1,0 +1,160 @@
+"""Where the settings of a run come from, and how they become one configuration.
+
+Later wins: defaults, a recipe or a member's settings, a file, the environment, options, `--set`,
+arguments in Python.
+"""
+
+import functools
+import sys
+import tomllib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from, flat, merge, nested, read_settings
+from p2pgan.config.virtual import VirtualConfig
+from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.run.admission import admitted
+
+CLOCKS = ("lockstep", "virtual")
+
+ENVIRONMENT_PREFIX = "P2PGAN_"
+Layer = tuple[Mapping[str, Any], str]
+"""Tables as in TOML, and where they come from."""
+
+NOT_CONFIGURATION = frozenset({"P2PGAN_DATA_DIR"})
+"""Variables with our prefix that say something else."""
+
+
+@dataclass(frozen=True)
+class Sources:
+    """Where one configuration comes from."""
+
+    options: Mapping[str, Any]
+    """Values of the command line's options, `None` where not given."""
+    file: Path | None = None
+    """The TOML file of `--config`."""
+    assignments: Sequence[str] = ()
+    """`KEY=VALUE` of each `--set`."""
+    environment: Mapping[str, str] = field(default_factory=dict)
+    """The process's variables."""
+    arguments: Mapping[str, Any] = field(default_factory=dict)
+    """Nested settings of a call in Python."""
+
+    def config(self, *beneath: Layer) -> RunConfig:
+        """One configuration out of all sources.
+
+        Args:
+            beneath: further layers, above the defaults and below all others.
+        Raises:
+            ConfigError: naming the source, for what is unknown, of the wrong type or out of range.
+        """
+        tables = _period_once([tables for tables, _ in self._checked(beneath)])
+        return config_from(tables, at="configuration")
+
+    def given(self) -> dict[str, Any]:
+        """What somebody said, as tables: without defaults and further layers.
+
+        Raises:
+            ConfigError: as `config`.
+        """
+        return _period_once([tables for tables, _ in self._checked(())])
+
+    def unread(self, config: RunConfig) -> str:
+        """A line that names the settings given that do nothing with this algorithm, if any."""
+        from p2pgan.comparison.grid import unread
+
+        names = ", ".join(f"`{key}`" for key in unread(config, flat(self.given())))
+        return names and f"without effect, as `{config.algorithm}` does not use it: {names}"
+
+    def tell_unread(self, config: RunConfig) -> None:
+        """Says `unread` on stderr; of `torchrun`'s processes, one speaks."""
+        if (line := self.unread(config)) and self.environment.get("RANK", "0") == "0":
+            sys.stderr.write(f"{line}\n")
+
+    @functools.cached_property
+    def _typed(self) -> list[Layer]:
+        """The layers that no file has a say in, with the code that they name loaded."""
+        layers = [
+            (_environment_tables(self.environment), "environment"),
+            ({k: v for k, v in self.options.items() if v is not None}, "options"),
+            (_assigned_tables(self.assignments), "--set"),
+            (self.arguments, "arguments"),
+        ]
+        return [(admitted(tables), at) for tables, at in layers]
+
+    def _checked(self, beneath: Sequence[Layer]) -> list[Layer]:
+        layers = [
+            *beneath,
+            ({} if self.file is None else read_settings(self.file), str(self.file)),
+            *self._typed,
+        ]
+        for tables, at in layers:
+            try:
+                config_from(tables, at=at)  # each alone first, so that an error names its source
+            except ConfigError as error:
+                raise _naming_option(error) from None
+        return layers
+
+
+def _naming_option(error: ConfigError) -> ConfigError:
+    """Options are told as they are typed: `options: batch_size` is `--batch-size`."""
+    source, _, keys = error.at.partition("options: ")
+    if source or not keys:
+        return error
+    at = ", ".join(f"--{key}" for key in keys.replace("_", "-").split(", "))
+    return ConfigError(expected=error.expected, got=error.got, at=at, hint=error.hint)
+
+
+def _period_once(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """Layers merged; a period in a later layer replaces the other kind of period below it."""
+    periods = {"exchange_every", "exchange_epochs"}
+    merged: dict[str, Any] = {}
+    for tables in layers:
+        if periods & tables.keys():
+            merged = {key: value for key, value in merged.items() if key not in periods}
+        merged = merge(merged, tables)
+    return merged
+
+
+def _environment_tables(environment: Mapping[str, str]) -> dict[str, Any]:
+    """`P2PGAN_TRAIN__LOSS=hinge` as `{"train": {"loss": "hinge"}}`."""
+    tables: dict[str, Any] = {}
+    for name, text in sorted(environment.items()):
+        if name.startswith(ENVIRONMENT_PREFIX) and name not in NOT_CONFIGURATION:
+            key = name.removeprefix(ENVIRONMENT_PREFIX).lower().replace("__", ".")
+            tables = merge(tables, nested(key, text))
+    return tables
+
+
+def _assigned_tables(assignments: Sequence[str]) -> dict[str, Any]:
+    """`train.loss=hinge` as `{"train": {"loss": "hinge"}}`; values are TOML or bare text."""
+    tables: dict[str, Any] = {}
+    for assignment in assignments:
+        key, equals, text = assignment.partition("=")
+        if not equals or not key.strip():
+            raise ConfigError(expected="KEY=VALUE", got=f"`{assignment}`", at="--set")
+        tables = merge(tables, nested(key.strip(), toml_value(text.strip())))
+    return tables
+
+
+def toml_value(text: str) -> Any:
+    """A value as TOML has it; whatever is none is taken as text."""
+    try:
+        return tomllib.loads(f"value = {text}")["value"]
+    except tomllib.TOMLDecodeError:
+        return text
+
+
+def check_clock(config: RunConfig, clock: str) -> None:
+    """Refuses an unknown clock, and settings of virtual time in lockstep."""
+    if clock not in CLOCKS:
+        raise unknown_name(ConfigError, "a clock", str(clock), CLOCKS, "--clock")
+    if clock != "virtual" and config.virtual != VirtualConfig():
+        raise ConfigError(
+            expected="`--clock virtual`, which `[virtual]` is about",
+            got=f"`--clock {clock}`",
+            at="--clock",
+        )

@@ -1,0 +1,71 @@
+"""What a user says of a node that starts, beside the settings of its run."""
+
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from p2pgan.config.run import RunConfig
+    from p2pgan.record.rundir import RunDirectory
+
+
+class Role(StrEnum):
+    """What a node is in a run."""
+
+    auto = "auto"
+    coordinator = "coordinator"
+    worker = "worker"
+
+
+class Wish(NamedTuple):
+    """The options of `node start`, or the arguments of `Node`."""
+
+    id: str | None
+    role: Role
+    address: str | None
+    advertised: str | None
+    run: str | None
+    out: Path | None
+    resume: bool
+    http: str | None
+    insecure: bool
+    data: str | None = None
+
+    def named(self, config: "RunConfig") -> "Wish":
+        """The same, with the id that the key says, if nobody has said one."""
+        from p2pgan.daemon.network.keys import only_owner
+
+        if self.id is not None or self.role is Role.coordinator or config.keys in ("auto", "none"):
+            return self
+        return self._replace(id=only_owner(Path(config.keys)))
+
+    def resumed(self, directory: "RunDirectory") -> "Wish":
+        """The same, with the id of the only node that has a log there, if nobody has said one."""
+        logs = [log for log in directory.event_files() if log != directory.events]
+        if self.id is not None or len(logs) != 1:
+            return self
+        return self._replace(id=logs[0].parent.name)
+
+    def local(self, config: "RunConfig") -> "RunConfig":
+        """The configuration with what this node has for itself."""
+        from msgspec.structs import replace
+
+        if self.data is not None:
+            config = replace(config, data=self.data)
+        if self.http is None:
+            return config
+        return replace(config, daemon=replace(config.daemon, http=self.http))
+
+    def check_places(self, member: str | None) -> None:
+        """Nothing has been made or bound yet if one of the addresses is none.
+
+        Raises:
+            OverlayError: naming its option.
+        """
+        from p2pgan.overlay.addresses import check_address, check_place
+
+        if self.address is not None:
+            check_place(self.address, "--address")
+        for other, option in ((self.advertised, "--advertise"), (member, "--join")):
+            if other is not None:
+                check_address(other, option)

@@ -1,0 +1,46 @@
+"""A networkx graph of a user's program as an overlay."""
+
+import json
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+import networkx as nx
+import numpy as np
+
+from p2pgan.errors import OverlayError
+from p2pgan.overlay.graph import Overlay
+
+
+def overlay_of_graph(graph: object) -> Overlay:
+    """A copy that a file can hold. The node `(0, 1)` of a grid is `0-1`; attributes that JSON has
+    no form for, such as the sets of a block model, are left out.
+
+    Raises:
+        OverlayError: if it is no graph, two nodes get one id, or as `Overlay`.
+    """
+    if not isinstance(graph, nx.Graph):
+        expected = "a networkx graph, a family or a path"
+        raise OverlayError(expected=expected, got=f"`{type(graph).__name__}`", at="overlay")
+    copy = type(graph)()
+    copy.graph.update(_plain(graph.graph))
+    for node, about in graph.nodes(data=True):
+        if _id(node) in copy:
+            got = f"`{_id(node)}` twice"
+            raise OverlayError(expected="ids that differ as text", got=got, at="overlay")
+        copy.add_nodes_from([(_id(node), _plain(about))])
+    copy.add_edges_from((_id(a), _id(b), _plain(about)) for a, b, about in graph.edges(data=True))
+    return Overlay(str(graph.name or "graph"), copy)
+
+
+def _id(node: object) -> str:
+    return "-".join(map(_id, node)) if isinstance(node, tuple) else str(node)
+
+
+def _plain(attributes: Mapping[Any, Any]) -> dict[str, Any]:
+    kept = {}
+    for name, value in attributes.items():
+        with suppress(TypeError):
+            is_numpy = isinstance(value, np.generic | np.ndarray)
+            kept[str(name)] = json.loads(json.dumps(value.tolist() if is_numpy else value))
+    return kept
