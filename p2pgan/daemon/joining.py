@@ -22,6 +22,7 @@ from p2pgan.errors import ConfigError, OverlayError, RemoteProtocolError, Transp
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay import nodelink
 from p2pgan.overlay.addresses import USUAL_PORT, check_address
+from p2pgan.overlay.given import file_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.mending import overlay_now, star_now
 from p2pgan.overlay.parts import assemble
@@ -248,7 +249,7 @@ def classes_of_neighbors(overlay: str, node: str, keys: Keyring | None) -> tuple
         keys: its own, and those of the members.
     """
     with suppress(OverlayError):
-        found = overlay_files.read(overlay)
+        found = overlay_files.read(file_of(overlay))
         for neighbor in found.neighbors(node):
             with suppress(TransportError, RemoteProtocolError, ConfigError):
                 charter = ask(found.address(neighbor) or "", WORD_S, keys)

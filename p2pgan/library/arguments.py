@@ -1,24 +1,21 @@
 """Arguments of a call in Python as sources of settings: objects become names and plain values."""
 
-import hashlib
 import os
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
-from platformdirs import user_cache_path
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.memory import Held
 from p2pgan.errors import ConfigError, OverlayError
-from p2pgan.files import write_atomic
 from p2pgan.gan.models import model
 from p2pgan.library.data import settings_of
 from p2pgan.library.paths import PathLike, absolute, temporary
 from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
-from p2pgan.overlay import nodelink
-from p2pgan.overlay.given import overlay_of_graph
+from p2pgan.overlay import files
+from p2pgan.overlay.given import keep, overlay_of_graph
 
 
 class Arguments(NamedTuple):
@@ -67,7 +64,7 @@ def plain(key: str, value: Any) -> Any:
     if isinstance(value, os.PathLike):
         return str(absolute(value))
     if key == "overlay" and not isinstance(value, str):
-        return _overlay_file(value)
+        return _overlay_name(value)
     if isinstance(value, np.generic | np.ndarray):
         return value.tolist()
     if isinstance(value, Mapping):
@@ -75,15 +72,10 @@ def plain(key: str, value: Any) -> Any:
     return value
 
 
-def _overlay_file(graph: object) -> str:
-    """A graph as a file in the user's cache. It is named by its content, so that a comparison can
-    go on and a run be replayed in another process."""
-    content = nodelink.render(overlay_of_graph(graph))
-    name = f"graph-{hashlib.blake2b(content, digest_size=8).hexdigest()}.json"
-    path = user_cache_path("p2pgan", appauthor=False) / "overlays" / name
+def _overlay_name(graph: object) -> str:
+    overlay = overlay_of_graph(graph)
     try:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_atomic(path, content, OverlayError)
-    except (OSError, OverlayError):
-        write_atomic(path := temporary(name), content, OverlayError)
-    return str(path)
+        return keep(overlay)
+    except (OSError, OverlayError):  # a cache that cannot be written stops no run
+        files.write(overlay, path := temporary("graph.json"))
+        return str(path)

@@ -143,6 +143,11 @@ def compare(
 
 def _axes(algorithms: object, nodes: object, seeds: object, vary: Mapping[str, Any]) -> GivenAxes:
     check(isinstance(vary, Mapping), "vary", "a dictionary of keys and their values", vary)
+    if "data" in vary:
+        hint = "vary `dataset` over names, or make a comparison for each set of images"
+        raise ConfigError(
+            expected="the same `data` in all runs", got="an axis", at="vary", hint=hint
+        )
     if isinstance(seeds, int):
         check(1 <= seeds <= SEEDS_MAX, "seeds", f"1 to {SEEDS_MAX} seeds, or a list", seeds)
     return GivenAxes(

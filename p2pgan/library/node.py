@@ -108,7 +108,7 @@ class Node:
         self._given.warn_of_fitting(experiment.config)
         plan = dataclasses.replace(plan, directory=absolute(plan.directory))
         self.id = plan.node
-        run = Run(saved.Run.open(plan.directory), self._given.images)
+        run = Run(saved.Run.open(plan.directory), self._given.images, plan.node)
         daemon = Background(plan, experiment, self._say)
         self._started = daemon, run
         try:
@@ -131,13 +131,13 @@ class Node:
 
     @property
     def run(self) -> Run:
-        """Its run directory: the scores so far, and the generator of its last checkpoint."""
+        """Its run directory: the scores so far, and by default its own last saved generator."""
         return self._parts()[1]
 
     def status(self) -> dict[str, Any]:
         """What `p2pgan node status --json` says of it: `phase`, `iterations`, `peers` and more.
 
-        Of a node that has ended, `phase` is `stopped`, with `node`, `round` and `iterations` alone.
+        Of a node that has ended, `phase` is `ended`, with `node`, `round` and `iterations` alone.
         """
         try:
             return msgspec.structs.asdict(self._ask(control.StatusRequest()))
@@ -147,7 +147,7 @@ class Node:
         log = RunDirectory(self._result().path).node_events(self.id)
         summary = summarise(log)
         done = {"round": summary.rounds, "iterations": summary.iterations}
-        return {"node": self.id, "phase": "stopped", **done}
+        return {"node": self.id, "phase": "ended", **done}
 
     def pause(self) -> None:
         """Has it train no more for now; it goes on answering its peers."""

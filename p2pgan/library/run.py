@@ -27,6 +27,7 @@ from p2pgan.run import saved
 from p2pgan.run.admission import admit
 from p2pgan.run.best import taken
 from p2pgan.run.experiment import spread_out
+from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
@@ -49,8 +50,12 @@ class Run:
     torch.Size([5, 1, 8, 8])
     """
 
-    def __init__(self, opened: saved.Run, images: Held | None = None) -> None:
+    def __init__(
+        self, opened: saved.Run, images: Held | None = None, node: str | None = None
+    ) -> None:
         self._saved = opened
+        self._own = node
+        """Of the run of a `Node`: whose generator is taken if none is named."""
         self._images = images
         """Kept for `export`, which looks for copies of them."""
         if self._has_networks and opened.config.model:
@@ -174,7 +179,7 @@ class Run:
         path, config = absolute(out), self._saved.config
         check_export(path, is_own=is_own(config.model or ""), force=force)
         own = Path(self._images.name) if self._images and config.dataset == "own" else None
-        write_export(self._saved, None if node is None else str(node), path, own, _say)
+        write_export(self._saved, self._node(node), path, own, _say)
         return path
 
     def save(self, out: PathLike) -> "Run":
@@ -192,7 +197,7 @@ class Run:
         except OSError as error:
             got = error.strerror or str(error)
             raise RecordError(expected="a run that can be copied", got=got, at=str(path)) from None
-        return Run(saved.Run(RunDirectory(path), self._saved.config), self._images)
+        return Run(saved.Run(RunDirectory(path), self._saved.config), self._images, self._own)
 
     def __repr__(self) -> str:
         config, directory = self._saved.config, self._saved.directory
@@ -213,7 +218,12 @@ class Run:
         return config.virtual.train == "networks" and (not is_own(name) or name in OWN_MODELS)
 
     def _node(self, node: str | int | None) -> str:
-        return self.best if node is None else str(node)
+        if node is not None:
+            return str(node)
+        nodes = self.nodes
+        if self._own is not None and nodes != [COORDINATOR]:
+            return self._own
+        return self.best if self.scores or not nodes else nodes[0]  # stopped before any score
 
 
 def open(path: PathLike, *, model: ModelLike | None = None) -> Run:

@@ -1,14 +1,24 @@
-"""A networkx graph of a user's program as an overlay."""
+"""A networkx graph of a user's program as an overlay.
 
+Settings name it `graph:NAME-DIGEST`. It is kept in the user's cache, so that another process can
+replay its run, or go on with its comparison.
+"""
+
+import hashlib
 import json
+import re
 from collections.abc import Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 import networkx as nx
 import numpy as np
+from platformdirs import user_cache_path
 
 from p2pgan.errors import OverlayError
+from p2pgan.files import write_atomic
+from p2pgan.overlay import nodelink
 from p2pgan.overlay.graph import Overlay
 
 
@@ -31,6 +41,29 @@ def overlay_of_graph(graph: object) -> Overlay:
         copy.add_nodes_from([(_id(node), _plain(about))])
     copy.add_edges_from((_id(a), _id(b), _plain(about)) for a, b, about in graph.edges(data=True))
     return Overlay(str(graph.name or "graph"), copy)
+
+
+def keep(overlay: Overlay) -> str:
+    """Writes an overlay into the cache; its name in settings.
+
+    Raises:
+        OSError, OverlayError: if the disk refuses.
+    """
+    content = nodelink.render(overlay)
+    label = re.sub(r"\W+", "_", overlay.name, flags=re.ASCII)[:32]
+    digest = hashlib.blake2b(content, digest_size=5).hexdigest()
+    spec = f"graph:{digest}" if label == "graph" else f"graph:{label}-{digest}"
+    path = Path(file_of(spec))
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_atomic(path, content, OverlayError)
+    return spec
+
+
+def file_of(spec: str) -> str:
+    """The path of a graph that `keep` has named; any other specification as it is."""
+    if (found := re.fullmatch(r"graph:([\w-]+)", spec)) is None:
+        return spec
+    return str(user_cache_path("p2pgan", appauthor=False) / "overlays" / f"{found[1]}.json")
 
 
 def _id(node: object) -> str:

@@ -4,6 +4,7 @@ import numpy as np
 
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.overlay import files, generate
+from p2pgan.overlay.given import file_of
 from p2pgan.overlay.graph import Overlay
 
 
@@ -43,7 +44,7 @@ def _found(spec: str, nodes: int | None, rng: np.random.Generator) -> Overlay:
             raise OverlayError(
                 expected=error.expected, got=error.got, at=error.at, hint=hint
             ) from None
-    ready = files.ready()
+    ready, spec = files.ready(), file_of(spec)
     if spec not in ready and not files.is_overlay_file(spec):
         known = [*generate.names(), *ready]
         raise unknown_name(OverlayError, "an overlay", spec, known, "--overlay")

@@ -207,10 +207,11 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, is_pooled: bool, at: s
         whole = np.arange(len(data.images)), np.arange(len(data.test_images))
         return replace(images, sites=dict.fromkeys(nodes, whole))
     if len(sites) != len(nodes):
+        is_list = is_held(at.removeprefix(f"{SITES}:"))
         raise DataError(
-            expected=f"a subfolder for each of {len(nodes)} nodes",
+            expected=f"{'images' if is_list else 'a subfolder'} for each of {len(nodes)} nodes",
             got=f"{len(sites)}",
-            at=at,
+            at="data" if is_list else at,
             hint="leave out `--nodes`, or take an overlay of as many",
         )
     if sites.keys() != {*nodes}:

@@ -195,7 +195,6 @@ Gathered = tuple[RunConfig, Overlay, RunImages]
 def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
     """One data set, cut into a shard for each node."""
     del say
-    assert config.batch_size is not None
     pair = model_of(config)
     images = shared_images(config, pair.image_shape, data_dir)
     if config.train.conditional and images.classes:
@@ -203,6 +202,7 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
         pair = model_of(config)
     elif config.train.conditional and pair.outline:
         pair = pair.with_classes(images.dataset.classes)
+    assert config.batch_size is not None
     check_fits(pair, images.dataset, config, config.batch_size)
     if not chosen.is_pooled:
         check_enough(config, images.dataset, config.batch_size)

@@ -14,6 +14,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
 from p2pgan.daemon.process import NodePlan
 from p2pgan.errors import ConfigError
+from p2pgan.library import planning
 from p2pgan.library.planning import plan_node
 from p2pgan.overlay import nodelink
 from p2pgan.overlay.generate import generate
@@ -91,3 +92,11 @@ def test_scores_without_images_say_where_there_are_some() -> None:
     RunDirectory(planned(id="d", data="scans").directory).checkpoint("d").touch()
     with pytest.raises(ConfigError, match="logs summary"):
         Run.open(Path("run").rename("elsewhere")).scores(Path("nowhere"))
+
+
+def test_a_newcomers_copy_of_the_runs_code_is_no_other_setting():
+    said, theirs = [], {"model": "own-theirs-0123abcd"}
+    planning._warn_of_own_settings({"model": "own-mine-0123abcd"}, theirs, said.append)
+    assert said == []
+    planning._warn_of_own_settings({"model": "own-theirs-ffffffff"}, theirs, said.append)
+    assert "but not `model`" in said[0]

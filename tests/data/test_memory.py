@@ -1,0 +1,36 @@
+"""Images in memory keep their labels, and live as long as they are referred to."""
+
+import pytest
+
+from p2pgan.data.arrays import ArrayPart
+from p2pgan.data.memory import held, hold
+from p2pgan.data.own import Wanted
+from p2pgan.errors import DataError
+from tests.library.given import pixels
+
+
+def numbered():
+    images = pixels(20)
+    images[:, 0, 0, 0] = [0, 2] * 10
+    return hold({"": [ArrayPart(images, ["0", "2"] * 10)]}, ("0", "1", "2"))
+
+
+@pytest.mark.parametrize("classes", [(), ("z", "y", "x", "w")])
+def test_a_label_keeps_its_number_and_its_image(classes):
+    data = numbered().read(Wanted(shape=(1, 8, 8), classes=classes), print)[""].dataset
+    assert data.labels.tolist() == data.images[:, 0, 0, 0].tolist()
+    assert data.test_labels.tolist() == data.test_images[:, 0, 0, 0].tolist()
+
+
+def test_a_label_without_a_name_is_refused():
+    with pytest.raises(DataError, match="from 0 to 1"):
+        numbered().read(Wanted(shape=(1, 8, 8), classes=("a", "b")), print)
+
+
+def test_images_are_freed_with_their_last_user():
+    found = hold({"": [ArrayPart(pixels(7), ())]})
+    name = found.name
+    assert held(name) is found
+    del found
+    with pytest.raises(DataError, match="does not store them"):
+        held(name)

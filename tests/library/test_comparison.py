@@ -1,0 +1,55 @@
+"""`p2pgan.compare`, as a user calls it."""
+
+import csv
+import signal
+
+import networkx as nx
+import pytest
+
+import p2pgan
+from p2pgan.comparison import pictures
+from p2pgan.library.progress import Bar
+from tests.library.given import QUICK, pair, pixels
+
+
+def test_the_same_call_goes_on_after_an_interrupt(tmp_path, monkeypatch, capsys):
+    def compared():
+        return p2pgan.compare(
+            algorithms=["gossip"],
+            seeds=[7],
+            vary={"overlay": [nx.path_graph(3), "ring"]},
+            data=[pixels(seed=seed) for seed in range(3)],
+            model=pair,
+            out=tmp_path,
+            **QUICK | {"score": {"samples": 20, "final_samples": 0}},
+        )
+
+    moves = iter(range(100))
+    monkeypatch.setattr(
+        Bar, "move", lambda *_: next(moves) == 2 and signal.raise_signal(signal.SIGINT)
+    )
+    monkeypatch.setattr(pictures, "draw", lambda *_: [])
+    with pytest.warns(UserWarning, match="goes on"):
+        assert compared().interrupted
+    found = compared()
+    assert "1 run to train; 1 run already there" in capsys.readouterr().err
+    assert [(row["nodes"], row["seed"]) for row in found.scores] == [(3, 7)] * 2
+    assert [*found.scores[0]] == next(csv.reader((tmp_path / "table.csv").read_text().splitlines()))
+    assert [run.interrupted for run in found.runs.values()] == [False, False]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        ({"algorithms": "gossip"}, "a list"),
+        ({"algorithms": ["gosip"]}, "did you mean"),
+        ({"seeds": 0}, "1 to 1000"),
+        ({"nodes": [2.5]}, "whole numbers"),
+        ({"vary": {"train.los": ["hinge"]}}, "train.loss"),
+        ({"vary": {"model": [pair(), pair()]}}, "twice"),
+        ({"vary": {"data": [pixels()]}}, "a comparison for each"),
+    ],
+)
+def test_wrong_axes_are_refused(arguments, said):
+    with pytest.raises(p2pgan.ConfigError, match=said):
+        p2pgan.compare(**arguments)

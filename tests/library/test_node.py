@@ -1,0 +1,107 @@
+"""Daemons beside a program, on the loopback."""
+
+import os
+import signal
+
+import networkx as nx
+import numpy as np
+import pytest
+import torch
+
+import p2pgan
+from p2pgan.daemon import background
+from p2pgan.daemon.up.supervisor import reserve_ports
+from tests.library.given import QUICK, labelled, pair, pixels
+
+ANY = "tcp://127.0.0.1:*"
+ENDLESS = QUICK | {"nodes": 1, "address": ANY, "iterations": 10**7}
+
+
+@pytest.fixture(params=["fork", "threads"])
+def either_way(request, monkeypatch):
+    threads = torch.get_num_threads()
+    if request.param == "threads":
+        monkeypatch.setattr(background, "can_fork", lambda: False)
+    yield
+    torch.set_num_threads(threads)
+
+
+@pytest.fixture
+def graph():
+    held, ports = reserve_ports(2)
+    graph = nx.path_graph(2)
+    nx.set_node_attributes(graph, {i: f"tcp://127.0.0.1:{ports[i]}" for i in graph}, "address")
+    with held[0], held[1]:
+        yield graph
+
+
+def surroundings():
+    handlers = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)]
+    return handlers, torch.get_num_threads()
+
+
+def test_two_nodes_exchange_though_each_lacks_a_class(either_way, graph, tmp_path):
+    common = QUICK | {"overlay": graph, "model": labelled(3), "out": tmp_path, "iterations": 60}
+    a, b = (p2pgan.Node(i, data=(pixels(seed=i), np.arange(60) % 2 + i), **common) for i in graph)
+    before = surroundings()
+    with a, b:
+        assert surroundings() == before
+        a.wait(), b.wait()
+    run = p2pgan.open(tmp_path)
+    assert (run.nodes, run.classes) == (["0", "1"], ("0", "1", "2"))
+    assert run.summary["received"] > 0
+    assert a.status() == {"node": "0", "phase": "ended", "round": 30, "iterations": 60}
+    assert surroundings() == before
+
+
+def test_it_is_steered_stopped_and_resumed(either_way, tmp_path, capsys):
+    given = ENDLESS | {"data": pixels(), "out": tmp_path / "run"}
+    with p2pgan.Node(0, **given) as node:
+        while not node.status()["iterations"]:
+            pass
+        node.pause()
+        assert node.status()["is_paused"]
+        node.resume()
+        with pytest.raises(TimeoutError):
+            node.wait(0)
+    made = node.status()["iterations"]
+    node.run.export(tmp_path / "g.safetensors")
+    assert "generated ones lie nearer" in capsys.readouterr().err
+    with pytest.raises(p2pgan.ConfigError, match="has ended"):
+        node.pause()
+    with p2pgan.Node(0, resume=True, **given) as again:
+        assert again.status()["iterations"] >= made > 0
+
+
+@pytest.mark.skipif(not background.can_fork(), reason="threads share the generator")
+def test_the_programs_draws_are_its_own_and_a_newcomer_has_its_generator(graph, tmp_path, capsys):
+    twin = torch.Generator().set_state(torch.get_rng_state())
+    own = {"data": pixels(), "model": pair}
+    common = QUICK | own | {"overlay": graph, "iterations": 10**7, "out": tmp_path / "run"}
+    with (
+        p2pgan.Node(0, **common) as first,
+        p2pgan.Node(1, **common),
+        p2pgan.Node("late", join=first.address, address=ANY, out=tmp_path / "late", **own) as late,
+    ):
+        while late.status()["received"] < 10:
+            assert torch.equal(torch.rand(99), torch.rand(99, generator=twin))
+    assert torch.equal(torch.get_rng_state(), twin.get_state())
+    assert "--join takes settings" not in capsys.readouterr().err
+    assert late.run.nodes == ["late"]
+    assert torch.equal(first.run.sample(2), p2pgan.open(tmp_path / "run").sample(2, node=0))
+
+
+def test_a_taken_address_is_raised_by_start(either_way, tmp_path):
+    with p2pgan.Node(0, out=tmp_path / "a", **ENDLESS) as first:
+        second = p2pgan.Node(0, out=tmp_path / "b", **ENDLESS | {"address": first.address})
+        with pytest.raises(p2pgan.TransportError, match="in use"):
+            second.start()
+    assert not second.running
+
+
+@pytest.mark.skipif(not background.can_fork(), reason="it has no process of its own")
+def test_its_death_is_an_error(tmp_path):
+    node = p2pgan.Node(0, out=tmp_path, **ENDLESS).start()
+    os.kill(node.status()["pid"], signal.SIGKILL)
+    with pytest.raises(p2pgan.P2PGanError, match="has died"):
+        node.wait()
