@@ -1,14 +1,17 @@
-"""Writes the reference pages that say what the code says: configuration and commands.
+"""Writes the reference pages that say what the code says: configuration, commands, compatibility.
 
-python tools/make_reference.py          writes docs/reference/configuration.md and commands.md
+python tools/make_reference.py          writes them into docs/reference/
 python tools/make_reference.py --check  says which are out of date, and fails if one is
 """
 
 import ast
 import itertools
 import os
+import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +19,12 @@ import typer
 
 import p2pgan.config
 from p2pgan.cli.app import app
+from p2pgan.config.toml import keys
+from p2pgan.mixing import own
+from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
+from p2pgan.mixing.own_calls import OwnCode
+from p2pgan.run.compatibility import TABLE
+from p2pgan.run.refusals import Refusal
 
 FOLDER = Path(__file__).parents[1] / "docs" / "reference"
 
@@ -50,6 +59,27 @@ upon either.
 
 This page is generated from the help texts by `python tools/make_reference.py`.
 """
+
+COMPATIBILITY_HEAD = """\
+# What goes with what
+
+Which keys an algorithm reads, and which settings it refuses before a run begins. "Own draw" and
+"own mixer" are [algorithms of your own](../guides/own-algorithm.md) with that function. Limits that
+depend on sizes, networks or images are not listed.
+
+In a condition, a key alone means any value but its default.
+
+This page is generated from `p2pgan/mixing/families.py` and `p2pgan/run/compatibility.py` by
+`python tools/make_reference.py`.
+
+## Keys that only some algorithms read
+
+With other algorithms they change nothing in a simulation: the command line says so, and `compare`
+runs them once. A last step (`final`) reads the keys of the draw and of the codec too, and daemons
+read all of `fl` and `coordinator`.
+
+| keys | read by |
+| --- | --- |"""
 
 
 def configuration_page() -> str:
@@ -132,7 +162,58 @@ def help_texts(command: Any, name: str, parent: Any) -> Iterator[tuple[str, str]
         yield from help_texts(below, f"{name} {below.name}", context)
 
 
-PAGES = {"configuration.md": configuration_page, "commands.md": commands_page}
+def compatibility_page() -> str:
+    """`compatibility.md`: who reads which keys, and a table of refusals for each clock."""
+    read_by: dict[str, list[str]] = {}
+    for key in keys():
+        read_by.setdefault(_algorithms(partial(Algorithm.reads, key=key)), []).append(f"`{key}`")
+    lines = [COMPATIBILITY_HEAD]
+    lines += [
+        f"| {', '.join(read)} | {names or 'daemons of `fl-gan`'} |"
+        for names, read in read_by.items()
+        if names != "all"
+    ]
+    for where, rows in TABLE.items():
+        lines += [
+            f"\n## Refused {where}\n",
+            "| algorithms | when | expected |",
+            "| --- | --- | --- |",
+        ]
+        lines += map(_refusal, rows)
+    return "\n".join(lines) + "\n"
+
+
+def _refusal(row: Refusal) -> str:
+    conditions = [
+        " or ".join(f"`{term}`" for term in condition.replace("|", r"\|").split(" or "))
+        for condition in row.when.split(" & ")
+        if condition != "algorithm=*"
+    ]
+    expected = row.expected.replace("`{name}`", "this algorithm")
+    expected = re.sub(r"={config.*?}", "", re.sub("`?{default}`?", "the default", expected))
+    return f"| {_algorithms(row.concerns)} | {', and '.join(conditions) or 'always'} | {expected} |"
+
+
+def _algorithms(is_meant: Callable[[Algorithm], bool]) -> str:
+    """Their names, or those of the others if that is shorter."""
+    known = {f"`{name}`": one for name, one in ALGORITHMS.items()}
+    for name, code in (
+        ("own draw", own.Algorithm(draw=lambda at: at.neighbors)),
+        ("own mixer", own.Algorithm(mix=lambda at, vector, arrivals: vector)),
+    ):
+        known[name] = replace(ALGORITHMS["gossip"], own=OwnCode(code, ""))
+    meant = [name for name, one in known.items() if is_meant(one)]
+    others = [name for name in known if name not in meant]
+    if len(meant) <= len(others):
+        return ", ".join(meant)
+    return f"all but {', '.join(others)}" if others else "all"
+
+
+PAGES = {
+    "configuration.md": configuration_page,
+    "commands.md": commands_page,
+    "compatibility.md": compatibility_page,
+}
 
 
 def main(arguments: list[str]) -> int:

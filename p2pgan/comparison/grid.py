@@ -20,12 +20,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, keys, merge, nested, value_of
 from p2pgan.errors import ConfigError, nearest, unknown_name
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
+from p2pgan.mixing.families import PERIODS
+from p2pgan.user_code import is_own
 
 AXES = {"algorithm": "--algorithms", "nodes": "--nodes", "seed": "--seeds"}
 """Keys that are axes of every grid, and the option of each."""
-
-PERIODS = ("exchange_every", "exchange_epochs")
-"""Either excludes the other."""
 
 VALUE_CHARACTERS_MAX = 60
 """Of one value in the name of a cell; file systems allow a name 255 bytes."""
@@ -108,7 +107,7 @@ def method_of(grid: Grid, name: str) -> Method:
         ConfigError: if there is none, or a variant makes no sense.
     """
     if name not in grid.variants:
-        if grid.variants and name not in ALGORITHMS:
+        if grid.variants and name not in ALGORITHMS and not is_own(name):
             known = [*grid.variants, *ALGORITHMS]
             raise unknown_name(ConfigError, "an algorithm or a variant", name, known, "algorithms")
         return Method(name, algorithm(name))
@@ -163,14 +162,15 @@ def in_order(cells: Sequence[Cell], vary: Sequence[str]) -> list[Cell]:
     Args:
         cells: of one grid, in any order.
         vary: the varied keys. Numbers are sorted; other values keep the order of the cells, and so
-            do variants.
+            do variants and users' algorithms.
     """
     variants = ["", *dict.fromkeys(cell.variant for cell in cells if cell.variant)]
+    algorithms = [*ALGORITHMS, *dict.fromkeys(cell.algorithm for cell in cells)]
     places = {key: _places([cell.vary.get(key) for cell in cells]) for key in vary}
 
     def place(cell: Cell) -> tuple[Any, ...]:
         varied = tuple(places[key][repr(cell.vary.get(key))] for key in vary)
-        method = list(ALGORITHMS).index(cell.algorithm), variants.index(cell.variant)
+        method = algorithms.index(cell.algorithm), variants.index(cell.variant)
         return *method, cell.nodes, varied, cell.seed
 
     return sorted(cells, key=place)
@@ -184,30 +184,7 @@ def irrelevant(chosen: Algorithm, config: RunConfig) -> set[str]:
     are equal before it, as after a coordinator's round, it draws nobody; we do not count on that.)
     (An overlay file that names its nodes in its own way gives other draws, as another seed does.)
     """
-    draws = {"overlay", "allow_disconnected", "exchange.draw", "exchange.fixed_points"}
-    draws |= {"exchange.fanout", "exchange.probability"}
-    exchanges = {*draws, *PERIODS, "train.tracking", "train.proximal"}
-    exchanges |= {key for key in keys() if key.startswith(("exchange.", "codec."))}
-    others = _of_other_systems(chosen, config) | _of_attacks(chosen, config)
-    if chosen.is_pooled:
-        return {*exchanges, *others, "partition", "final"}
-    if chosen.is_split:  # moves have a period too
-        return {*(exchanges - set(PERIODS)), *others, "final"}
-    if chosen.merging != "average" or chosen.has_coordinator:  # or images, which do not age
-        others.add("exchange.staleness")
-    if chosen.groups and not chosen.may_count_samples:
-        others.add("exchange.weighting")
-    if chosen.merging in ("pairwise", "keep") or chosen.has_coordinator or chosen.swapped:
-        others.add("exchange.threshold")
-    if config.final != "none":
-        return others
-    if not chosen.groups:
-        return {*exchanges, *others}
-    if chosen.sends_images:  # no networks, and no moments
-        others |= {"exchange.moments", "train.tracking", "train.proximal"}
-    if chosen.merging == "pairwise":  # of a draw it has the overlay and the probability
-        return {"exchange.draw", "exchange.fixed_points", "exchange.fanout", *others}
-    return {*draws, *others} if chosen.has_coordinator else others
+    return chosen.unread(config)
 
 
 def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
@@ -220,42 +197,9 @@ def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
     chosen = algorithm(config.algorithm)
     spared = irrelevant(chosen, config) & given.keys()
     spared -= {"overlay", "allow_disconnected"}  # which may say how many nodes there are
-    if chosen.has_coordinator:  # of whose tables daemons read more than a simulation
-        spared = {key for key in spared if not key.startswith(("fl.", "coordinator."))}
+    spared = {key for key in spared if not key.startswith(chosen.traits.daemons_read)}
     default = RunConfig()
     return sorted(key for key in spared if value_of(config, key) != value_of(default, key))
-
-
-def _of_other_systems(chosen: Algorithm, config: RunConfig) -> set[str]:
-    """Keys of the tables that belong to other algorithms, to other rules, or to daemons alone.
-
-    Of FL-GAN's, a simulation does not ask how much is sent how, nor how long anybody is waited for.
-    """
-    judged = {"judges.rule", "judges.relative"}
-    if config.judges.rule == "forgiving":
-        judged.add("judges.sharpness")
-    read = {"md.", "coordinator.", "judges.reminding", *judged} if chosen.is_split else set()
-    if chosen.asks:
-        read = {"judges.asked", *judged}
-    if chosen.is_federated:
-        read = {"fl.fraction", "fl.weighting", "fl.momentum"}
-    if chosen.swapped:
-        read = {"swap."}
-    if chosen.sends_images:
-        read = {"replay."}
-    elif any(chosen.groups):
-        read |= {"replay.share", *({"replay.images"} if config.replay.share else ())}
-    tables = ("fl.", "md.", "coordinator.", "swap.", "replay.", "judges.")
-    return {key for key in keys() if key.startswith(tables) and not key.startswith(tuple(read))}
-
-
-def _of_attacks(chosen: Algorithm, config: RunConfig) -> set[str]:
-    """Keys of attacks, and of rules against them, where nobody attacks or nobody hears of it."""
-    hears = chosen.groups or chosen.is_split or config.final == "average"
-    if not hears:
-        return {key for key in keys() if key.startswith(("attack.", "robust."))}
-    is_calm = config.attack.kind == "none"
-    return {key for key in keys() if is_calm and key.startswith("attack.") and key != "attack.kind"}
 
 
 def _combinations(vary: Mapping[str, Sequence[Any]]) -> Iterator[dict[str, Any]]:
@@ -275,7 +219,7 @@ def _planned(
     kept = {key: value for key, value in values.items() if key not in spared}
     if spared:
         config = varied(base, {**own, **kept})
-    if chosen.is_pooled or chosen.is_split:  # one generator has no other to agree with
+    if not chosen.reads("final"):  # one generator has no other to agree with
         config = msgspec.structs.replace(config, final="none")
     normal = {key: value_of(config, key) for key in kept}
     varied_parts = (f"{key}-{_plain(value)}" for key, value in normal.items())

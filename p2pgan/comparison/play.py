@@ -17,6 +17,7 @@ from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run.summary import commit, versions
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.run import Finished, prepared, simulate
+from p2pgan.user_code import identity, is_own
 
 LOCK = ".lock"
 """In the directory; held while cells are run."""
@@ -151,7 +152,7 @@ def _before(directory: ComparisonDirectory) -> Manifest | None:
     if directory.compare_toml.exists():
         manifest = directory.read()
         for name in (cell.algorithm for cell in manifest.cells):
-            if name not in ALGORITHMS:
+            if name not in ALGORITHMS and not is_own(name):
                 at = str(directory.compare_toml)
                 raise unknown_name(RecordError, "an algorithm", name, ALGORITHMS, at)
         return manifest
@@ -248,12 +249,18 @@ def _check_equal(there: RunConfig, asked: RunConfig, of: Sequence[str], at: str)
     odd = [
         (key, value_of(there, key), value_of(asked, key))
         for key in of
-        if decides_runs(key) and value_of(there, key) != value_of(asked, key)
+        if decides_runs(key) and _unlabelled(there, key) != _unlabelled(asked, key)
     ]
     if odd:
         was = " and ".join(f"`{key}` to be `{value}`" for key, value, _ in odd)
         as_there = "as it is there" if len(odd) == 1 else "as they are there"
         raise _another(f"{was}, {as_there}", " and ".join(f"`{wanted}`" for *_, wanted in odd), at)
+
+
+def _unlabelled(config: RunConfig, key: str) -> object:
+    """A user's code is the same under any label."""
+    value = value_of(config, key)
+    return identity(value) if isinstance(value, str) else value
 
 
 def _another(expected: str, got: str, at: str) -> RecordError:

@@ -17,6 +17,7 @@ from p2pgan.config.distributions import number
 from p2pgan.config.values import check, check_least
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.types import NETS, Net
+from p2pgan.user_code import is_own
 
 FORMS: Final[dict[str, tuple[str, ...]]] = {
     "mean": ("",),
@@ -57,6 +58,8 @@ def rule_text(text: str, key: str) -> RuleText:
         ConfigError: for another name, and for numbers that the rule does not take.
     """
     name, _, rest = (part.strip() for part in text.partition(":"))
+    if name not in FORMS and is_own(text):
+        return RuleText(text)
     if name not in FORMS:
         raise unknown_name(ConfigError, "a rule", name, FORMS, key)
     values = [part.strip() for part in rest.split(",")] if rest else []
@@ -86,7 +89,7 @@ class RobustConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     the feedback on the same images, with `gossip` and `gossip-ind` of a node's own generator and
     those of its neighbors. There `clipped-gossip` is the one to take: a neighbor whose weight is w
     moves a node no further than w K times what its own training has since it last mixed. K is 2, if
-    it is not given."""
+    it is not given. `FILE.py:NAME` is a rule of your own (`docs/guides/own-algorithm.md`)."""
     discriminator: str = "same"
     """The rule for discriminators; `same`: the generator's. Those of `md-gan` are never made
     one."""

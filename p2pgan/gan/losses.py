@@ -13,6 +13,7 @@ from torch import Tensor
 from torch.nn.functional import relu, softplus
 
 from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.user_code import Registry, is_own
 
 Critic = Callable[[Tensor], Tensor]
 """Images `(N, B, C, H, W)` to logits `(N, B)`."""
@@ -132,13 +133,17 @@ LOSSES = {
     )
 }
 
+OWN_LOSSES = Registry[Loss]("the loss", "--set train.loss=FILE.py:NAME")
+
 
 def loss(name: str) -> Loss:
     """The loss of that name.
 
     Raises:
-        ConfigError: if there is none, with the nearest match.
+        ConfigError: if there is none, with the nearest match, or the user has not brought it.
     """
+    if is_own(name):
+        return OWN_LOSSES[name]
     if name not in LOSSES:
         raise unknown_name(ConfigError, "a loss", name, LOSSES, "train.loss")
     return LOSSES[name]

@@ -30,6 +30,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR, NETS, Net
+from p2pgan.user_code import is_own
 
 # --------------------------------------------------------------------------------------------------
 # How far apart mixing lets the nodes get, beside how far apart they were.
@@ -250,7 +251,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
             at=str(log),
         )
     _check(begun.body.config, str(log))
-    watches = [Watch(course, begun.body, window) for course in _courses(begun, nets)]
+    watches = [Watch(course, begun.body, window) for course in _courses(log, begun, nets)]
     if not watches:
         raise RecordError(
             expected="networks that are mixed",
@@ -297,11 +298,31 @@ def _check(config: Mapping[str, Any], at: str) -> None:
             )
 
 
-def _courses(begun: Record, nets: Sequence[Net]) -> Iterator[Course]:
+def _own_groups(log: Log) -> Sequence[tuple[Net, ...]]:
+    """The networks that travel together in a user's algorithm, which only the log tells here.
+
+    Raises:
+        RecordError: if its mixer has made anything but weighted means.
+    """
+    is_apart = False
+    for record in skimmed(log):
+        if isinstance(record.body, VectorMixed):
+            is_apart = is_apart or len(record.body.nets) == 1
+            if record.body.weight is None:
+                raise RecordError(
+                    expected="a mixer that makes weighted means",
+                    got="one whose weights the log does not have",
+                    at=str(log),
+                    hint="`p2pgan logs exchanges` shows who sent to whom",
+                )
+    return GROUPS["gossip-ind"] if is_apart else [NETS]
+
+
+def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[Course]:
     """One for each group of networks that travels together."""
     assert isinstance(begun.body, RunStarted)
     algorithm = begun.body.config["algorithm"]
-    for group in GROUPS.get(algorithm, [NETS]):
+    for group in _own_groups(log) if is_own(algorithm) else GROUPS.get(algorithm, [NETS]):
         if not {*group}.isdisjoint(nets):
             yield Course(
                 nets=group,
@@ -387,6 +408,8 @@ class Watch:
             lesser = "; of a generator's and its discriminator's the lesser is logged"
             together = len(self._course.nets) > 1
             yield f"weights depended on the networks{lesser if together else ''}"
+        if is_own(config["algorithm"]) and len(self._course.nets) > 1:
+            yield "where a mixer weighs generator and discriminator apart, the lesser is logged"
         if self._is_attacked:
             yield "hostile members sent other networks than theirs: columns say who was heard"
         if self._course.is_federated and config.get("fl", {}).get("momentum"):

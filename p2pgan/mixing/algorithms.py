@@ -1,12 +1,24 @@
 """The algorithms, each a value: which networks travel together, and who hears from whom."""
 
 from dataclasses import dataclass
+from functools import cached_property
 
 from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.mixing.draws import Draw, everyone, matching, permutation, push
+from p2pgan.mixing.families import HOSTILE, OPTIONAL, TRAITS, Family, Traits
+from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.mixing.weights import Merging
 from p2pgan.types import Net
+from p2pgan.user_code import Registry, is_own
+
+NO_PERMUTATION = "daemons exchange at their own pace and cannot agree on a permutation"
+
+_OF_BUILT_IN_DRAWS = {
+    f"exchange.{key}" for key in ("draw", "fixed_points", "fanout", "probability")
+}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,6 +48,72 @@ class Algorithm:
     is_split: bool = False
     """The coordinator has the only generator, and the nodes have discriminators (MD-GAN, thesis
     chapter 5)."""
+    own: OwnCode | None = None
+    """The draw and the mixer of a user's algorithm. A last step uses neither."""
+
+    @cached_property
+    def family(self) -> Family:
+        """What tables know it by: traits, costs, and what it does not go with."""
+        if self.has_coordinator:
+            return "split" if self.is_split else "federated"
+        if not self.groups:
+            return "pooled" if self.is_pooled else "alone"
+        if self.swapped or self.asks:
+            return "swap" if self.swapped else "feedback"
+        return "images" if self.merging == "keep" else self.merging
+
+    @property
+    def traits(self) -> Traits:
+        """Those of its family."""
+        return TRAITS[self.family]
+
+    @property
+    def has_own_draw(self) -> bool:
+        """Whether a user's function says who sends to whom."""
+        return self.own is not None and self.own.algorithm.draw is not None
+
+    @property
+    def has_own_mixer(self) -> bool:
+        """Whether a user's function says what becomes of arrivals."""
+        return self.own is not None and self.own.algorithm.mix is not None
+
+    @property
+    def mixed(self) -> tuple[Net, ...]:
+        """The networks that go into a mean."""
+        return tuple(net for nets in self.groups for net in nets)
+
+    def reads(self, key: str) -> bool:
+        """Whether a key of the configuration can matter to its rounds."""
+        if key == "exchange.weighting":
+            return self.may_count_samples
+        if self.has_own_draw and key in _OF_BUILT_IN_DRAWS:
+            return False
+        return key.startswith(self.traits.reads) or not key.startswith(OPTIONAL)
+
+    def unread(self, config: RunConfig) -> set[str]:
+        """Keys that cannot change what a simulation of this configuration comes to."""
+        last = self.traits.last_step_reads if config.final != "none" else ()
+        read = (*last, *(HOSTILE if config.final == "average" else ()))
+        switched_off = {
+            "judges.sharpness": config.judges.rule != "forgiving",
+            "replay.images": not (config.replay.share or self.sends_images),
+            "attack.": config.attack.kind == "none",
+        }
+        idle = tuple(key for key, is_off in switched_off.items() if is_off)
+        unread = {key for key in keys() if not (self.reads(key) or key.startswith(read))}
+        return unread | ({key for key in keys() if key.startswith(idle)} - {"attack.kind"})
+
+    def moments(self, net: Net, config: RunConfig) -> str:
+        """What becomes of Adam's moments of a network; they stay if it is not exchanged."""
+        if net in self.swapped:
+            return config.swap.moments
+        return config.exchange.moments if net in self.mixed else "stay"
+
+    def period(self, net: Net, config: RunConfig) -> int:
+        """Rounds between two exchanges of a network."""
+        if not self.swapped:
+            return 1
+        return config.swap.every if net in self.swapped else config.swap.average_every
 
     @property
     def sends_images(self) -> bool:
@@ -73,10 +151,9 @@ class Algorithm:
                 expected="`push` or `auto`",
                 got="`permutation`",
                 at="exchange.draw",
-                hint="daemons exchange at their own pace and cannot agree on a permutation",
+                hint=NO_PERMUTATION,
             )
-        weighs = self.merging in ("sum-weights", "push-sum")
-        pushes = not lockstep or weighs or config.probability < 1
+        pushes = not lockstep or self.traits.carries_weights or config.probability < 1
         if kind == "push" or (kind == "auto" and pushes):
             return push(config.fanout, config.probability)
         return permutation(fixed_points=config.fixed_points)
@@ -100,13 +177,23 @@ ALGORITHMS = {
     )
 }
 
+OWN_ALGORITHMS = Registry[OwnCode]("the algorithm", "--algorithm FILE.py:NAME")
+
 
 def algorithm(name: str) -> Algorithm:
     """The algorithm of that name.
 
     Raises:
-        ConfigError: if there is none, with the nearest match.
+        ConfigError: if there is none, with the nearest match, or the user has not brought it.
     """
+    if is_own(name):
+        own = OWN_ALGORITHMS[name]
+        return Algorithm(
+            name=name,
+            groups=ALGORITHMS["gossip-ind" if own.algorithm.apart else "gossip"].groups,
+            usual_period=own.algorithm.exchange_every,
+            own=own,
+        )
     if name not in ALGORITHMS:
         raise unknown_name(ConfigError, "an algorithm", name, ALGORITHMS, "--algorithm")
     return ALGORITHMS[name]

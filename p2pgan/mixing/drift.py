@@ -70,12 +70,9 @@ def movement(
         config: has the threshold.
         own: both networks of the node, `(P,)` each, without moments.
     """
-    if not config.threshold or chosen.has_coordinator or chosen.swapped:
+    if not config.threshold or not chosen.reads("exchange.threshold"):
         return None
-    if chosen.merging == "pairwise":
-        return None
-    sent = {net: own[net] for nets in chosen.groups for net in nets}
-    return Movement(sent, config.threshold) if sent else None
+    return Movement({net: own[net] for net in chosen.mixed}, config.threshold)
 
 
 def _length(vector_P: Tensor) -> float:

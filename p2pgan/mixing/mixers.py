@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.robust import RobustConfig, rule_text
-from p2pgan.mixing.robust import Aggregator, aggregate, aggregator
+from p2pgan.mixing.robust import Aggregator, OwnRule, aggregate, aggregator
 from p2pgan.mixing.rules import Incoming, merge, shares
 from p2pgan.types import Net
 
@@ -181,7 +181,7 @@ class ScoreGate:
 
 def rows_min(rule: Aggregator) -> int:
     """Fewest vectors, the own one among them, that a rule makes something of in gossip."""
-    return max(rule.rows_min, ROWS_MIN)
+    return rule.rows_min if isinstance(rule, OwnRule) else max(rule.rows_min, ROWS_MIN)
 
 
 def distance(one_P: Tensor, other_P: Tensor) -> float:

@@ -17,7 +17,10 @@ from torch import Tensor
 
 from p2pgan.config.robust import RobustConfig, rule_text
 from p2pgan.errors import ConfigError
+from p2pgan.mixing.own import Rule
+from p2pgan.mixing.own_calls import checked_vector, is_finite
 from p2pgan.types import Net
+from p2pgan.user_code import Registry, blamed, is_own
 
 VALUES_AT_ONCE: Final = 400_000
 """Of all vectors together: 1.6 MB, which stay in the cache while they are compared. Whole vectors
@@ -160,6 +163,29 @@ class CentredClipping(Aggregator):
         return moved_P.add_(centre_P, alpha=1 - float(shares_K.sum()))
 
 
+@dataclass(frozen=True)
+class OwnRule(Aggregator):
+    """A user's rule, which gets copies; `place` is its `FILE:LINE`."""
+
+    rule: Rule
+    place: str
+
+    @property
+    def rows_min(self) -> int:
+        return self.rule.vectors_min
+
+    def __call__(self, vectors_KP: Tensor, weights_K: Tensor, centre_P: Tensor | None) -> Tensor:
+        centre_P = torch.zeros_like(vectors_KP[0]) if centre_P is None else centre_P
+        with blamed("a rule that runs", self.place):
+            made = self.rule.aggregate(
+                vectors_KP.clone(), weights_K.to(vectors_KP), centre_P.clone()
+            )
+        return checked_vector(made, [centre_P], "rule", self.place)
+
+
+OWN_RULES = Registry[OwnRule]("the rule", "--set robust.generator=FILE.py:NAME")
+
+
 def aggregator(text: str, key: str) -> Aggregator | None:
     """The rule of a configured text; `None`: the plain mean, which has a path of its own.
 
@@ -170,6 +196,8 @@ def aggregator(text: str, key: str) -> Aggregator | None:
         ConfigError: if it is none.
     """
     rule = rule_text(text, key)
+    if is_own(rule.name):
+        return _own_rule(rule.name, key)
     match rule.name, rule.numbers:
         case "mean", ():
             return None
@@ -186,6 +214,13 @@ def aggregator(text: str, key: str) -> Aggregator | None:
         case "centred-clipping", numbers:
             return CentredClipping(*numbers)
     raise ConfigError(expected="a rule that makes one vector of many", got=f"`{text}`", at=key)
+
+
+def _own_rule(name: str, key: str) -> OwnRule:
+    """Both keys share their rules, and an error names the key that lacks one."""
+    if name in OWN_RULES:
+        return OWN_RULES[name]
+    return Registry[OwnRule]("the rule", f"--set {key}=FILE.py:NAME")[name]
 
 
 def rule_for(config: RobustConfig, net: Net) -> Aggregator | None:
@@ -237,7 +272,7 @@ def aggregate(
     if weights_K is None:
         weights_K = torch.ones(len(vectors_KP))
     weights_K = weights_K.to(vectors_KP.device, torch.float64)
-    finite_K = torch.stack([_is_finite(vector_P) for vector_P in vectors_KP])
+    finite_K = torch.stack([is_finite(vector_P) for vector_P in vectors_KP])
     if not finite_K.all():
         if not finite_K.any():
             return torch.zeros_like(vectors_KP[0]) if centre_P is None else centre_P.clone()
@@ -245,11 +280,6 @@ def aggregate(
     if len(vectors_KP) < rule.rows_min:
         rule = GeometricMedian()
     return rule(vectors_KP, weights_K / weights_K.sum(), centre_P)
-
-
-def _is_finite(vector_P: Tensor) -> Tensor:
-    """Without a copy: both ends of what has no number in it are none."""
-    return torch.stack(vector_P.aminmax()).isfinite().all()
 
 
 def _weighted(vectors_KP: Tensor, weights_K: Tensor) -> Tensor:

@@ -138,7 +138,7 @@ def consensus(
     rounds; MD-GAN's discriminators differ, and have a distance if they are of one architecture.
     """
     algorithm = design.algorithm
-    if algorithm.has_coordinator and not algorithm.is_split:
+    if algorithm.is_federated:
         return {}
     nets: tuple[Net, ...] = NETS
     nodes = [node for node in design.nodes if counted is None or node in counted]

@@ -2,21 +2,20 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final, Literal, NamedTuple
+from functools import partial
+from typing import Final, NamedTuple
 
 import numpy as np
 
-from p2pgan.data.datasets import OWN
-from p2pgan.errors import ConfigError
-from p2pgan.mixing.algorithms import Algorithm
-from p2pgan.mixing.attacks import AIMED
+from p2pgan.config.run import RunConfig
+from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.common_sum import Masks
 from p2pgan.mixing.draws import push_targets, stops
 from p2pgan.mixing.fl_gan import asked, count, select
 from p2pgan.mixing.last_step import Schedule, Voter, judges_of
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.secure_sum import least_of, most_bytes
-from p2pgan.mixing.weights import Merging, weighting
+from p2pgan.mixing.weights import weighting
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.members import Company, Views, around_of, arrivals_of, timing_of
 from p2pgan.node.receiving import Writer, of_discriminators, of_feedback, of_networks, of_updates
@@ -41,14 +40,18 @@ from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import (
     LastStepSettings,
     NodeSettings,
+    OwnSettings,
     Settings,
     SumSettings,
     SwapSettings,
 )
 from p2pgan.protocol.timers import DeadlineSettings
+from p2pgan.run import compatibility
+from p2pgan.run.checks import check_own_draw
 from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
+from p2pgan.run.refusals import refuse
 from p2pgan.run.shared_scores import most_nodes
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, NETS, Net
@@ -165,85 +168,17 @@ def check_apart(chosen: Algorithm) -> None:
     Raises:
         ConfigError: with what does run it.
     """
-    if chosen.asks:
-        raise ConfigError(
-            expected="another algorithm: daemons cannot ask each other in every iteration yet",
-            got=f"`{chosen.name}`",
-            at="--algorithm",
-            hint=f"`p2pgan simulate --algorithm {chosen.name}` runs it; `md-gan` with "
-            "`judges.rule=odds` is what it does with a coordinator",
-        )
+    refuse(compatibility.ASKING, RunConfig(), chosen)
 
 
 def check_algorithm(experiment: Experiment) -> None:
     """Nodes that keep their data and go at their own pace cannot run everything.
 
     Raises:
-        ConfigError: for algorithms with all data in one place, for draws that need everybody at one
-            instant, and where there is a coordinator for a last step, for a running mean of a model
-            that it only averages, for what discriminators know, for workers that are to be lost,
-            for weights that nobody can know, and for lies that need to know the others.
+        ConfigError: for what `compatibility.OWN_PACE` lists, and for a user's draw that is wrong.
     """
-    algorithm, final = experiment.algorithm, experiment.config.final
-    if algorithm.is_pooled:
-        raise ConfigError(
-            expected="an algorithm whose nodes keep their data, such as `gossip`",
-            got=f"`{algorithm.name}`",
-            at="--algorithm",
-            hint=f"`p2pgan simulate --algorithm {algorithm.name}` runs it",
-        )
-    check_apart(algorithm)
-    if algorithm.has_coordinator and final != "none":
-        raise ConfigError(
-            expected="`none`: the coordinator has one model for all",
-            got=f"`{final}`",
-            at="--final",
-        )
-    if algorithm.is_federated and experiment.config.train.ema:
-        raise ConfigError(
-            expected="0: the coordinator trains nothing that it could keep a running mean of",
-            got=f"`{experiment.config.train.ema:g}`",
-            at="train.ema",
-            hint="`p2pgan simulate --algorithm fl-gan` keeps one at every node",
-        )
-    if algorithm.has_coordinator and experiment.config.score.discriminators:
-        raise ConfigError(
-            expected="`false`: the coordinator scores, and no worker has both networks to itself",
-            got="`true`",
-            at="score.discriminators",
-            hint=f"`p2pgan simulate --algorithm {algorithm.name}` tries discriminators",
-        )
-    if algorithm.is_split and experiment.config.coordinator.lose_every:
-        raise ConfigError(
-            expected="0: no process ends itself",
-            got=f"`{experiment.config.coordinator.lose_every}`",
-            at="coordinator.lose_every",
-            hint="`p2pgan simulate --algorithm md-gan` loses workers",
-        )
-    fl = experiment.config.fl
-    if fl.secure and fl.weighting == "samples" and experiment.config.dataset == OWN:
-        raise ConfigError(
-            expected="`uniform` with `fl.secure=true` where workers bring their own images: masked "
-            "updates are weighed before anybody adds them up",
-            got="`samples`",
-            at="fl.weighting",
-        )
-    if algorithm.has_coordinator and experiment.config.attack.kind in AIMED:
-        raise ConfigError(
-            expected="another attack: workers do not know what others send",
-            got=f"`{experiment.config.attack.kind}`",
-            at="attack.kind",
-            hint="`p2pgan simulate` tells hostile workers everything",
-        )
-    pushes = algorithm.merging == "average" and not algorithm.has_coordinator
-    if experiment.config.train.tracking and pushes:
-        raise ConfigError(
-            expected="false: nodes that push at their own pace do not keep sums",
-            got="`true`",
-            at="train.tracking",
-            hint="`ad-psgd` and `fl-gan` have it here, and `p2pgan simulate` has it for gossip",
-        )
-    algorithm.draw(experiment.config.exchange, lockstep=False)
+    refuse(compatibility.OWN_PACE, experiment.config, experiment.algorithm)
+    check_own_draw(experiment)
 
 
 def whole_overlay(design: Design) -> Overlay:
@@ -285,13 +220,7 @@ def _peer(experiment: Experiment, overlay: Overlay, seat: Seat, company: Company
     return Told(settings, draws.seal)
 
 
-EXCHANGES: Final[Mapping[Merging, Literal["push", "mass", "pair", "images"]]] = {
-    "average": "push",
-    "sum-weights": "push",
-    "push-sum": "mass",
-    "pairwise": "pair",
-    "keep": "images",
-}
+EXCHANGES: Final = {one.merging: one.traits.trade for one in ALGORITHMS.values() if not one.swapped}
 """How vectors get to others, by what is done with them there."""
 
 
@@ -327,7 +256,8 @@ def peer_settings(design: Design, overlay: Overlay, seat: Seat, draws: PeerDraws
         iterations=config.iterations,
         exchange_every=design.exchange_every,
         draw=lambda ready: push_targets(ready, exchange.fanout, rng, exchange.probability),
-        exchange="swap" if design.algorithm.swapped else EXCHANGES[design.algorithm.merging],
+        exchange=design.algorithm.traits.trade,
+        own=_own(design, seat.node),
         swap=_swap(design, rng) if design.algorithm.swapped else None,
         images_bytes=design.images_bytes,
         rounds_alone=design.rounds_alone,
@@ -344,6 +274,15 @@ def peer_settings(design: Design, overlay: Overlay, seat: Seat, draws: PeerDraws
         is_plain=design.is_plain,
         inspect=of_networks(design, seat),
     )
+
+
+def _own(design: Design, node: str) -> OwnSettings | None:
+    """What the machine is told of a user's algorithm."""
+    chosen = design.algorithm
+    if chosen.own is None:
+        return None
+    draw = partial(design.own_exchange.targets, node) if chosen.has_own_draw else None
+    return OwnSettings(overlay=design.own_exchange.first, draw=draw, mixes=chosen.has_own_mixer)
 
 
 def _common(design: Design, seat: Seat) -> SumSettings | None:

@@ -5,18 +5,20 @@ from typing import Any
 from p2pgan.moved import names_of
 from p2pgan.protocol.instructions import Instruction, Record
 from p2pgan.protocol.links.links import Identity
-from p2pgan.protocol.settings import MAX_CLOCK_JUMP, NodeSettings
+from p2pgan.protocol.settings import MAX_CLOCK_JUMP, NodeSettings, View
 
 
 class Core:
     """Settings, clock and the instructions of the event at hand."""
 
-    __slots__ = ("_instructions", "clock", "now", "settings")
+    __slots__ = ("_instructions", "clock", "now", "settings", "view")
 
     def __init__(self, settings: NodeSettings) -> None:
         self.settings = settings
         self.clock = 0
         self.now = 0.0
+        self.view: View | None = None
+        """The overlay of the members that are there; `None`: they do not watch each other."""
         self._instructions: list[Instruction] = []
 
     @property

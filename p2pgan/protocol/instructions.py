@@ -121,6 +121,17 @@ class Mix(Instruction):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class OwnMix(Mix):
+    """The same by a user's mixer. A weight in `MixingDone` is NaN where it made no mean."""
+
+    round: int
+    ready: tuple[str, ...]
+    """Neighbors that can be reached."""
+    overlay: Mapping[str, tuple[str, ...]] | None
+    """The neighbors of every node; `None`: as last told, or as the run began."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Judge(Instruction):
     """Score the generator of an arrival on our own shard, then tell `JudgingDone`."""
 

@@ -322,6 +322,22 @@ class NodeSettings:
         return -(-self.iterations // self.exchange_every)
 
 
+Adjacency = Mapping[str, tuple[str, ...]]
+"""The neighbors of every node."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OwnSettings:
+    """What a peer is told of a user's algorithm."""
+
+    overlay: Adjacency
+    """As the run began."""
+    draw: Callable[[int, Nets, Sequence[str], Adjacency], Sequence[str]] | None
+    """Targets by round, networks, ready peers and overlay; `None`: those of `Settings.draw`."""
+    mixes: bool
+    """Whether it has a mixer."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings(NodeSettings):
     """What a peer machine is told at its birth."""
@@ -339,6 +355,8 @@ class Settings(NodeSettings):
     their place."""
     swap: SwapSettings | None = None
     """What `swap` has to know."""
+    own: OwnSettings | None = None
+    """A user's algorithm, which is a kind of `push`."""
     images_bytes: int = 0
     """Size of the images that are sent at an exchange, if any are."""
     rounds_alone: int = 0

@@ -7,6 +7,7 @@ in Python. Files of settings, stored runs and members never do.
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from p2pgan.config.robust import FORMS
 from p2pgan.user_code import Brought, absolute, brought, is_source
 
 
@@ -16,7 +17,31 @@ def _model(code: Brought) -> str:
     return register(code)
 
 
-REGISTRARS: Final[Mapping[str, Callable[[Brought], str]]] = {"model": _model}
+def _algorithm(code: Brought) -> str:
+    from p2pgan.run.registration import register_algorithm
+
+    return register_algorithm(code)
+
+
+def _rule(code: Brought) -> str:
+    from p2pgan.run.registration import register_rule
+
+    return register_rule(code)
+
+
+def _loss(code: Brought) -> str:
+    from p2pgan.run.registration import register_loss
+
+    return register_loss(code)
+
+
+REGISTRARS: Final[Mapping[str, Callable[[Brought], str]]] = {
+    "model": _model,
+    "algorithm": _algorithm,
+    "robust.generator": _rule,
+    "robust.discriminator": _rule,
+    "train.loss": _loss,
+}
 """The keys that take code, each with what checks and registers it, and gives its own name. They
 import PyTorch only when they are called."""
 
@@ -36,6 +61,8 @@ def admit(key: str, value: Any) -> Any:
     is_code = is_source(value) if isinstance(value, str) else value is not None
     if key not in REGISTRARS or not is_code:
         return value
+    if REGISTRARS[key] is _rule and str(value).partition(":")[0] in FORMS:
+        return value  # `krum:F` is a built-in rule with a wrong number, and no module
     name = REGISTRARS[key](brought(value, key if "." in key else f"--{key}"))
     if isinstance(value, str):
         _sources[name] = key, absolute(value)

@@ -25,6 +25,7 @@ from p2pgan.mixing import fl_gan as federated
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.attacks import Liar, attackers
 from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
+from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.run.shared_scores import Everybody
@@ -185,7 +186,7 @@ class Design(ABC):
     @cached_property
     def attackers(self) -> frozenset[str]:
         """The hostile members, where the configuration has any and somebody hears of them."""
-        if not (self.algorithm.groups or self.algorithm.is_split):
+        if not self.algorithm.reads("attack.kind"):
             return frozenset()
         return attackers(self.config.attack, self.nodes, self.config.seed)
 
@@ -211,17 +212,21 @@ class Design(ABC):
 
     def moments(self, net: Net) -> str:
         """What becomes of Adam's moments of a network; they stay if it is not exchanged."""
-        if net in self.algorithm.swapped:
-            return self.config.swap.moments
-        is_averaged = any(net in nets for nets in self.algorithm.groups)
-        return self.config.exchange.moments if is_averaged else "stay"
+        return self.algorithm.moments(net, self.config)
 
     def period(self, net: Net) -> int:
         """Rounds between two exchanges of a network."""
-        if not self.algorithm.swapped:
-            return 1
-        swap = self.config.swap
-        return swap.every if net in self.algorithm.swapped else swap.average_every
+        return self.algorithm.period(net, self.config)
+
+    @cached_property
+    def own_exchange(self) -> OwnExchange:
+        """What calls the draw and the mixer; of a run with a user's algorithm only."""
+        assert self.algorithm.own is not None
+        rows = zip(self.nodes, self.overlay.neighbor_indices(), strict=True)
+        first = {node: tuple(self.nodes[i] for i in sorted(around)) for node, around in rows}
+        return OwnExchange(
+            code=self.algorithm.own, first=first, seed=self.config.seed, rounds=self.rounds
+        )
 
     def exchanged(self, round_: int) -> tuple[Net, ...]:
         """Networks whose exchange is due after that round (counted from 1); 0: all, which begin."""

@@ -44,6 +44,7 @@ from p2pgan.run.shared_scores import (
 )
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, SUMMANDS_MIN, Net
+from p2pgan.user_code import identity, is_own
 
 JUDGED_IMAGES = 1000
 """Images of a shard that a vote rests on, if there are as many."""
@@ -90,12 +91,21 @@ class Experiment(Design):
             agreed += ("tracking",)
         if self.counts_samples:
             agreed += ("samples",)
+        if is_own(config.train.loss):
+            agreed += (identity(config.train.loss),)
+        rules = [config.robust.rule(net)[1] for net in NETS]
+        agreed += tuple(identity(rule) for rule in rules if is_own(rule))
         if self.algorithm.has_coordinator:  # workers do what one model is made of
             common = common_settings(config)
             for key in OWN_WITH_COORDINATOR:
                 common.pop(key)
             agreed += (self.dataset.name, self.nodes, sorted(common.items()))
-        parts = (self.model.name, self.model.digest(), self.algorithm.name, *agreed)
+        parts = (
+            identity(self.model.name),
+            self.model.digest(),
+            identity(self.algorithm.name),
+            *agreed,
+        )
         return hashlib.blake2b(repr(parts).encode(), digest_size=8).hexdigest()
 
     def counted(self, node: str) -> int | None:

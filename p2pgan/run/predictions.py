@@ -8,20 +8,22 @@ of discriminator and generator, I iterations, R rounds.
 """
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from fractions import Fraction
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.models import Model, model
+from p2pgan.gan.models import OWN_MODELS, Model, model
 from p2pgan.gan.networks import Network
 from p2pgan.inspect.traffic import Prediction
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.mixing.families import Family
 from p2pgan.run.design import model_of
 from p2pgan.types import COORDINATOR
+from p2pgan.user_code import is_own
 
 BYTES_PER_VALUE = 4
 """float32."""
@@ -78,67 +80,82 @@ def predict(config: RunConfig, made: Made) -> dict[str, Prediction]:
     Lost workers, and what is sent again or in vain, are not in the formulas.
 
     Args:
-        config: resolved, as in `run.toml`; nothing is predicted where it names no model.
+        config: resolved, as in `run.toml`; nothing is predicted without formulas (`_formulas`).
         made: how far the run has come.
     Raises:
         ConfigError: for an unknown algorithm or model.
     """
-    rule = algorithm(config.algorithm)
-    if config.model is None:
-        return {}
-    if rule.is_split:
-        return _split(config, made)
-    if rule.has_coordinator:
-        return _federated(config, made)
-    if rule.sends_images:
-        return _images(config, made)
-    return _gossip(config, made) if rule.groups else {}
+    return {
+        kind: sent for part in _formulas(config).sent for kind, sent in part(config, made).items()
+    }
 
 
 def communication(config: RunConfig) -> Communication:
     """The bytes of each communication of a configured run, and their numbers.
 
     Args:
-        config: resolved, as in `run.toml`; empty where it names no model.
+        config: resolved, as in `run.toml`; empty without formulas.
     Raises:
         ConfigError: for an unknown algorithm or model.
     """
-    rule, nodes = algorithm(config.algorithm), _nodes(config)
-    rounds = -(-config.iterations // (config.exchange_every or 1))
-    if config.model is None:
-        return Communication()
-    if rule.is_split:
-        count = config.md.discriminators or nodes
-        is_moved = config.md.moves and nodes > 1
-        moves = max(_moved_bytes(config)) if is_moved else None
-        return Communication(
-            coordinator_sends=count * _batches_bytes(config),
-            worker_receives=_batches_bytes(config),
-            worker_sends=_feedback_bytes(config),
-            coordinator_receives=count * _feedback_bytes(config),
-            with_coordinator=config.iterations,
-            between_workers=moves,
-            among_workers=rounds - 1 if is_moved else 0,
-        )
-    if rule.has_coordinator:
-        chosen, size = _chosen(config), _exchanged_bytes(config, ("G", "D"))
-        return Communication(
-            coordinator_sends=chosen * size,
-            worker_receives=size,
-            worker_sends=size,
-            coordinator_receives=chosen * size,
-            with_coordinator=rounds,
-        )
-    if rule.sends_images:
-        return Communication(
-            between_workers=_images_bytes(config), among_workers=rounds - _silent(config)
-        )
-    if rule.groups:
-        size = sum(_exchanged_bytes(config, group) for group in (*rule.groups, rule.swapped))
-        if rule.asks:
-            size += (config.exchange_every or 1) * sum(_asked_bytes(config).values())
-        return Communication(between_workers=size, among_workers=rounds)
-    return Communication()
+    return _formulas(config).each(config, -(-config.iterations // (config.exchange_every or 1)))
+
+
+class _Formulas(NamedTuple):
+    """Those of a family of algorithms."""
+
+    each: Callable[[RunConfig, int], Communication] = lambda config, rounds: Communication()
+    sent: tuple[Callable[[RunConfig, Made], dict[str, Prediction]], ...] = ()
+
+
+def _formulas(config: RunConfig) -> _Formulas:
+    """There are none for a user's algorithm, nor for networks whose sizes are not known here."""
+    if is_own(config.algorithm):
+        return _Formulas()
+    family, name = algorithm(config.algorithm).family, config.model
+    is_known = name is not None and (not is_own(name) or name in OWN_MODELS)
+    return _FORMULAS[family] if is_known else _Formulas()
+
+
+def _each_split(config: RunConfig, rounds: int) -> Communication:
+    count = config.md.discriminators or _nodes(config)
+    is_moved = config.md.moves and _nodes(config) > 1
+    return Communication(
+        coordinator_sends=count * _batches_bytes(config),
+        worker_receives=_batches_bytes(config),
+        worker_sends=_feedback_bytes(config),
+        coordinator_receives=count * _feedback_bytes(config),
+        with_coordinator=config.iterations,
+        between_workers=max(_moved_bytes(config)) if is_moved else None,
+        among_workers=rounds - 1 if is_moved else 0,
+    )
+
+
+def _each_federated(config: RunConfig, rounds: int) -> Communication:
+    chosen, size = _chosen(config), _exchanged_bytes(config, ("G", "D"))
+    return Communication(
+        coordinator_sends=chosen * size,
+        worker_receives=size,
+        worker_sends=size,
+        coordinator_receives=chosen * size,
+        with_coordinator=rounds,
+    )
+
+
+def _each_images(config: RunConfig, rounds: int) -> Communication:
+    return Communication(
+        between_workers=_images_bytes(config), among_workers=rounds - _silent(config)
+    )
+
+
+def _each_gossip(config: RunConfig, rounds: int) -> Communication:
+    return Communication(between_workers=_exchanged_bytes(config, ("G", "D")), among_workers=rounds)
+
+
+def _each_feedback(config: RunConfig, rounds: int) -> Communication:
+    asked = (config.exchange_every or 1) * sum(_asked_bytes(config).values())
+    size = _exchanged_bytes(config, ("G",)) + asked
+    return Communication(between_workers=size, among_workers=rounds)
 
 
 def _split(config: RunConfig, made: Made) -> dict[str, Prediction]:
@@ -191,35 +208,36 @@ def _masked(rounds: int, asked: int, chosen: int, size: int) -> dict[str, Predic
 
 
 def _gossip(config: RunConfig, made: Made) -> dict[str, Prediction]:
-    """Gossip, per round and node each group of networks to as many as a draw allows. Of pairs a
-    node asks for one a round and answers one, and where all exchange at once each has one role."""
-    rule, rounds = algorithm(config.algorithm), sum(made.rounds.values())
-    size = sum(_exchanged_bytes(config, group) for group in rule.groups)
-    if rule.merging == "pairwise":
-        each = rounds if made.is_networked else rounds // 2
-        most = Prediction(messages=each, payload_bytes=each * size, is_most=True)
-        return {"pair": most, "answer": most}
-    weighs = rule.merging != "average"
+    """Gossip, per round and node each group of networks to as many as a draw allows."""
+    rule = algorithm(config.algorithm)
     pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
-    pushes = pushes or (weighs and config.exchange.draw == "auto")
-    if rule.swapped:
-        rounds = _periods(made, config.swap.average_every)
-    each = rounds * (config.exchange.fanout if pushes else 1)
-    messages = each * len(rule.groups)
-    most = Prediction(messages=messages, payload_bytes=each * size, is_most=True)
-    predicted = {"mass" if rule.merging == "push-sum" else "mix": most}
-    if rule.swapped:
-        swaps = _periods(made, config.swap.every)
-        size = _exchanged_bytes(config, rule.swapped)
-        predicted["swap"] = Prediction(messages=swaps, payload_bytes=swaps * size, is_most=True)
-    if rule.asks:
-        times = made.iterations * _nodes(config)
-        for kind, size in _asked_bytes(config).items():
-            messages = times * config.judges.asked
-            predicted[kind] = Prediction(
-                messages=messages, payload_bytes=times * size, is_most=True
-            )
-    return predicted
+    pushes = pushes or (rule.traits.carries_weights and config.exchange.draw == "auto")
+    each = _periods(made, rule.period("G", config)) * (config.exchange.fanout if pushes else 1)
+    size = _exchanged_bytes(config, rule.mixed)
+    most = Prediction(messages=each * len(rule.groups), payload_bytes=each * size, is_most=True)
+    return {rule.traits.purpose or "mix": most}
+
+
+def _pairs(config: RunConfig, made: Made) -> dict[str, Prediction]:
+    """A node asks for one pair a round and answers one; in lockstep it has one of the two roles."""
+    rounds, size = sum(made.rounds.values()), _exchanged_bytes(config, ("G", "D"))
+    each = rounds if made.is_networked else rounds // 2
+    most = Prediction(messages=each, payload_bytes=each * size, is_most=True)
+    return {"pair": most, "answer": most}
+
+
+def _swaps(config: RunConfig, made: Made) -> dict[str, Prediction]:
+    swaps, size = _periods(made, config.swap.every), _exchanged_bytes(config, ("D",))
+    return {"swap": Prediction(messages=swaps, payload_bytes=swaps * size, is_most=True)}
+
+
+def _askings(config: RunConfig, made: Made) -> dict[str, Prediction]:
+    times = made.iterations * _nodes(config)
+    messages = times * config.judges.asked
+    return {
+        kind: Prediction(messages=messages, payload_bytes=times * size, is_most=True)
+        for kind, size in _asked_bytes(config).items()
+    }
 
 
 def _asked_bytes(config: RunConfig) -> dict[str, int]:
@@ -238,6 +256,21 @@ def _images(config: RunConfig, made: Made) -> dict[str, Prediction]:
     messages = sending * (config.exchange.fanout if pushes else 1)
     size = messages * _images_bytes(config)
     return {"images": Prediction(messages=messages, payload_bytes=size, is_most=True)}
+
+
+_FORMULAS: Final[Mapping[Family, _Formulas]] = {
+    "alone": _Formulas(),
+    "pooled": _Formulas(),
+    "average": _Formulas(_each_gossip, (_gossip,)),
+    "swap": _Formulas(_each_gossip, (_gossip, _swaps)),
+    "feedback": _Formulas(_each_feedback, (_gossip, _askings)),
+    "images": _Formulas(_each_images, (_images,)),
+    "sum-weights": _Formulas(_each_gossip, (_gossip,)),
+    "push-sum": _Formulas(_each_gossip, (_gossip,)),
+    "pairwise": _Formulas(_each_gossip, (_pairs,)),
+    "federated": _Formulas(_each_federated, (_federated,)),
+    "split": _Formulas(_each_split, (_split,)),
+}
 
 
 def _silent(config: RunConfig) -> int:
@@ -287,13 +320,12 @@ def _moved_bytes(config: RunConfig) -> list[int]:
 def _exchanged_bytes(config: RunConfig, group: tuple[str, ...]) -> int:
     """Of a vector with these networks, and their moments if they travel: of the first, nothing with
     β₁ = 0, which forgets it at once."""
-    swapped = algorithm(config.algorithm).swapped
+    rule = algorithm(config.algorithm)
     total = 0
     for net, network in _pair(config).networks.items():
-        moments = config.swap.moments if net in swapped else config.exchange.moments
         running = BYTES_PER_VALUE * (network.size - network.parameters)
         size = _written_bytes(config, network.parameters) + running
-        if moments == "travel":
+        if rule.moments(net, config) == "travel":
             size += (config.train.beta1 > 0) * _written_bytes(config, network.size)
             size += _second_moments_bytes(config, network)
         size += BYTES_PER_VALUE * network.size * config.train.tracking

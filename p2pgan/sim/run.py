@@ -17,8 +17,11 @@ from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.inspect.text import count_text
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.writer import RecordWriter
+from p2pgan.run import compatibility
+from p2pgan.run.checks import check_own_draw
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
+from p2pgan.run.refusals import refuse
 from p2pgan.run.summary import Outcome, begin, run_started, summary, versions
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
@@ -136,43 +139,17 @@ class _Run:
 
     def _prepare(self, config: RunConfig, data_dir: Path) -> tuple[Experiment, Shares]:
         experiment = prepared(config, data_dir)
-        if experiment.algorithm.is_split or experiment.algorithm.asks:
-            self._check_alone(experiment.algorithm.name)
-        self._check_trust(experiment)
-        self._check_images(experiment)
+        if not self.ranks.is_alone:
+            self._check_ranks(experiment)
         return experiment, Shares(self.ranks, len(experiment.nodes))
 
-    def _check_alone(self, name: str) -> None:
-        """Generators that wait for discriminators of others in every iteration."""
-        if not self.ranks.is_alone:
-            raise ConfigError(
-                expected="one process, where generators learn from others' discriminators",
-                got=f"`{self.ranks.link.count}`",
-                at="the processes of the run",
-                hint=f"start `{name}` without `torchrun`; its discriminators are computed together",
-            )
-
-    def _check_trust(self, experiment: Experiment) -> None:
-        """Where nodes beware of each other, each mixes for itself, and needs whole vectors."""
-        is_wary = experiment.algorithm.groups and not experiment.algorithm.has_coordinator
-        is_wary = is_wary and not experiment.config.robust.is_trusting
-        if not self.ranks.is_alone and (is_wary or experiment.attackers):
-            raise ConfigError(
-                expected="one process, where members attack or neighbors beware of each other",
-                got=f"`{self.ranks.link.count}`",
-                at="the processes of the run",
-                hint="start it without `torchrun`, or leave out `attack` and `robust`",
-            )
-
-    def _check_images(self, experiment: Experiment) -> None:
-        """Each process has the stores of its own nodes alone."""
-        if not self.ranks.is_alone and experiment.algorithm.sends_images:
-            raise ConfigError(
-                expected="one process, where nodes send each other images",
-                got=f"`{self.ranks.link.count}`",
-                at="the processes of the run",
-                hint=f"start `{experiment.algorithm.name}` without `torchrun`",
-            )
+    def _check_ranks(self, experiment: Experiment) -> None:
+        """Refuses what needs all nodes in one process."""
+        try:
+            refuse(compatibility.RANKS, experiment.config, experiment.algorithm)
+        except ConfigError as error:
+            got, at = f"`{self.ranks.link.count}`", "the processes of the run"
+            raise ConfigError(expected=error.expected, got=got, at=at, hint=error.hint) from None
 
     def _log(self, directory: RunDirectory, experiment: Experiment) -> RecordWriter:
         records = RecordWriter(
@@ -244,6 +221,7 @@ def prepared(config: RunConfig, data_dir: Path) -> Experiment:
     """
     experiment = prepare(config, data_dir)
     _check_draw(experiment)
+    check_own_draw(experiment)
     return experiment
 
 
@@ -276,7 +254,7 @@ def _is_whole(simulation: Simulation) -> bool:
 def _check_draw(experiment: Experiment) -> None:
     """Draws once on the side: an overlay without the wanted draw is refused before anything is
     written, and not after the first round."""
-    if experiment.algorithm.groups or experiment.config.final != "none":
+    if experiment.algorithm.reads("exchange.draw") or experiment.config.final != "none":
         draw = experiment.algorithm.draw(experiment.config.exchange, lockstep=True)
         rng = stream(experiment.config.seed, EVERYONE, "draws")
         draw(experiment.overlay.neighbor_indices(), rng)

@@ -27,7 +27,7 @@ def tool() -> ModuleType:
     return module
 
 
-@pytest.mark.parametrize("name", ["configuration.md", "commands.md"])
+@pytest.mark.parametrize("name", ["configuration.md", "commands.md", "compatibility.md"])
 def test_the_page_is_up_to_date(tool: ModuleType, name: str) -> None:
     """If not: `python tools/make_reference.py`."""
     assert (REFERENCE / name).read_text(encoding="utf-8") == tool.PAGES[name]()

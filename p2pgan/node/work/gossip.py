@@ -21,6 +21,7 @@ from p2pgan.mixing.rules import Incoming
 from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.receiving import part
 from p2pgan.node.saving import Kept, Seat, ledger_of
+from p2pgan.node.work.own_mixer import OwnMixer
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.record.schema import Recognition
@@ -61,6 +62,7 @@ class CohortWork(NodeWork):
             net: mixer(experiment.config.robust, net, self._own(net), partial(self._merit, net))
             for net in NETS
         }
+        self._own_mixer = OwnMixer(experiment, seat.node)
         config = experiment.config
         self._movement = movement(experiment.algorithm, config.exchange, self._networks)
         own = slice(self._index, self._index + 1)
@@ -164,9 +166,12 @@ class CohortWork(NodeWork):
                 if net in part.arrival.nets and part.arrival.purpose != "swap"
             }
             if parts:
-                merged = self._mixers[net](own_E, list(parts.values()), order.own)
+                if isinstance(order, do.OwnMix):
+                    merged = self._own_mixer(order, net, own_E, parts)
+                else:
+                    merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 for exchange, share in zip(parts, merged, strict=True):
-                    given[exchange] = min(share, given.get(exchange, 1.0))
+                    given[exchange] = float(np.minimum(share, given.get(exchange, 1.0)))
             # Half of a difference may be more than there is of a second moment.
             without_negative_moments(own_E, self._experiment.model.networks[net])
         self._follow()
@@ -273,6 +278,7 @@ class CohortWork(NodeWork):
             mixed = mixes.memory() if state else None
             if mixed is not None:
                 tensors[f"{net}.mixed"] = mixed
+        tensors |= self._own_mixer.memory() if state else {}
         for net, tracking in self._tracked.items() if state else ():
             tensors[f"{net}.tracked"] = tracking.memory()[0]
         for net, anchors in self._cohort.anchors.items() if state else ():
@@ -307,6 +313,7 @@ class CohortWork(NodeWork):
                 self._mixers[net].begin(self._own(net))
             else:
                 self._mixers[net].recall(mixed)
+            self._own_mixer.recall(net, saved.kept, self._own(net).device)
         for net, tracking in self._tracked.items():
             if f"{net}.tracked" in saved.kept:
                 tracking.recall(saved.kept[f"{net}.tracked"][None])

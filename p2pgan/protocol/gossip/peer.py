@@ -22,6 +22,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.last_step import SETTLE_TIMER, LastStep
+from p2pgan.protocol.gossip.own import OwnPush
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import Mass
 from p2pgan.protocol.gossip.swaps import Swaps
@@ -69,7 +70,7 @@ class PeerMachine(Machine):
         self._last_step: LastStep | None = None
         if settings.last_step is not None:
             self._last_step = LastStep(self._core, settings, self._neighborhood, self._exchanges)
-        trade = TRADES[settings.exchange]
+        trade = TRADES[settings.exchange] if settings.own is None else OwnPush
         self._trade = trade(self._core, settings, self._neighborhood, self._exchanges)
         is_new = settings.around is not None and settings.around.is_new
         self._gifts = Gifts(self._core, self._neighborhood, self._exchanges, is_wanted=is_new)

@@ -14,7 +14,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Mix
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import Readiness
+from p2pgan.protocol.messages import Nets, Readiness
 from p2pgan.protocol.settings import Settings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 
@@ -157,10 +157,15 @@ class Push(Trade):
     def send(self, ready: Sequence[str], round: int) -> None:
         rule = self.settings.weighting
         for nets in self.settings.groups:
-            peers = self.drawn(ready)
+            peers = self.targets(ready, round, nets)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
             for peer in peers:
                 self.exchanges.send(peer, nets, round=round, parcel=Parcel(weight=weight))
+
+    def targets(self, ready: Sequence[str], round: int, nets: Nets) -> Sequence[str]:
+        """The peers that a group of networks goes to in a round."""
+        del round, nets
+        return self.drawn(ready)
 
     def take(self, round: int) -> Mix | None:
         return weighted(self.settings, self.exchanges.take("mix"), round)

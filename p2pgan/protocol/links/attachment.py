@@ -54,7 +54,7 @@ class Attachment:
         self._loose: set[str] = set()
         """Those among them that the overlay does not join us with."""
         self.membership = Membership(core, around.membership, self)
-        self._view = around.overlay_of(self.membership.rows())
+        self._view = core.view = around.overlay_of(self.membership.rows())
         self._miss_at_s = math.inf
         """When neighbors that nobody has met are missed."""
         self._has_left = False
@@ -211,7 +211,7 @@ class Attachment:
         """Members have come or gone: the overlay is another."""
         before = self._view
         rows = self.membership.rows()
-        self._view = self._around.overlay_of(rows)
+        self._view = self._core.view = self._around.overlay_of(rows)
         if self._view.neighbors == before.neighbors:
             return
         ours = self.around(self._core.us.node)

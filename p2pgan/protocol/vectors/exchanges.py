@@ -4,6 +4,7 @@ A part of the peer machine. Every vector that is recorded as sent ends in exactl
 acknowledgment (its receiver has recorded it), or a `vector_dropped` with a reason.
 """
 
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
@@ -295,6 +296,8 @@ class Exchanges:
         """An arrival went into our own networks in `round`; with a base, by difference. Or one of
         ours did that has come back: it has no data."""
         fields = {**_fields(arrival), "weight": weight, "staleness_rounds": round - arrival.round}
+        if math.isnan(weight):  # a user's mixer has made no mean
+            del fields["weight"]
         if not arrival.data:
             self._core.record("vector_returned", **fields)
             return

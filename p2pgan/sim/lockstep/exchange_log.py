@@ -1,5 +1,6 @@
 """The records of a lockstep exchange: what daemons would have logged of the same vectors."""
 
+import math
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -122,10 +123,8 @@ class ExchangeLog:
         self, sender: str, receiver: str, weight: float, purpose: str | None = None
     ) -> Iterator[Entry]:
         fields = yield from self._arrival(sender, receiver, purpose)
-        yield (
-            receiver,
-            schema.VectorMixed(peer=sender, staleness_rounds=0, weight=weight, **fields),
-        )
+        known = None if math.isnan(weight) else weight
+        yield receiver, schema.VectorMixed(peer=sender, staleness_rounds=0, weight=known, **fields)
 
     def _arrival(
         self, sender: str, receiver: str, purpose: str | None = None

@@ -82,10 +82,10 @@ class Lockstep(Simulation):
             for net, corrections_OP in self.cohort.corrections.items()
         ]
         self._liars, self._telling = Liars(experiment), Telling(experiment, self.shares)
-        is_wary = not experiment.config.robust.is_trusting
+        is_plain = experiment.config.robust.is_trusting and not experiment.algorithm.has_own_mixer
         self._one_by_one = (
             OneByOne(experiment, self.cohort.exchanged)
-            if not experiment.algorithm.has_coordinator and (self._liars or is_wary)
+            if not experiment.algorithm.has_coordinator and (self._liars or not is_plain)
             else None
         )
         self._federation = (
@@ -368,12 +368,13 @@ class Lockstep(Simulation):
                 self._liars.poison(net, self.cohort.exchanged[net])
                 self._federation.average(net, weights)
             return weights
-        heard = self._heard(self._arrivals())
+        heard = self._heard(self._arrivals(nets))
         if not nets:
             self._send_images(heard.arrivals)
             return heard
         if self._one_by_one is not None:
-            return Heard(heard.arrivals, self._one_by_one.mix(nets, heard.rows))
+            round_ = None if self.last_rounds else self.round
+            return Heard(heard.arrivals, self._one_by_one.mix(nets, heard.rows, round_))
         for net in nets:
             self._telling.mix(net, heard.rows, self.cohort.exchanged[net], heard.arrivals)
         return heard
@@ -418,9 +419,13 @@ class Lockstep(Simulation):
             return Heard(*weighted_rows(arrivals, self._weights))
         return Heard(arrivals, mixing_rows(arrivals))
 
-    def _arrivals(self) -> Arrivals:
+    def _arrivals(self, nets: tuple[Net, ...] = NETS) -> Arrivals:
         """Who hears from whom next; in the last step everybody sends."""
-        drawn = self._draw(self.experiment.overlay.neighbor_indices(), self._rng)
+        drawn: Arrivals
+        if self.experiment.algorithm.has_own_draw and not self.last_rounds:
+            drawn = self.experiment.own_exchange.arrivals(self.round, nets)
+        else:
+            drawn = self._draw(self.experiment.overlay.neighbor_indices(), self._rng)
         if not self._silent or self.last_rounds:
             return drawn
         return [[source for source in sources if source not in self._silent] for sources in drawn]
@@ -467,8 +472,7 @@ class Lockstep(Simulation):
     @property
     def _purpose(self) -> str | None:
         """What the vectors of a round's exchange are for, if they are named."""
-        purposes = {"push-sum": "mass", "keep": "images"}
-        return None if self.last_rounds else purposes.get(self.experiment.algorithm.merging)
+        return None if self.last_rounds else self.experiment.algorithm.traits.purpose
 
     def _record_entries(self, log: ExchangeLog, entries: Iterable[Entry]) -> None:
         if self.records is None:

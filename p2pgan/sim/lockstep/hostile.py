@@ -1,4 +1,5 @@
-"""Lockstep exchanges in which nodes mix one by one: where some send poison, or others beware of it.
+"""Lockstep exchanges in which nodes mix one by one: where some send poison, others beware of it,
+or the mixer is a user's.
 
 What a node makes of its arrivals then depends on them, and one matrix for all would not do. The
 rules are those of the daemons (`p2pgan.mixing.mixers`, `p2pgan.mixing.attacks`). But a hostile
@@ -16,6 +17,7 @@ from torch import Tensor
 
 from p2pgan.mixing.attacks import AIMED, Crowd, forged
 from p2pgan.mixing.mixers import mixer
+from p2pgan.mixing.own import Arrival
 from p2pgan.mixing.rules import Incoming, Rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.run.experiment import Experiment
@@ -101,18 +103,33 @@ class OneByOne:
             ]
             for net, vectors_NE in exchanged.items()
         }
+        self._memories: dict[tuple[Net, int], dict[str, Tensor]] = {}
+        """Of a user's mixer."""
+
+    def _own_mix(
+        self, net: Net, node: int, round_: int, incoming: Mapping[int, Incoming]
+    ) -> list[float]:
+        exchange, ids = self._experiment.own_exchange, self._experiment.nodes
+        arrivals = [
+            Arrival(sender=ids[source], vector=came.vector_P, round=round_, weight=came.weight)
+            for source, came in incoming.items()
+        ]
+        at = exchange.at(ids[node], round_, (net,), exchange.first[ids[node]], exchange.first)
+        memory = self._memories.setdefault((net, node), {})
+        return exchange.mix(at, self._exchanged[net][node], arrivals, memory)
 
     def _merit(self, net: Net, node: int, vector_E: Tensor) -> float:
         experiment = self._experiment
         own = {other: vectors_NE[node] for other, vectors_NE in self._exchanged.items()}
         return experiment.merit(net, vector_E, own, experiment.nodes[node])
 
-    def mix(self, nets: Sequence[Net], rows: Rows) -> Rows:
+    def mix(self, nets: Sequence[Net], rows: Rows, round_: int | None = None) -> Rows:
         """One exchange.
 
         Args:
             nets: the networks that travel together.
             rows: `W` of plain averages, by which it is known who hears from whom.
+            round_: of the training, for a user's mixer; `None` in a last step.
         Returns:
             `W` with the weights that arrivals were given: of two networks, the lesser.
         """
@@ -127,11 +144,14 @@ class OneByOne:
                 if not len(sources):
                     continue
                 own_E = self._exchanged[net][node]
-                incoming = [
-                    Incoming(self._liars.sent(net, j, sent_NE[node], sent_NE[j], crowd), weight)
+                incoming = {
+                    j: Incoming(self._liars.sent(net, j, sent_NE[node], sent_NE[j], crowd), weight)
                     for j, weight in zip(sources.tolist(), weights.tolist(), strict=True)
-                ]
-                shares = self._mixers[net][node](own_E, incoming, own)
+                }
+                if round_ is not None and self._experiment.algorithm.has_own_mixer:
+                    shares = self._own_mix(net, node, round_, incoming)
+                else:
+                    shares = self._mixers[net][node](own_E, [*incoming.values()], own)
                 without_negative_moments(own_E, self._networks[net])
                 given[node] = np.minimum(given[node], shares)
         columns = [np.append(sources, node) for node, (sources, _, _) in enumerate(heard)]

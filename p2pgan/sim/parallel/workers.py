@@ -25,7 +25,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.errors import RankLostError
+from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.cohort import Cohort, Losses, Parts, Trainees
 from p2pgan.gan.machine import even, workers
@@ -34,7 +34,9 @@ from p2pgan.types import NETS, Net
 
 DONE: Final = b"\0"
 FAILED: Final = b"\1"
-"""First byte of a worker's answer: what was asked for follows, or what went wrong."""
+REFUSED: Final = b"\2"
+"""First byte of a worker's answer: what was asked for follows, what went wrong, or the fields of
+an error in a user's code."""
 
 REMEMBER: Final = -1
 RECALL: Final = -2
@@ -181,6 +183,9 @@ class Crew:
             answer = self._channels[index].recv_bytes()
         except (EOFError, ConnectionResetError):
             raise self._lost(index, "") from None
+        if answer[:1] == REFUSED:
+            expected, got, at, hint = msgspec.msgpack.decode(answer[1:])
+            raise ConfigError(expected=expected, got=got, at=at, hint=hint)
         if answer[:1] == FAILED:
             raise self._lost(index, answer[1:].decode())
         return answer[1:]
@@ -230,6 +235,8 @@ def _work(
             channel.send_bytes(DONE + _obey(cohort, iterations, trained, channel))
     except (EOFError, BrokenPipeError, ConnectionResetError):
         return
+    except ConfigError as error:
+        channel.send_bytes(REFUSED + msgspec.msgpack.encode(error.args))
     # Whatever went wrong has to reach the parent, which would otherwise know a status only.
     except BaseException as error:  # noqa: BLE001
         channel.send_bytes(FAILED + f"{type(error).__name__}: {error}".encode())

@@ -25,9 +25,11 @@ from p2pgan.protocol import instructions as do
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
+from p2pgan.run import compatibility
 from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment, spread_out
 from p2pgan.run.prepare import prepare
+from p2pgan.run.refusals import refuse
 from p2pgan.run.summary import attacks, begin, consensus_record, run_started
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
@@ -157,7 +159,7 @@ def prepared(config: RunConfig, data_dir: Path) -> Design:
     else:
         design = prepare(config, data_dir)
         check_algorithm(design)
-        _check_links(design)
+        refuse(compatibility.LINKS, design.config, design.algorithm)
     if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
         raise ConfigError(
             expected="less than `virtual.duration_s`, at the end of which it lies",
@@ -167,28 +169,6 @@ def prepared(config: RunConfig, data_dir: Path) -> Design:
     round_s = design.exchange_every * config.virtual.iteration_s
     played = resolved(config.virtual, config.seed, round_s)
     return replace(design, config=msgspec.structs.replace(design.config, virtual=played))
-
-
-def _check_links(design: Design) -> None:
-    """A coordinator's orders are not repeated: it counts on connections that lose nothing while
-    they stand, and keep their order, as ZeroMQ's do.
-
-    Raises:
-        ConfigError: if the links are to lose, change or delay messages.
-    """
-    virtual = design.config.virtual
-    spoilt = {
-        f"virtual.{name}": getattr(virtual, name)
-        for name in ("loss", "duplication", "reordering", "corruption", "delay_rounds")
-        if getattr(virtual, name)
-    }
-    if design.algorithm.has_coordinator and (spoilt or virtual.preset != "none"):
-        raise ConfigError(
-            expected="0: a coordinator counts on connections that lose nothing and keep the order",
-            got=", ".join(f"`{value:g}`" for value in spoilt.values()) or f"`{virtual.preset}`",
-            at=", ".join(spoilt) or "virtual.preset",
-            hint="crashes, freezes, partitions, latencies and bandwidths are fine",
-        )
 
 
 def physics_of(design: Design, overlay: Overlay) -> Physics:
@@ -289,6 +269,7 @@ class Stage:
             return None
         makers: list[Callable[[Ground], Invariant]] = [lambda ground: Saved(ground, self.directory)]
         is_plain = self.design.config.robust.is_trusting and not self.design.attackers
+        is_plain = is_plain and not self.design.algorithm.has_own_mixer
         if isinstance(self.design, StandIn) and is_plain:  # a few numbers: it costs nothing
             makers.append(lambda ground: Mixtures(ground, cohort))
         if self.design.algorithm.merging == "push-sum" and not self.design.attackers:

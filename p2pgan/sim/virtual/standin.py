@@ -16,7 +16,6 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.run import RunConfig
-from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.cohort import Losses
 from p2pgan.gan.layers import Linear, Reshape
@@ -25,11 +24,19 @@ from p2pgan.gan.networks import Network
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.common_sum import WORD
-from p2pgan.node.roles import check_apart
-from p2pgan.run.checks import check_arrivals, check_members, check_rules, check_weighting
+from p2pgan.run import compatibility
+from p2pgan.run.checks import (
+    check_arrivals,
+    check_members,
+    check_own_draw,
+    check_rules,
+    check_weighting,
+)
 from p2pgan.run.design import DISTANCE, Design, overlay_of
+from p2pgan.run.refusals import refuse
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
+from p2pgan.user_code import identity
 
 SUMS_WORDS: Final = 5
 """Of the statistics that nodes share."""
@@ -68,7 +75,7 @@ class StandIn(Design):
 
     @property
     def architecture(self) -> str:
-        return f"stand-in-{self.algorithm.name}-{self.config.final}"
+        return f"stand-in-{identity(self.algorithm.name)}-{self.config.final}"
 
     def moments(self, net: Net) -> str:
         """There are none, whatever is configured of networks that change places."""
@@ -202,46 +209,7 @@ def stand_in(config: RunConfig) -> StandIn:
         ConfigError, OverlayError: for whatever in it cannot be run.
     """
     chosen = algorithm(config.algorithm)
-    if chosen.has_coordinator or chosen.is_pooled:
-        raise ConfigError(
-            expected="an algorithm without a coordinator, such as `gossip`",
-            got=f"`{config.algorithm}`",
-            at="--algorithm",
-            hint="`--train networks` runs the others",
-        )
-    check_apart(chosen)
-    if config.exchange_epochs is not None:
-        raise ConfigError(
-            expected="`exchange_every`", got="`exchange_epochs`, which needs data", at="--train"
-        )
-    train = config.train
-    if config.exchange.moments != "stay" or train.ema or train.tracking or train.proximal:
-        got = f"`{config.exchange.moments}`, `{train.ema:g}`, `{train.tracking}`, "
-        raise ConfigError(
-            expected="`stay`, 0, false and 0: nothing is optimised",
-            got=f"{got}`{train.proximal:g}`",
-            at="exchange.moments, train.ema, train.tracking, train.proximal",
-        )
-    if config.codec.format != "float32":
-        raise ConfigError(
-            expected="`float32`: what is mixed is checked to the last digits",
-            got=f"`{config.codec.format}`",
-            at="codec.format",
-            hint="`--train networks` rounds them",
-        )
-    if config.replay.share:
-        raise ConfigError(
-            expected="0: there are no images to learn from",
-            got=f"`{config.replay.share:g}`",
-            at="replay.share",
-        )
-    if config.score.final_samples:
-        raise ConfigError(
-            expected="0: there are no images whose quality could be measured",
-            got=f"`{config.score.final_samples}`",
-            at="score.final_samples",
-        )
-    chosen.draw(config.exchange, lockstep=False)
+    refuse(compatibility.STAND_IN, config, chosen)
     overlay = overlay_of(config, chosen)
     check_rules(config, chosen, len(overlay.nodes))
     check_weighting(config, chosen)
@@ -255,4 +223,6 @@ def stand_in(config: RunConfig) -> StandIn:
         exchange_every=config.exchange_every or chosen.usual_period,
         device="cpu",
     )
-    return StandIn(resolved, chosen, overlay, stand_in_model())
+    design = StandIn(resolved, chosen, overlay, stand_in_model())
+    check_own_draw(design)
+    return design

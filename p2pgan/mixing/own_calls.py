@@ -1,0 +1,216 @@
+"""Calls a user's draw, mixer and rule, and checks what they return; the same in every clock.
+
+Shape letters: K vectors, P values of each, S a sample of these.
+"""
+
+import math
+import reprlib
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from types import MappingProxyType
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.errors import ConfigError
+from p2pgan.mixing.own import Algorithm, Arrival, Exchange
+from p2pgan.types import Net
+from p2pgan.user_code import blamed, defined_at, one_line
+
+Adjacency = Mapping[str, tuple[str, ...]]
+"""The neighbors of every node, in the order of nodes."""
+
+FITTED_VALUES: Final = 4096
+"""Of a vector, at least, that a mixer's weights are found from."""
+
+ROUNDING: Final = 1e-6
+"""Relative error of a weighted mean in float32: eight times its precision."""
+
+WEIGHT_ERROR: Final = 1e-2
+"""Most that rounding may change a weight that is logged."""
+
+_NO_MEMORY: Final[Any] = MappingProxyType({})
+
+
+class OwnCode(NamedTuple):
+    """A user's algorithm, and `FILE:LINE` of it."""
+
+    algorithm: Algorithm
+    place: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class OwnExchange:
+    """A user's algorithm in one run."""
+
+    code: OwnCode
+    first: Adjacency
+    """The overlay that the run began with."""
+    seed: int
+    rounds: int
+
+    def targets(
+        self, node: str, round_: int, nets: tuple[Net, ...], ready: Collection[str], now: Adjacency
+    ) -> list[str]:
+        """The neighbors that a node sends to. A drawn one that cannot be reached is left out.
+
+        Args:
+            node, round_, nets: as in `Exchange`.
+            ready: neighbors that can be reached.
+            now: the overlay as the node knows it.
+        Raises:
+            ConfigError: if the draw raises, or returns anything but distinct neighbors.
+        """
+        draw, at = self.code.algorithm.draw, self.at(node, round_, nets, ready, now)
+        assert draw is not None
+        place, hint = defined_at(draw) or self.code.place, _moment(at)
+        with blamed("a draw that runs", place, hint):
+            drawn: object = draw(at)
+            if isinstance(drawn, Iterable) and not isinstance(drawn, str):
+                drawn = [str(peer) if isinstance(peer, str) else peer for peer in drawn]
+        if not isinstance(drawn, list) or not all(isinstance(peer, str) for peer in drawn):
+            expected = f"a list of ids from the draw, such as `{[*at.neighbors[:1]]}` or `[]`"
+            raise ConfigError(expected=expected, got=described(drawn), at=place, hint=hint)
+        if len({*drawn}) < len(drawn):
+            expected = "each neighbor once at most from the draw"
+            raise ConfigError(expected=expected, got=described(drawn), at=place, hint=hint)
+        for peer in drawn:
+            if not self._may_be_drawn(at, peer):
+                expected = f"neighbors from the draw, of {described(at.overlay[node])}"
+                raise ConfigError(expected=expected, got=described(peer), at=place, hint=hint)
+        return [peer for peer in drawn if peer in ready]
+
+    def _may_be_drawn(self, at: Exchange, peer: str) -> bool:
+        """Links change as members come and go, which is no fault of a draw."""
+        if peer == at.node or peer not in at.overlay:
+            return False
+        is_newcomer = at.node not in self.first or peer not in self.first
+        return is_newcomer or peer in (*at.neighbors, *at.overlay[at.node], *self.first[at.node])
+
+    def arrivals(self, round_: int, nets: tuple[Net, ...]) -> list[list[int]]:
+        """The draws of all nodes at one instant, as `draws.Arrivals`; raises as `targets`."""
+        heard: dict[str, list[int]] = {node: [] for node in self.first}
+        for sender, (node, around) in enumerate(self.first.items()):
+            for peer in self.targets(node, round_, nets, around, self.first) if around else ():
+                heard[peer].append(sender)
+        return list(heard.values())
+
+    def at(
+        self, node: str, round_: int, nets: tuple[Net, ...], ready: Collection[str], now: Adjacency
+    ) -> Exchange:
+        """What the user's functions are told; arguments as for `targets`."""
+        return Exchange(
+            node=node,
+            neighbors=tuple(sorted(ready, key=self._order(now))),
+            overlay=MappingProxyType(now),
+            round=round_,
+            rounds=self.rounds,
+            nets=nets,
+            memory=_NO_MEMORY,
+            seed=self.seed,
+        )
+
+    @torch.no_grad()
+    def mix(
+        self, at: Exchange, own_P: Tensor, arrivals: Sequence[Arrival], memory: dict[str, Tensor]
+    ) -> list[float]:
+        """Changes one network of a node in place; the arrivals' weights, as `fitted_weights`.
+
+        Raises:
+            ConfigError: if the mixer raises, returns no such vector, or remembers no tensors.
+        """
+        mix = self.code.algorithm.mix
+        assert mix is not None
+        place, hint, order = (
+            defined_at(mix) or self.code.place,
+            _moment(at),
+            self._order(at.overlay),
+        )
+        copies = [replace(arrival, vector=arrival.vector.clone()) for arrival in arrivals]
+        copies.sort(key=lambda arrival: order(arrival.sender))
+        with blamed("a mixer that runs", place, hint):
+            made = mix(replace(at, memory=memory, is_mixing=True), own_P.clone(), copies)
+        vectors = [own_P, *(arrival.vector for arrival in arrivals)]
+        made_P = checked_vector(made, vectors, "mixer", place, hint)
+        for name, kept in memory.items():
+            if not _is_saveable(name, kept):
+                expected, got = "tensors (not bfloat16) by name in `at.memory`", described(kept)
+                raise ConfigError(expected=expected, got=f"{got} under `{name!r}`", at=place)
+        weights = fitted_weights(made_P, vectors)
+        own_P.copy_(made_P)
+        return weights
+
+    def _order(self, now: Adjacency) -> Callable[[str], int]:
+        is_first = len(now) == len(self.first)
+        return (self._places if is_first else {node: i for i, node in enumerate(now)}).__getitem__
+
+    @cached_property
+    def _places(self) -> Mapping[str, int]:
+        return {node: place for place, node in enumerate(self.first)}
+
+
+def _is_saveable(name: object, kept: object) -> bool:
+    return isinstance(name, str) and isinstance(kept, Tensor) and kept.dtype != torch.bfloat16
+
+
+def checked_vector(
+    made: object, given: Sequence[Tensor], what: str, place: str, hint: str = ""
+) -> Tensor:
+    """What a mixer or a rule has made of some vectors, with their type and device.
+
+    Raises:
+        ConfigError: if it has another shape, or is not finite although they are.
+    """
+    if not (isinstance(made, Tensor) and made.is_floating_point() and made.shape == given[0].shape):
+        expected = f"{described(given[0])} from the {what}"
+        raise ConfigError(expected=expected, got=described(made), at=place, hint=hint)
+    made_P = made.detach().to(given[0])
+    if not is_finite(made_P) and all(map(is_finite, given)):
+        got = "NaN" if made_P.isnan().any() else "infinity"
+        raise ConfigError(expected=f"finite numbers from the {what}", got=got, at=place, hint=hint)
+    return made_P
+
+
+def is_finite(vector_P: Tensor) -> Tensor:
+    """Without a copy: both ends of what has no number in it are none."""
+    return torch.stack(vector_P.aminmax()).isfinite().all()
+
+
+def fitted_weights(made_P: Tensor, vectors: Sequence[Tensor]) -> list[float]:
+    """The `w_k` of `made = x + Σ w_k (x_k - x)`, by least squares, for the log.
+
+    Args:
+        made_P: what a mixer has returned.
+        vectors: the node's own, x, and then the arrivals.
+    Returns:
+        NaN for each, if it is no weighted mean, or if the vectors are too much alike to tell.
+    """
+    step, count = max(1, len(made_P) // FITTED_VALUES), len(vectors) - 1
+    sample = torch.stack([vector_P[::step] for vector_P in (made_P, *vectors)]).cpu().double()
+    if count >= sample.shape[1] or not is_finite(sample):
+        return [math.nan] * count
+    away_SK, moved_S = (sample[2:] - sample[1]).T, sample[0] - sample[1]
+    fit = torch.linalg.lstsq(away_SK, moved_S, driver="gelsd")
+    noise = ROUNDING * float(sample.norm(dim=1).max())
+    weights_K = fit.solution.clamp(min=0)
+    weights_K /= max(1.0, float(weights_K.sum()))
+    is_mean = (away_SK @ weights_K - moved_S).norm() <= noise
+    is_clear = noise < WEIGHT_ERROR * fit.singular_values[-1]
+    weights: list[float] = weights_K.round(decimals=6).tolist()
+    return weights if is_mean and is_clear else [math.nan] * count
+
+
+def described(value: object) -> str:
+    """What a user's function has returned, for an error."""
+    if isinstance(value, Tensor):
+        return f"a {str(value.dtype).removeprefix('torch.')} tensor of shape {tuple(value.shape)}"
+    return (
+        "a NumPy array" if isinstance(value, np.ndarray) else f"`{one_line(reprlib.repr(value))}`"
+    )
+
+
+def _moment(at: Exchange) -> str:
+    return f"it was called for {' and '.join(at.nets)} of node `{at.node}` in round {at.round}"

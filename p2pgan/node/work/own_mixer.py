@@ -1,0 +1,56 @@
+"""A user's mixer at one node that keeps its own pace: what it knows, and what it remembers."""
+
+from collections.abc import Mapping
+
+import torch
+from torch import Tensor
+
+from p2pgan.mixing.own import Arrival
+from p2pgan.mixing.own_calls import Adjacency
+from p2pgan.mixing.rules import Incoming, shares
+from p2pgan.protocol.instructions import OwnMix
+from p2pgan.run.design import Design
+from p2pgan.types import NETS, Net
+
+
+class OwnMixer:
+    """Carries out `OwnMix` for one node of a run."""
+
+    def __init__(self, design: Design, node: str) -> None:
+        self._design, self._node = design, node
+        self._overlay: Adjacency | None = None
+        self._memory: dict[Net, dict[str, Tensor]] = {net: {} for net in NETS}
+
+    def __call__(
+        self, order: OwnMix, net: Net, own_E: Tensor, incoming: Mapping[str, Incoming]
+    ) -> list[float]:
+        """As `OwnExchange.mix`, of one network's arrivals by exchange id."""
+        exchange = self._design.own_exchange
+        self._overlay = order.overlay or self._overlay or exchange.first
+        came = {arrival.exchange: arrival for arrival in order.arrivals}
+        weights = shares(order.own, [part.weight for part in incoming.values()])[1:].tolist()
+        arrivals = [
+            Arrival(
+                sender=came[key].peer, vector=part.vector_P, round=came[key].round, weight=weight
+            )
+            for (key, part), weight in zip(incoming.items(), weights, strict=True)
+        ]
+        at = exchange.at(self._node, order.round, (net,), order.ready, self._overlay)
+        return exchange.mix(at, own_E, arrivals, self._memory[net])
+
+    def memory(self) -> dict[str, Tensor]:
+        """Copies of what it remembers, by their names in a checkpoint."""
+        return {
+            f"{net}.memory.{name}": kept.detach().clone(memory_format=torch.contiguous_format)
+            for net, memory in self._memory.items()
+            for name, kept in memory.items()
+        }
+
+    def recall(self, net: Net, saved: Mapping[str, Tensor], device: torch.device) -> None:
+        """Goes on from the tensors of a checkpoint."""
+        prefix = f"{net}.memory."
+        self._memory[net] = {
+            name.removeprefix(prefix): kept.to(device, copy=True)
+            for name, kept in saved.items()
+            if name.startswith(prefix)
+        }

@@ -1,0 +1,289 @@
+"""What goes with what: every refusal that follows from algorithm, settings and clock alone.
+
+`p2pgan.run.refusals` explains a row; `docs/reference/compatibility.md` is made of them. What
+depends on sizes, networks or images stands in `p2pgan.run.checks`.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Final, get_args
+
+from p2pgan.config.robust import DATA_KINDS
+from p2pgan.mixing.algorithms import NO_PERMUTATION
+from p2pgan.mixing.attacks import AIMED
+from p2pgan.mixing.families import Family
+from p2pgan.run.refusals import RULE_KEYS, Kind, Refusal
+
+ALL: Final[set[Kind]] = {*get_args(Family)}
+_COORDINATED: Final[set[Kind]] = {"federated", "split"}
+_SUMS: Final[set[Kind]] = {"sum-weights", "push-sum", "pairwise"}
+_HEARING: Final = ALL - {"alone", "pooled"}
+
+_ALWAYS: Final = "algorithm=*"
+_RULE: Final = " or ".join(RULE_KEYS)
+_WARY: Final = f"{_RULE} or robust.score_gate"
+_ROUNDED: Final = "codec.format or codec.factored"
+_PRIVATE: Final = "privacy.noise or privacy.epsilon"
+_TRAVEL: Final = "exchange.moments=travel"
+_FORGED: Final = f"attack.kind!=none|{'|'.join(sorted(DATA_KINDS))}"
+_EITHER: Final = "leave one of the two out"
+_SIMULATE: Final = "`p2pgan simulate --algorithm {name}`"
+
+
+def _rule(patterns: str) -> str:
+    return " or ".join(f"{key}={patterns}" for key in RULE_KEYS)
+
+
+# fmt: off
+SECURE: Final = (
+    Refusal(ALL - {"federated"}, f"{_ALWAYS} & fl.secure",
+            "`fl-gan`, whose coordinator needs nothing but a sum", beside="fl.secure=true"),
+    Refusal({"federated"}, f"{_RULE} & fl.secure",
+            "`mean` with `fl.secure=true`: nobody sees single updates", _EITHER),
+    Refusal({"federated"}, f"{_TRAVEL} & fl.secure",
+            "`stay` or `reset`: second moments are far smaller than a masked step",
+            beside="fl.secure=true"),
+)
+
+IMAGES: Final = (
+    Refusal({"images"}, f"{_ALWAYS} & {_PRIVATE}",
+            "no generated images among the real ones, since all are counted as private",
+            "take `gossip`", "privacy"),
+    Refusal(ALL, f"replay.share & {_PRIVATE}",
+            "no generated images among the real ones, since all are counted as private",
+            _EITHER, "privacy"),
+    Refusal({"images"}, "final=average",
+            "`none` or `agree`: a mean of networks that never met is worth nothing",
+            beside="{name}"),
+)
+
+PARTIES: Final = (
+    Refusal({"split"}, "final", "`none`: there is one generator, which nobody has to agree on",
+            "leave it out with `md-gan`"),
+    Refusal({"split"}, "md.staleness!=none & md.asynchronous=false",
+            "`none`, where the coordinator waits for all feedback", "set `md.asynchronous=true`"),
+    Refusal({"split"}, "judges.reminding & coordinator.lose_every=0",
+            "0, where nobody is lost of whom the generator could be reminded",
+            "set `coordinator.lose_every`"),
+)
+
+_JUDGED: Final = "`judges.rule={config.judges.rule}`"
+TOGETHER: Final = (
+    Refusal({"feedback"}, "train.conditional",
+            "`false` with `{name}`: logits say nothing of classes", _EITHER),
+    Refusal({"split"}, "train.conditional & judges.rule!=mean",
+            f"`false` with {_JUDGED}: logits say nothing of classes", _EITHER),
+    Refusal({"feedback", "split"}, "train.loss!=nonsaturating|minimax & judges.rule=odds|forgiving",
+            f"`nonsaturating` or `minimax` with {_JUDGED}: others have no odds",
+            "`forgiver-first` goes with any loss"),
+    Refusal({"feedback"}, _FORGED,
+            "`none` with `{name}`, where nobody can lie about logits yet", _EITHER),
+    Refusal({"split"}, f"{_FORGED} & judges.rule!=mean",
+            f"`none` with {_JUDGED}, where nobody can lie about logits yet", _EITHER),
+    Refusal({"split"}, "judges.rule!=mean & md.asynchronous",
+            "`mean`, where each feedback is applied on its own", "leave out `md.asynchronous`"),
+    Refusal({"split"}, f"{_RULE} & judges.rule!=mean", f"`mean` with {_JUDGED}", _EITHER),
+)
+
+RULES: Final = (
+    Refusal({"own mixer"}, _WARY, "`{default}` with `{name}`, whose mixer decides alone",
+            "do it in the mixer, or leave out `mix`"),
+    Refusal({"images"}, _RULE, "`mean` with `{name}`, whose nodes mix no networks"),
+    Refusal({"swap"}, _RULE, "`mean` with `{name}`, whose discriminators are taken as they come",
+            "`gossip` and `gossip-ind` have rules"),
+    Refusal(_SUMS, _RULE, "`mean` with `{name}`, whose nodes count on sums that stay as they are",
+            "`gossip` and `gossip-ind` have rules"),
+    Refusal({"average", "feedback"}, f"{_RULE} & {_TRAVEL}",
+            "`mean` where Adam's moments travel, of which small lies do great harm",
+            f"leave out `{_TRAVEL}`"),
+    Refusal({"average", "feedback"}, _rule("centred-clipping*"),
+            "another rule, as a node is its own centre", "take `clipped-gossip`"),
+    Refusal(_COORDINATED, _rule("clipped-gossip*"), "a rule that makes one vector of many"),
+    Refusal({"federated"}, f"{_RULE} & final=average",
+            "`mean` with `final=average`, which averages", "leave out `--final`"),
+    Refusal({"federated"}, f"{_rule('centred-clipping:*')} & {_TRAVEL}",
+            "`centred-clipping` without a distance, since Adam's moments have others",
+            f"leave out `TAU`, or `{_TRAVEL}`"),
+    Refusal({"split"}, "robust.discriminator",
+            "`mean` with `md-gan`, whose discriminators are never made one"),
+    Refusal({"split"}, "robust.generator & md.asynchronous",
+            "`mean`, where each feedback is applied on its own", "leave out `md.asynchronous`"),
+    Refusal({"split"}, "robust.generator=median|trimmed-mean:* & md.share",
+            "a rule that looks at whole vectors, where most values are not sent",
+            "take `geometric-median`, or `md.share=1`"),
+)
+
+WEIGHTING: Final = (
+    Refusal({"federated"}, "exchange.weighting=samples",
+            "`auto` with `{name}`: `gossip` counts by images",
+            "`fl.weighting` does it for a coordinator"),
+    Refusal({"apart", *ALL - {"average", "federated"}}, "exchange.weighting=samples",
+            "`auto` with `{name}`: `gossip` counts by images"),
+    Refusal({"average"}, f"exchange.weighting=samples & {_WARY}",
+            "`uniform` with `robust`, where nobody counts for more than others", _EITHER),
+)
+
+CODEC: Final = (
+    Refusal(ALL, "codec.feedback & codec.format=float32 & codec.factored=false",
+            "`false` with `codec.format=float32`, which leaves nothing out",
+            "add `codec.format=int8`, or `bfloat16`"),
+    Refusal({"images"}, _ROUNDED, "`{default}` with `{name}`, which sends images and no networks",
+            "an image is a byte a pixel already"),
+    Refusal(_SUMS, _ROUNDED, "`{default}` with `{name}`, whose sums have to stay as they are",
+            "`gossip` and `fl-gan` send rounded networks"),
+    Refusal({"federated"}, f"{_ROUNDED} & fl.secure",
+            "`{default}` with `fl.secure=true`: masks are as large as float32 numbers", _EITHER),
+    Refusal({"federated"}, f"{_ROUNDED} & fl.send=deltas & {_TRAVEL}",
+            "`{default}` where changes of Adam's moments are sent, which may be negative",
+            "take `fl.send=weights`"),
+    Refusal({"average", "feedback", "federated"}, "codec.factored & exchange.moments!=travel",
+            "`false` where Adam's moments are not sent", f"add `{_TRAVEL}`"),
+    Refusal({"swap"}, "codec.factored & exchange.moments!=travel & swap.moments!=travel",
+            "`false` where Adam's moments are not sent", "add `swap.moments=travel`"),
+)
+
+ATTACKS: Final = (
+    Refusal({"images"}, _FORGED, "another attack, where no networks are sent",
+            "`one-class` and `wrong-labels` spoil what images are made of"),
+    Refusal(ALL, "attack.kind=wrong-labels & train.conditional=false",
+            "another attack, where nobody looks at labels",
+            "set `train.conditional=true`, or take `one-class`"),
+    Refusal(_COORDINATED, "attack.kind=dissensus", "another attack: with `{name}` all agree"),
+    Refusal({"split"}, "attack.kind=little|free-rider",
+            "another attack: workers of `md-gan` know of no feedback but their own",
+            "`sign-flip`, `scaled` and `noise` need to know nothing"),
+)
+
+VOTES: Final = (
+    Refusal(_HEARING, "attack.kind & final=agree",
+            "`none` with `final=agree`, where nobody can lie about votes yet",
+            "leave out `--final`"),
+)
+
+GATE: Final = (
+    Refusal(_HEARING - {"average", "feedback"}, "robust.score_gate", "0 with `{name}`",
+            "`gossip` and `gossip-ind` have it"),
+    Refusal(ALL, f"robust.score_gate & {_TRAVEL}", "0 where Adam's moments travel",
+            f"leave out `{_TRAVEL}`"),
+)
+
+TRACKING: Final = (
+    Refusal({"swap", "feedback", "sum-weights", "push-sum"}, "train.tracking",
+            "false with `{name}`, whose exchanges do not keep sums of both networks",
+            "`gossip`, `gossip-ind`, `ad-psgd` and `fl-gan` have it"),
+    Refusal({"own draw", "own mixer"}, "train.tracking",
+            "false with `{name}`, whose exchanges are not known to keep sums"),
+    Refusal({"average"},
+            "train.tracking & exchange.draw=push or exchange.probability or exchange.threshold",
+            "false where not everybody sends and hears: corrections would wander off",
+            "leave out `exchange.draw`, `probability` and `threshold`, or take `ad-psgd`"),
+    Refusal({"average", "pairwise", "federated"}, f"train.tracking & {_WARY}",
+            "false with robust rules, which judge networks alone"),
+    Refusal({"federated"}, "train.tracking & fl.fraction or fl.momentum or fl.secure",
+            "false unless the coordinator makes a plain mean of all workers",
+            "leave out `fl.fraction`, `fl.momentum` and `fl.secure`"),
+)
+
+PRIVACY: Final = (
+    Refusal(ALL, f"final=agree & {_PRIVATE}",
+            "`none` or `average`: a vote tells others of the images that it rests on",
+            beside="privacy"),
+    Refusal(ALL, f"robust.score_gate & {_PRIVATE}",
+            "0 with `privacy`: whom a node lets in would tell others of its images",
+            "`clipped-gossip` looks at none"),
+)
+
+ASKING: Final = (
+    Refusal({"feedback"}, _ALWAYS,
+            "another algorithm: daemons cannot ask each other in every iteration yet",
+            f"{_SIMULATE} runs it; `md-gan` with `judges.rule=odds` is what it does with a "
+            "coordinator"),
+)
+
+PERMUTATION: Final = (
+    Refusal(ALL - _COORDINATED, "exchange.draw=permutation", "`push` or `auto`", NO_PERMUTATION),
+)
+
+OWN_PACE: Final = (
+    Refusal({"pooled"}, _ALWAYS, "an algorithm whose nodes keep their data, such as `gossip`",
+            f"{_SIMULATE} runs it"),
+    *ASKING,
+    Refusal(_COORDINATED, "final", "`none`: the coordinator has one model for all"),
+    Refusal({"federated"}, "train.ema",
+            "0: the coordinator trains nothing that it could keep a running mean of",
+            f"{_SIMULATE} keeps one at every node"),
+    Refusal(_COORDINATED, "score.discriminators",
+            "`false`: the coordinator scores, and no worker has both networks to itself",
+            f"{_SIMULATE} tries discriminators"),
+    Refusal({"split"}, "coordinator.lose_every", "0: no process ends itself",
+            f"{_SIMULATE} loses workers"),
+    Refusal({"federated"}, "fl.weighting=samples & fl.secure & dataset=own",
+            "`uniform` with `fl.secure=true` where workers bring their own images: masked updates "
+            "are weighed before anybody adds them up"),
+    Refusal(_COORDINATED, f"attack.kind={'|'.join(sorted(AIMED))}",
+            "another attack: workers do not know what others send",
+            "`p2pgan simulate` tells hostile workers everything"),
+    Refusal({"average"}, "train.tracking",
+            "false: nodes that push at their own pace do not keep sums",
+            "`ad-psgd` and `fl-gan` have it here, and `p2pgan simulate` has it for gossip"),
+    *PERMUTATION,
+)
+
+LINKS: Final = (
+    Refusal(_COORDINATED,
+            "virtual.loss or virtual.duplication or virtual.reordering or virtual.corruption or "
+            "virtual.delay_rounds or virtual.preset",
+            "{default}: a coordinator counts on connections that lose nothing and keep the order",
+            "crashes, freezes, partitions, latencies and bandwidths are fine"),
+)
+
+STAND_IN: Final = (
+    Refusal({"pooled", *_COORDINATED}, _ALWAYS,
+            "an algorithm without a coordinator, such as `gossip`",
+            "`--train networks` runs the others"),
+    *ASKING,
+    Refusal(ALL, "exchange_epochs", "`exchange_every`, since `exchange_epochs` needs data",
+            beside="--train"),
+    Refusal(ALL, "exchange.moments or train.ema or train.tracking or train.proximal",
+            "`{default}`: nothing is optimised"),
+    Refusal(ALL, "codec.format", "`float32`: what is mixed is checked to the last digits",
+            "`--train networks` rounds them"),
+    Refusal(ALL, "replay.share", "0: there are no images to learn from"),
+    Refusal(ALL, "score.final_samples", "0: there are no images whose quality could be measured"),
+    *PERMUTATION,
+)
+
+RANKS: Final = (
+    Refusal({"split", "feedback"}, _ALWAYS,
+            "one process, where generators learn from others' discriminators",
+            "start `{name}` without `torchrun`; its discriminators are computed together"),
+    Refusal(_HEARING, "attack.kind",
+            "one process, where members attack or neighbors beware of each other",
+            "start it without `torchrun`, or leave out `attack` and `robust`"),
+    Refusal({"average"}, _WARY,
+            "one process, where members attack or neighbors beware of each other",
+            "start it without `torchrun`, or leave out `attack` and `robust`"),
+    Refusal({"images"}, _ALWAYS, "one process, where nodes send each other images",
+            "start `{name}` without `torchrun`"),
+    Refusal({"own mixer"}, _ALWAYS, "one process, where a mixer needs whole vectors",
+            "start `{name}` without `torchrun`"),
+)
+
+WITHOUT_IMAGES: Final = (
+    Refusal(_COORDINATED, "exchange_epochs",
+            "`--exchange-every`: without images a coordinator cannot count passes over them"),
+    Refusal({"split"}, "judges.rule!=mean & md.moves=false",
+            "`mean` where discriminators stay: others count by the images of their workers",
+            "leave out `md.moves=false`, or give the coordinator the data set"),
+)
+
+TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
+    "in every clock": (*SECURE, *PARTIES, *TOGETHER, *RULES, *WEIGHTING, *ATTACKS, *CODEC, *IMAGES,
+                       *VOTES, *GATE, *TRACKING, *PRIVACY),
+    "in daemons and in virtual time": OWN_PACE,
+    "in virtual time": LINKS,
+    "in virtual time without networks (`--train`)": STAND_IN,
+    "in several processes (`torchrun`)": RANKS,
+    "at a coordinator without its workers' images": WITHOUT_IMAGES,
+}
+"""All rows, by where they hold."""
+# fmt: on
