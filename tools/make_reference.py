@@ -76,7 +76,7 @@ This page is generated from `p2pgan/mixing/families.py` and `p2pgan/run/compatib
 
 With other algorithms they change nothing in a simulation: the command line says so, and `compare`
 runs them once. A last step (`final`) reads the keys of the draw and of the codec too, and daemons
-read all of `fl` and `coordinator`.
+read all of `fl` and `coordinator`. Of `fl.secure`, lockstep has only the rounding.
 
 | keys | read by |
 | --- | --- |"""

@@ -77,18 +77,18 @@ class OwnExchange:
         if len({*drawn}) < len(drawn):
             expected = "each neighbor once at most from the draw"
             raise ConfigError(expected=expected, got=described(drawn), at=place, hint=hint)
-        for peer in drawn:
+        for peer in sorted({*drawn} - {*ready}):
             if not self._may_be_drawn(at, peer):
                 expected = f"neighbors from the draw, of {described(at.overlay[node])}"
                 raise ConfigError(expected=expected, got=described(peer), at=place, hint=hint)
-        return [peer for peer in drawn if peer in ready]
+        return sorted({*drawn} & {*ready}, key=self._order(now))
 
     def _may_be_drawn(self, at: Exchange, peer: str) -> bool:
         """Links change as members come and go, which is no fault of a draw."""
         if peer == at.node or peer not in at.overlay:
             return False
         is_newcomer = at.node not in self.first or peer not in self.first
-        return is_newcomer or peer in (*at.neighbors, *at.overlay[at.node], *self.first[at.node])
+        return is_newcomer or peer in at.overlay[at.node] + self.first[at.node]
 
     def arrivals(self, round_: int, nets: tuple[Net, ...]) -> list[list[int]]:
         """The draws of all nodes at one instant, as `draws.Arrivals`; raises as `targets`."""

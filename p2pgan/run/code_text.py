@@ -16,6 +16,7 @@ import sys
 import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from enum import Enum
 from functools import cached_property, partial
 from pathlib import Path, PurePath
 from types import CodeType, FunctionType, MethodType, ModuleType
@@ -61,10 +62,14 @@ class _Reader:
         return self._read[id(value)][1]
 
     def _parts(self, value: Any) -> object:
+        if isinstance(value, partial):
+            return self.text([value.func, value.args, value.keywords])
         if isinstance(value, ModuleType | type) or inspect.isroutine(value):
             return self._definition(value)
         if isinstance(value, set | frozenset):
             return sorted(map(self.text, value))
+        if isinstance(value, Enum):
+            return value.name, self.text(value.value)
         return [self.text(type(value)), *map(self.text, _state(value))]
 
     def _definition(self, value: Any) -> object:
@@ -159,6 +164,8 @@ def _state(value: Any) -> list[object]:
 
 def _members(owner: object) -> dict[str, object]:
     """What a user has written in a class or a module."""
+    if isinstance(owner, type) and issubclass(owner, Enum):
+        return dict(owner.__members__)
     return {
         name: value
         for name, value in sorted(vars(owner).items())

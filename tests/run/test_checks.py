@@ -5,6 +5,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from torch import nn
 
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig
@@ -15,12 +16,14 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import resolve
+from p2pgan.run.admission import admit
 from p2pgan.run.checks import (
     check_arrivals,
     check_attack,
     check_codec,
     check_members,
     check_parties,
+    check_privacy,
     check_rules,
     check_secure,
     check_together,
@@ -430,3 +433,12 @@ def test_corrections_that_would_wander_off_are_refused(name: str, settings: dict
 )
 def test_steps_can_be_corrected_where_sums_are_kept(name: str) -> None:
     check_tracking(RunConfig(train=TrainConfig(tracking=True)), algorithm(name))
+
+
+def test_own_networks_are_no_further_discriminators_and_have_no_dropout_with_privacy() -> None:
+    generator = nn.Sequential(nn.Linear(4, 64), nn.Tanh())
+    name = admit("model", (generator, nn.Sequential(nn.Dropout(), nn.Linear(64, 1))))
+    with pytest.raises(ConfigError, match=r"a model.*md\.models"):
+        check_parties(RunConfig(md=SplitConfig(models=(name,))), DIGITS, 4, 16)
+    with pytest.raises(ConfigError, match=r"with dropout.*test_checks\.py:\d+, with `privacy`"):
+        check_privacy(RunConfig(), model(name))

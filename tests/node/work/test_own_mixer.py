@@ -1,0 +1,51 @@
+"""A user's mixer in daemons: a newcomer, other code, and memory after a restart."""
+
+import queue
+import socket
+
+import networkx as nx
+import pytest
+import torch
+
+import p2pgan
+
+QUIET = {"progress": False, "score": {"samples": 20, "every": 0}}
+
+
+@pytest.fixture
+def overlay():
+    """Two nodes, of which the second never starts."""
+    with socket.socket() as first, socket.socket() as second:
+        graph = nx.path_graph(2)
+        for node, held in enumerate((first, second)):
+            held.bind(("127.0.0.1", 0))
+            graph.nodes[node]["address"] = f"tcp://127.0.0.1:{held.getsockname()[1]}"
+        first.close()
+        yield graph
+
+
+@pytest.mark.slow
+def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, overlay):
+    calls = queue.SimpleQueue()
+
+    def mix(at, own, arrivals):
+        at.memory["calls"] = at.memory.get("calls", torch.tensor(0)) + 1
+        if (at.node, at.nets) == ("new", ("G",)):
+            calls.put((int(at.memory["calls"]), dict(at.overlay)))
+        return torch.maximum(own, arrivals[0].vector)
+
+    mine, renamed = (p2pgan.Algorithm(lambda at: at.neighbors, mix, name=name) for name in "ab")
+    settings = {"overlay": overlay, "iterations": 10**7, "daemon": {"wait_s": 0}}
+    with p2pgan.Node("0", algorithm=mine, out=tmp_path / "a", **settings, **QUIET) as member:
+        newcomer = {"address": "tcp://127.0.0.1:*", "out": tmp_path / "b", **QUIET}
+        for other in (None, p2pgan.Algorithm(mix=mix)):
+            with pytest.raises(p2pgan.ConfigError, match="own-"):
+                p2pgan.Node("new", join=member.address, algorithm=other, **newcomer).start()
+        with p2pgan.Node("new", join=member.address, algorithm=renamed, **newcomer):
+            count, overlay = calls.get(timeout=60)
+        assert count == 1
+        assert "0" in overlay["new"]
+        while not calls.empty():
+            count, _ = calls.get()
+        with p2pgan.Node("new", resume=True, algorithm=renamed, **newcomer):
+            assert calls.get(timeout=60)[0] == count + 1
