@@ -25,8 +25,9 @@ def overlay():
 
 
 @pytest.mark.slow
-def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, overlay):
-    calls = queue.SimpleQueue()
+def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, overlay, monkeypatch):
+    calls, said = queue.SimpleQueue(), queue.SimpleQueue()
+    monkeypatch.setattr(p2pgan.Node, "_say", lambda self, line: said.put(line))
 
     def mix(at, own, arrivals):
         at.memory["calls"] = at.memory.get("calls", torch.tensor(0)) + 1
@@ -38,9 +39,10 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
     settings = {"overlay": overlay, "iterations": 10**7, "daemon": {"wait_s": 0}}
     with p2pgan.Node("0", algorithm=mine, out=tmp_path / "a", **settings, **QUIET) as member:
         newcomer = {"address": "tcp://127.0.0.1:*", "out": tmp_path / "b", **QUIET}
-        for other in (None, p2pgan.Algorithm(mix=mix)):
-            with pytest.raises(p2pgan.ConfigError, match="own-"):
-                p2pgan.Node("new", join=member.address, algorithm=other, **newcomer).start()
+        other = newcomer | {"algorithm": p2pgan.Algorithm(mix=mix), "out": tmp_path / "c"}
+        with p2pgan.Node("other", join=member.address, **other):
+            lines = iter(lambda: said.get(timeout=60), None)
+            assert "`0`" in next(line for line in lines if "refuses us" in line)
         with p2pgan.Node("new", join=member.address, algorithm=renamed, **newcomer):
             count, overlay = calls.get(timeout=60)
         assert count == 1
