@@ -56,7 +56,8 @@ def _lines(struct: Struct, prefix: str) -> Iterator[str]:
         if isinstance(part, ast.AnnAssign):
             name = ast.unparse(part.target)
             if (key := prefix + name) not in NAMED:
-                yield f"    {name}: {WIDER.get(key) or _type(ast.unparse(part.annotation))}"
+                written = ast.get_source_segment("\n".join(source), part.annotation) or ""
+                yield f"    {name}: {WIDER.get(key) or _type(written)}"
         elif isinstance(part, ast.Expr) and key not in NAMED:
             yield from source[part.lineno - 1 : part.end_lineno]
             if not key:
@@ -65,7 +66,7 @@ def _lines(struct: Struct, prefix: str) -> Iterator[str]:
 
 def _type(annotation: str) -> str:
     wider = annotation.replace("tuple[str, ...]", "list[str] | tuple[str, ...]")
-    return wider.replace("Config", "Settings").replace("'", '"')
+    return wider.replace("Config", "Settings")
 
 
 if __name__ == "__main__":

@@ -1,8 +1,9 @@
 """Arguments of a call in Python as sources of settings: objects become names and plain values."""
 
+import inspect
 import os
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 
@@ -13,9 +14,24 @@ from p2pgan.gan.models import model
 from p2pgan.library.data import settings_of
 from p2pgan.library.paths import PathLike, absolute, temporary
 from p2pgan.library.remarks import warn
+from p2pgan.library.settings import Settings
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.given import keep, overlay_of_graph
+
+Function = TypeVar("Function", bound=Callable[..., object])
+
+
+def with_settings(function: Function) -> Function:
+    """Spells `**settings` out in a signature, for notebooks, whose completion knows no `Unpack`."""
+    signature = inspect.signature(function)
+    *named, _ = signature.parameters.values()
+    more = [
+        inspect.Parameter(key, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=kind)
+        for key, kind in Settings.__annotations__.items()
+    ]
+    vars(function)["__signature__"] = signature.replace(parameters=[*named, *more])
+    return function
 
 
 class Arguments(NamedTuple):

@@ -15,7 +15,7 @@ from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.memory import Held
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.library.arguments import plain, read_arguments
+from p2pgan.library.arguments import plain, read_arguments, with_settings
 from p2pgan.library.grid_progress import grid_progress
 from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from
 from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
@@ -83,6 +83,7 @@ class Comparison:
         return self._overview
 
 
+@with_settings
 def compare(
     recipe: PathLike | None = None,
     *,

@@ -11,7 +11,7 @@ from p2pgan.daemon.background import Background
 from p2pgan.errors import ConfigError, TransportError
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.inspect.summary import summarise
-from p2pgan.library.arguments import read_arguments
+from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.kinds import AlgorithmLike, Images, ModelLike, OverlayLike
 from p2pgan.library.paths import PathLike, absolute
 from p2pgan.library.planning import plan_node
@@ -53,6 +53,7 @@ class Node:
         P2PGanError: for settings, code or images that cannot be used.
     """
 
+    @with_settings
     def __init__(
         self,
         id: str | int | None = None,

@@ -295,7 +295,7 @@ class RobustSettings(TypedDict, total=False):
     the feedback on the same images, with `gossip` and `gossip-ind` of a node's own generator and
     those of its neighbors. There `clipped-gossip` is the one to take: a neighbor whose weight is w
     moves a node no further than w K times what its own training has since it last mixed. K is 2, if
-    it is not given."""
+    it is not given. `FILE.py:NAME` is a rule of your own (`docs/guides/own-algorithm.md`)."""
     discriminator: RuleLike
     """The rule for discriminators; `same`: the generator's. Those of `md-gan` are never made
     one."""

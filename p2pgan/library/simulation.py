@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Literal, Unpack
 
 from p2pgan.config.run import RunConfig
-from p2pgan.library.arguments import read_arguments
+from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.library.progress import round_progress, virtual_progress
@@ -18,6 +18,7 @@ from p2pgan.run.prepare import with_model
 from p2pgan.sim import run as lockstep
 
 
+@with_settings
 def simulate(
     recipe: PathLike | None = None,
     *,

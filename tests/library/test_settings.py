@@ -47,6 +47,7 @@ def test_the_file_is_up_to_date():
 
 def test_every_key_is_an_argument():
     typed = set(inspect.signature(p2pgan.simulate).parameters)
+    assert {"iterations", "train"} <= typed
     for name, kind in p2pgan.Settings.__annotations__.items():
         typed |= {f"{name}.{key}" for key in kind.__annotations__} if is_typeddict(kind) else {name}
     assert typed >= set(keys())
