@@ -14,6 +14,8 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
 from p2pgan.daemon.process import NodePlan
 from p2pgan.errors import ConfigError
+from p2pgan.library import planning
+from p2pgan.library.planning import plan_node
 from p2pgan.overlay import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.protocol.links.charter import Charter
@@ -45,7 +47,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def planned(*settings: str, joins: bool = True, **wishes: Any) -> NodePlan:
     """The plan of a node, which leaves a log."""
     sources, wish = Sources({}, None, list(settings), {}), WISH._replace(**wishes)
-    plan, _ = start._joining(sources, PLACES["0"], wish) if joins else start._plan(sources, wish)
+    plan, _ = plan_node(sources, wish, PLACES["0"] if joins else None, start._say)
     log = RunDirectory(plan.directory).node_events(plan.node)
     log.parent.mkdir(parents=True, exist_ok=True)
     log.write_text("{}\n")
@@ -90,3 +92,11 @@ def test_scores_without_images_say_where_there_are_some() -> None:
     RunDirectory(planned(id="d", data="scans").directory).checkpoint("d").touch()
     with pytest.raises(ConfigError, match="logs summary"):
         Run.open(Path("run").rename("elsewhere")).scores(Path("nowhere"))
+
+
+def test_a_newcomers_copy_of_the_runs_code_is_no_other_setting():
+    said, theirs = [], {"model": "own-theirs-0123abcd"}
+    planning._warn_of_own_settings({"model": "own-mine-0123abcd"}, theirs, said.append)
+    assert said == []
+    planning._warn_of_own_settings({"model": "own-theirs-ffffffff"}, theirs, said.append)
+    assert "but not `model`" in said[0]
