@@ -1,5 +1,6 @@
 """A user's mixer in daemons: a newcomer, other code, and memory after a restart."""
 
+import multiprocessing
 import queue
 import socket
 
@@ -26,13 +27,14 @@ def overlay():
 
 @pytest.mark.slow
 def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, overlay, monkeypatch):
-    calls, said = queue.SimpleQueue(), queue.SimpleQueue()
+    calls, sender = multiprocessing.Pipe(duplex=False)  # a node may be a process of its own
+    said = queue.SimpleQueue()
     monkeypatch.setattr(p2pgan.Node, "_say", lambda self, line: said.put(line))
 
     def mix(at, own, arrivals):
         at.memory["calls"] = at.memory.get("calls", torch.tensor(0)) + 1
         if (at.node, at.nets) == ("new", ("G",)):
-            calls.put((int(at.memory["calls"]), dict(at.overlay)))
+            sender.send((int(at.memory["calls"]), dict(at.overlay)))
         return torch.maximum(own, arrivals[0].vector)
 
     mine, renamed = (p2pgan.Algorithm(lambda at: at.neighbors, mix, name=name) for name in "ab")
@@ -44,10 +46,12 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
             lines = iter(lambda: said.get(timeout=60), None)
             assert "`0`" in next(line for line in lines if "refuses us" in line)
         with p2pgan.Node("new", join=member.address, algorithm=renamed, **newcomer):
-            count, overlay = calls.get(timeout=60)
+            assert calls.poll(60)
+            count, overlay = calls.recv()
         assert count == 1
         assert "0" in overlay["new"]
-        while not calls.empty():
-            count, _ = calls.get()
+        while calls.poll():
+            count, _ = calls.recv()
         with p2pgan.Node("new", resume=True, algorithm=renamed, **newcomer):
-            assert calls.get(timeout=60)[0] == count + 1
+            assert calls.poll(60)
+            assert calls.recv()[0] == count + 1
