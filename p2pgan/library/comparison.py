@@ -15,7 +15,7 @@ from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.memory import Held
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.library.arguments import plain, read_arguments
+from p2pgan.library.arguments import plain, read_arguments, with_settings
 from p2pgan.library.grid_progress import grid_progress
 from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from
 from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
@@ -83,6 +83,7 @@ class Comparison:
         return self._overview
 
 
+@with_settings
 def compare(
     recipe: PathLike | None = None,
     *,
@@ -143,6 +144,11 @@ def compare(
 
 def _axes(algorithms: object, nodes: object, seeds: object, vary: Mapping[str, Any]) -> GivenAxes:
     check(isinstance(vary, Mapping), "vary", "a dictionary of keys and their values", vary)
+    if "data" in vary:
+        hint = "vary `dataset` over names, or make a comparison for each set of images"
+        raise ConfigError(
+            expected="the same `data` in all runs", got="an axis", at="vary", hint=hint
+        )
     if isinstance(seeds, int):
         check(1 <= seeds <= SEEDS_MAX, "seeds", f"1 to {SEEDS_MAX} seeds, or a list", seeds)
     return GivenAxes(

@@ -11,7 +11,7 @@ from p2pgan.daemon.background import Background
 from p2pgan.errors import ConfigError, TransportError
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.inspect.summary import summarise
-from p2pgan.library.arguments import read_arguments
+from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.kinds import AlgorithmLike, Images, ModelLike, OverlayLike
 from p2pgan.library.paths import PathLike, absolute
 from p2pgan.library.planning import plan_node
@@ -53,6 +53,7 @@ class Node:
         P2PGanError: for settings, code or images that cannot be used.
     """
 
+    @with_settings
     def __init__(
         self,
         id: str | int | None = None,
@@ -108,7 +109,7 @@ class Node:
         self._given.warn_of_fitting(experiment.config)
         plan = dataclasses.replace(plan, directory=absolute(plan.directory))
         self.id = plan.node
-        run = Run(saved.Run.open(plan.directory), self._given.images)
+        run = Run(saved.Run.open(plan.directory), self._given.images, plan.node)
         daemon = Background(plan, experiment, self._say)
         self._started = daemon, run
         try:
@@ -131,13 +132,13 @@ class Node:
 
     @property
     def run(self) -> Run:
-        """Its run directory: the scores so far, and the generator of its last checkpoint."""
+        """Its run directory: the scores so far, and by default its own last saved generator."""
         return self._parts()[1]
 
     def status(self) -> dict[str, Any]:
         """What `p2pgan node status --json` says of it: `phase`, `iterations`, `peers` and more.
 
-        Of a node that has ended, `phase` is `stopped`, with `node`, `round` and `iterations` alone.
+        Of a node that has ended, `phase` is `ended`, with `node`, `round` and `iterations` alone.
         """
         try:
             return msgspec.structs.asdict(self._ask(control.StatusRequest()))
@@ -147,7 +148,7 @@ class Node:
         log = RunDirectory(self._result().path).node_events(self.id)
         summary = summarise(log)
         done = {"round": summary.rounds, "iterations": summary.iterations}
-        return {"node": self.id, "phase": "stopped", **done}
+        return {"node": self.id, "phase": "ended", **done}
 
     def pause(self) -> None:
         """Has it train no more for now; it goes on answering its peers."""
