@@ -172,7 +172,7 @@ def _rows(seat: Seat, company: Company) -> tuple[Member, ...]:
     }
     rows |= {row.node: row for row in company.members}
     ours = rows.get(seat.node, Member(node=seat.node, since=company.since))
-    rows[seat.node] = msgspec.structs.replace(
-        ours, boot=seat.boot, address=company.address or ours.address, state="alive"
-    )
+    # A newcomer that comes back may listen elsewhere than the members remember.
+    address = company.address or ("" if company.since else ours.address)
+    rows[seat.node] = msgspec.structs.replace(ours, boot=seat.boot, address=address, state="alive")
     return tuple(rows[node] for node in sorted(rows))
