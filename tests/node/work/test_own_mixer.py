@@ -52,6 +52,7 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
         assert "0" in overlay["new"]
         while calls.poll():
             count, _ = calls.recv()
+        newcomer["daemon"] = settings["daemon"]
         with p2pgan.Node("new", join=member.address, resume=True, algorithm=renamed, **newcomer):
             assert calls.poll(60)
             assert calls.recv()[0] == count + 1
