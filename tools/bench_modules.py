@@ -30,11 +30,13 @@ from tools.bench_plain import PlainNode
 NODES = 10
 
 
-def mlp() -> tuple[nn.Module, nn.Module]:
+def mlp(
+    activation: Callable[[], nn.Module] = lambda: nn.LeakyReLU(0.2),
+) -> tuple[nn.Module, nn.Module]:
     """The layers of `mlp-digits`."""
 
     def layers(*widths: int) -> list[nn.Module]:
-        pairs = [(nn.Linear(*ends), nn.LeakyReLU(0.2)) for ends in itertools.pairwise(widths)]
+        pairs = [(nn.Linear(*ends), activation()) for ends in itertools.pairwise(widths)]
         return [*itertools.chain(*pairs)][:-1]
 
     return (
@@ -59,8 +61,12 @@ def dcgan() -> tuple[nn.Module, nn.Module]:
     return generator.append(nn.Tanh()), discriminator
 
 
-WORKLOADS = {"mlp": (mlp, 16, 100), "dcgan": (dcgan, 32, 2)}
-"""Modules, batch, and iterations of a round."""
+WORKLOADS = {
+    "mlp": (mlp, 16, 100),
+    "mlp-silu": (lambda: mlp(nn.SiLU), 16, 100),
+    "dcgan": (dcgan, 32, 2),
+}
+"""Modules, batch, and iterations of a round. No built-in layer is a SiLU: that one takes `vmap`."""
 
 
 def seconds(work: Callable[[], object]) -> float:

@@ -317,12 +317,12 @@ class Activation(Layer):
 LEAKY_SLOPE = 0.2
 
 
-def leaky_relu() -> Activation:
+def leaky_relu(slope: float = LEAKY_SLOPE) -> Activation:
     pull = torch.ops.aten.leaky_relu_backward.grad_input
     return Activation(
-        "leaky-relu",
-        lambda x: functional.leaky_relu(x, LEAKY_SLOPE),
-        lambda gradient, y: pull(gradient, y, LEAKY_SLOPE, True, grad_input=gradient),
+        "leaky-relu" if slope == LEAKY_SLOPE else f"leaky-relu:{slope:g}",
+        lambda x: functional.leaky_relu(x, slope),
+        lambda gradient, y: pull(gradient, y, slope, True, grad_input=gradient),
     )
 
 

@@ -17,6 +17,7 @@ from torch import Tensor, nn
 from torch.func import functional_call
 
 from p2pgan.gan.layers import Layer, Pullback, Slot
+from p2pgan.gan.modules.chain import Chain
 from p2pgan.gan.modules.state import EXCLUSIVE, Entry, copied, entries_of, seeded, tensors_of
 from p2pgan.user_code import blamed
 
@@ -45,6 +46,8 @@ class ModuleLayer(Layer):
     place: str
     """Named in an error that has no line of the user's."""
     traits: Traits = field(default_factory=Traits)
+    chain: Chain | None = None
+    """Trained in the module's place, if there is one."""
 
     @cached_property
     def entries(self) -> tuple[Entry, ...]:
@@ -73,6 +76,8 @@ class ModuleLayer(Layer):
         )
 
     def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
+        if self.chain is not None:
+            return self.chain.vjp(tensors, x)
         if self.traits.is_batched and len(x) > 1:
             return self._vjp(tensors, x, batched=True)
         passes = [self._vjp(self._of_node(tensors, node), x[node]) for node in range(len(x))]

@@ -14,6 +14,7 @@ from torch import Tensor, nn
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.adapters import DiscriminatorForm, GeneratorForm, Sigmoids, heads
+from p2pgan.gan.modules.chain import chain_of
 from p2pgan.gan.modules.layer import ModuleLayer, Traits
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.state import copied, seeded, tensors_of, values_of
@@ -229,9 +230,9 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
     looped = _results(layer, x)
     is_stateful = not all(map(torch.equal, _of_two(layer), looped))
     traits = Traits(is_random=is_random, couples_samples=is_coupled or is_stateful)
-    batched = replace(layer, traits=replace(traits, is_batched=True))
+    batched = replace(layer, traits=replace(traits, is_batched=True), chain=chain_of(module, x[0]))
     # vmap warns of functions that it loops over itself.
-    with suppress(ConfigError), warnings.catch_warnings(action="error"):
+    with suppress(ConfigError, RuntimeError), warnings.catch_warnings(action="error"):
         results = _results(batched, x)
         if is_random or all(map(_is_near, results, looped)):
             return batched

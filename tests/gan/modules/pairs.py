@@ -114,7 +114,23 @@ class TwoHeads(nn.Module):
         return functional.sigmoid(y[:, :1]).view(-1), y[:, 1:].softmax(1)
 
 
+class Perceptron(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.last, self.first, self.shape = nn.Linear(12, 64), nn.Linear(6, 12), (1, 8, 8)
+
+    def forward(self, z):
+        pixels = torch.tanh(self.last(functional.leaky_relu(self.first(z), 0.1)))
+        return pixels.view(pixels.size(0), *self.shape)
+
+
+def perceptron():
+    judged = (nn.Flatten(), nn.Linear(64, 12), nn.ReLU(True), nn.Linear(12, 1), nn.Sigmoid())
+    return nn.Sequential(Perceptron()), nn.Sequential(*judged)
+
+
 PAIRS = {
+    "perceptron": perceptron,
     "plain": around(nn.Identity),
     "batch norm": around(lambda: nn.BatchNorm1d(12)),
     "batch norm that counts": around(lambda: nn.BatchNorm1d(12, momentum=None)),
