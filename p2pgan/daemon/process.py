@@ -32,6 +32,7 @@ from p2pgan.daemon.remote_logs import Librarian
 from p2pgan.daemon.sole import sole
 from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.watchers import watchers
+from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, P2PGanError, RecordError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, remove_parts, unwatched
 from p2pgan.inspect.words import Teller
@@ -57,6 +58,9 @@ from p2pgan.types import COORDINATOR
 EXIT_DONE: Final = 0
 EXIT_INTERRUPTED: Final = 130
 """Of a node that was told to stop at once; one that has stopped in good order is done."""
+
+EXIT_ALONE: Final = 3
+"""Of a node with a user's images that has trained to its end and never met a neighbor."""
 
 ABORTED: Final = "aborted"
 """Why a node stopped that was told so twice."""
@@ -211,11 +215,16 @@ def _run_alone(
                 ended = loop.run(os.getpid())
     finally:
         _close(trainer, transport, ended)
-    if neighbors and not log.has_met and not plan.resume and ended.reason == "finished":
-        say("warning: no neighbor was ever there: the generator knows this node's images alone")
     if tape.problem:
         say(f"warning: the tape for `p2pgan logs replay` ends before the node: {tape.problem}")
+    if neighbors and not log.has_met and not plan.resume and ended.reason == "finished":
+        return _status_alone(experiment, say)
     return _status(ended, plan, say)
+
+
+def _status_alone(experiment: Experiment, say: Say) -> int:
+    say("warning: no neighbor was ever there: the generator knows this node's images alone")
+    return EXIT_ALONE if experiment.data_name in (OWN, "folder") else EXIT_DONE
 
 
 def _librarian(plan: NodePlan, directory: RunDirectory, transport: Transport) -> Librarian:

@@ -136,6 +136,7 @@ def test_a_node_that_has_met_nobody_says_so(tmp_path: Path, taps: dict[str, Wire
         text=True,
         env={**os.environ, "PYTHONPATH": os.pathsep.join(p for p in sys.path if p)},
         timeout=240,
-        check=True,
+        check=False,
     )
+    assert done.returncode == 3
     assert "no neighbor was ever there" in done.stderr
