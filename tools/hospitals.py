@@ -224,9 +224,7 @@ def hospitals(folder: Path, options: argparse.Namespace, seed: int) -> dict[str,
         machines.run("z", f"{start} {alone}")
         for number, name in enumerate(DIGITS):
             shutil.copytree(folder / name / "scans", folder / f"a/sites/{number}")
-        common = re.sub(r"(?m)^data = .*", "", settings(GUIDE.read_text("utf-8")))
-        (folder / "a/common.toml").write_text(common)
-        sites = "--config common.toml --dataset sites:sites --out simulated --no-pictures"
+        sites = "--config hospitals.toml --dataset sites:sites --out simulated --no-pictures"
         machines.run("a", f"p2pgan simulate {sites} {more}")
         runs = {name: folder / name / "run" for name in DIGITS}
         return runs | {"all images": folder / "z/run", "a, simulated": folder / "a/simulated"}

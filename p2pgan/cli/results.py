@@ -7,7 +7,8 @@ import typer
 
 from p2pgan.cli.options import check_free
 from p2pgan.config.training import SAMPLES_MAX
-from p2pgan.errors import ConfigError, RecordError, unknown_name
+from p2pgan.errors import ConfigError, RecordError
+from p2pgan.run.admission import admit
 
 if TYPE_CHECKING:
     import numpy as np
@@ -58,6 +59,7 @@ def sample(
 
     Example: p2pgan sample runs/demo --count 10000 --out samples
     """
+    from p2pgan.library.generators import label_of
     from p2pgan.run.best import taken
     from p2pgan.run.saved import Run
 
@@ -68,8 +70,8 @@ def sample(
             f"{count} is more than {SAMPLES_MAX:,}, the most in a file; a folder takes more.",
             param_hint="--count",
         )
-    opened = Run.open(run, model)
-    label = None if only is None else _label(opened, only)
+    opened = Run.open(run, admit("model", model))
+    label = None if only is None else label_of(opened, only)
     chosen = taken(opened, None) if node is None else None
     whose = node if chosen is None else chosen.node
     assert whose is not None
@@ -101,18 +103,6 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
             at=str(out),
             hint="`--force` adds to it, and replaces images of equal name",
         )
-
-
-def _label(run: "Run", name: str) -> int:
-    if not run.class_names:
-        raise ConfigError(
-            expected="a run whose generators know classes (`train.conditional=true`)",
-            got="another",
-            at="--class",
-        )
-    if name not in run.class_names:
-        raise unknown_name(ConfigError, "a class of the run", name, run.class_names, "--class")
-    return run.class_names.index(name)
 
 
 def _write_file(out: Path, images: "np.ndarray") -> None:
@@ -182,7 +172,7 @@ def score(
     """
     from p2pgan.run.saved import Run
 
-    opened = Run.open(run, model)
+    opened = Run.open(run, admit("model", model))
     if missing := opened.unsaved_nodes:
         typer.echo(f"without saved networks, and not scored: {', '.join(missing)}", err=True)
     if scorer is not None:

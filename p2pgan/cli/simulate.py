@@ -12,7 +12,7 @@ import typer
 from p2pgan.cli.options import Sources, with_sources
 from p2pgan.cli.recipes import RecipeArgument, print_recipes, recipe_layers
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, merge, nested
+from p2pgan.config.toml import config_from, keys_without_code, merge, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 from p2pgan.library.sources import check_clock
 
@@ -129,8 +129,8 @@ def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:
 
 
 def _check_alone(sources: Sources, recipe: str | None, train: str | None) -> None:
-    """A replay takes all settings from its run."""
-    given = sorted(sources.given())
+    """A replay takes all settings from its run; the user names copies of its code."""
+    given = sorted(keys_without_code(sources.given()))
     if recipe is not None or train is not None or given:
         got = ", ".join(f"`{name}`" for name in (*filter(None, [recipe, train]), *given))
         raise ConfigError(

@@ -1,24 +1,23 @@
 """`p2pgan simulate --clock virtual`: options, progress and results of virtual time."""
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import typer
 from rich.console import Console
-from rich.progress import BarColumn, Progress, TextColumn
 
 from p2pgan.cli.options import data_dir
-from p2pgan.cli.show import KEPT, print_results
+from p2pgan.cli.show import print_results
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.inspect.text import count_text
+from p2pgan.library.progress import STOPPING_ALL
+from p2pgan.library.progress import virtual_progress as progress
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import replay
 from p2pgan.sim.virtual import run as virtual
 
-STOPPING = "Stopping all nodes; Ctrl-C again stops at once."
+STOPPING = STOPPING_ALL
 
 
 def run_virtual(
@@ -72,36 +71,3 @@ def check_replay(first: Path, node: str | None) -> int:
         out = Path(folder) / name
         second = virtual.simulate(config, data_dir(), out, on_progress, stop, name).directory
         return replay.check_same(RunDirectory(first), second)
-
-
-@contextmanager
-def progress() -> Iterator[tuple[Callable[[virtual.Progress], None], Callable[[], None]]]:
-    """A bar over virtual time, if stderr is a terminal.
-
-    Yields what is to be told how far the run is, and what at an interrupt.
-    """
-    console = Console(stderr=True)
-    bar = Progress(
-        TextColumn("{task.description}"),
-        BarColumn(bar_width=None),
-        TextColumn("{task.fields[figures]}"),
-        console=console,
-        expand=True,
-        disable=not console.is_terminal,
-    )
-    task = bar.add_task("preparing", total=None, figures="")
-
-    def show(now: virtual.Progress) -> None:
-        figures = [f"{now.living} of {now.nodes} nodes up", f"{now.events:,} events"]
-        if now.fid is not None:
-            figures.insert(0, f"FID {now.fid:.1f}")
-        bar.update(
-            task,
-            description=f"virtual time {now.virtual_s:,.0f} s",
-            completed=min(now.virtual_s, now.horizon_s),
-            total=now.horizon_s,
-            figures="  ".join(figures),
-        )
-
-    with bar:
-        yield show, lambda: console.print(f"{STOPPING}\n{KEPT}")

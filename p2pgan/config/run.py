@@ -35,7 +35,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
     algorithm: str = "gossip"
     """`standalone`, `centralised`, `gossip`, `gossip-ind`, `gossip-swap`, `gossip-feedback`,
-    `gossip-samples`, `gosgd`, `push-sum`, `ad-psgd`, `fl-gan` or `md-gan`."""
+    `gossip-samples`, `gosgd`, `push-sum`, `ad-psgd`, `fl-gan` or `md-gan`; as an option also
+    your own, `FILE.py:NAME`."""
     nodes: int | None = None
     """Number of nodes; `None`: those of the overlay file, else 10."""
     overlay: str = "complete"
@@ -58,7 +59,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     partition: str = "iid"
     """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
     model: str | None = None
-    """A pair of networks, such as `mlp-digits`; `None`: the data set's usual one."""
+    """A pair of networks, such as `mlp-digits`; as an option also your own, `FILE.py:FUNCTION`.
+    `None`: the data set's usual one."""
     iterations: int = 3000
     """Generator steps per node; with `fl.fraction`, of a node that takes part in every round."""
     exchange_every: int | None = None

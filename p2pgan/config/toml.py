@@ -72,7 +72,7 @@ LOCAL_KEYS: Final = (
 where they compute, how they score, what images they save, where their images, their keys and their
 copy of the overlay lie, how private their data are, and what virtual time makes up."""
 
-CODE_KEYS: Final = ("model", "algorithm", "train.loss")
+CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "robust.discriminator")
 """The keys that take a user's code."""
 
 ADDED: Final = ("classes", "exchange.weighting")
@@ -110,6 +110,8 @@ def without_code(config: RunConfig) -> RunConfig:
     """The configuration with defaults for a user's algorithm, rules and loss, on which neither
     images nor scores depend."""
     keys = own_code(config).keys() - {"model"}
+    if "algorithm" in keys:  # a built-in rule may need the arrivals of the user's draw
+        keys |= {"robust.generator", "robust.discriminator"}
     usual = [nested(key, value_of(RunConfig(), key)) for key in keys]
     return config_from(merge(to_tables(config), *usual), at="the run's settings")
 

@@ -153,7 +153,8 @@ class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """How each node trains between two exchanges."""
 
     loss: str = "nonsaturating"
-    """`minimax`, `nonsaturating`, `hinge`, `lsgan` or `wgan-gp`."""
+    """`minimax`, `nonsaturating`, `hinge`, `lsgan` or `wgan-gp`; with `--set` also your own,
+    `FILE.py:NAME`."""
     discriminator_steps: int = 1
     """L: discriminator steps before each generator step."""
     learning_rate_g: float | None = None

@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import LOCAL_KEYS, flat
+from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining, process
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
@@ -26,7 +26,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
 from p2pgan.run.prepare import prepare, with_model, with_worker
 from p2pgan.types import COORDINATOR
-from p2pgan.user_code import identity, is_own
+from p2pgan.user_code import identity, is_own, one_line
 
 
 def plan_node(
@@ -176,7 +176,7 @@ def _joining(sources: Sources, member: str, wish: Wish, say: Say) -> tuple[NodeP
     charter = joining.ask(member, keys=_keys_to_join(sources.config(), wish))
     directory = joining.own_folder(wish.out, charter)
     common = joining.settings_of(charter)
-    _warn_of_own_settings(sources.given(), common, say)
+    _check_own_settings(sources.given(), common, say)
     layers = [(common, f"the run at {member}")]
     if wish.resume:
         wish = wish.resumed(directory)
@@ -230,12 +230,20 @@ def _keys_to_join(config: RunConfig, wish: Wish) -> Keyring | None:
     return Keyring(folder, wish.id)
 
 
-def _warn_of_own_settings(given: Mapping[str, Any], common: Mapping[str, Any], say: Say) -> None:
-    """A newcomer may have settings of the run otherwise, and hardly ever should."""
+def _check_own_settings(given: Mapping[str, Any], common: Mapping[str, Any], say: Say) -> None:
+    """A newcomer may have settings of the run otherwise, and hardly ever should; never its code."""
     local = {*LOCAL_KEYS, "dataset"}
     ours = flat({key: value for key, value in given.items() if key not in local})
     theirs = flat(common)
     own = sorted(key for key in ours if not _is_same_code(str(ours[key]), str(theirs.get(key))))
+    for key in own:
+        if key in CODE_KEYS and (is_own(ours[key]) or is_own(str(theirs.get(key)))):
+            raise ConfigError(
+                expected=f"the run's `{one_line(str(theirs.get(key)))}`",
+                got=f"`{ours[key]}`, which is other code",
+                at=f"--join, {key}",
+                hint="members would refuse it; ask one of them for the file",
+            )
     if own:
         names = ", ".join(f"`{key}`" for key in own)
         say(f"warning: --join takes settings from the run, but not {names}: yours")

@@ -13,7 +13,8 @@ class TrainSettings(TypedDict, total=False):
     """How each node trains between two exchanges."""
 
     loss: LossLike
-    """`minimax`, `nonsaturating`, `hinge`, `lsgan` or `wgan-gp`."""
+    """`minimax`, `nonsaturating`, `hinge`, `lsgan` or `wgan-gp`; with `--set` also your own,
+    `FILE.py:NAME`."""
     discriminator_steps: int
     """L: discriminator steps before each generator step."""
     learning_rate_g: float | None

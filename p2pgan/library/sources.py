@@ -51,7 +51,7 @@ class Sources:
         Raises:
             ConfigError: naming the source, for what is unknown, of the wrong type or out of range.
         """
-        tables = _period_once([tables for tables, _ in self._checked(beneath)])
+        tables = _merged([tables for tables, _ in self._checked(beneath)])
         return config_from(tables, at="configuration")
 
     def given(self) -> dict[str, Any]:
@@ -60,7 +60,7 @@ class Sources:
         Raises:
             ConfigError: as `config`.
         """
-        return _period_once([tables for tables, _ in self._checked(())])
+        return _merged([tables for tables, _ in self._checked(())])
 
     def unread(self, config: RunConfig) -> str:
         """A line that names the settings given that do nothing with this algorithm, if any."""
@@ -108,13 +108,16 @@ def _naming_option(error: ConfigError) -> ConfigError:
     return ConfigError(expected=error.expected, got=error.got, at=at, hint=error.hint)
 
 
-def _period_once(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """Layers merged; a period in a later layer replaces the other kind of period below it."""
+def _merged(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    """Layers merged; a period in a later layer replaces the other kind of period below it, and
+    `sites:PATH` the `data` of one site."""
     periods = {"exchange_every", "exchange_epochs"}
     merged: dict[str, Any] = {}
     for tables in layers:
         if periods & tables.keys():
             merged = {key: value for key, value in merged.items() if key not in periods}
+        if str(tables.get("dataset")).startswith("sites:"):
+            merged.pop("data", None)
         merged = merge(merged, tables)
     return merged
 

@@ -231,6 +231,10 @@ def of_discriminators(parties: Parties) -> Inspection:
     return inspection(parties.config.gate.norm, pieces_of)
 
 
+COUNT_MAX: Final = 2**24
+"""A module's counter grows with the age of its node, up to where float32 counts no further."""
+
+
 def network_parts(network: Network, vector_P: Tensor, values: int) -> list[Part]:
     """Every tensor of a network, with what it measures in a vector; and Adam's moments, if they are
     exchanged.
@@ -250,6 +254,8 @@ def network_parts(network: Network, vector_P: Tensor, values: int) -> list[Part]
         is_squared = slot.role == "running_var"
         norm = math.sqrt(float(tensor.abs().sum())) if is_squared else float(tensor.norm())
         least = (1.0 if slot.is_buffer else usual) * math.sqrt(slot.size)
+        if slot.role == "integer":
+            least *= COUNT_MAX
         parts.append(Part(slot.size, max(norm, least), is_squared))
     behind = values // network.size - 1
     if behind >= 2:

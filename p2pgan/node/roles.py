@@ -200,6 +200,7 @@ def _identity(design: Design, seat: Seat) -> Identity:
         boot=seat.boot,
         images=design.images_told,
         classes=design.classes_told,
+        outline=design.model.outline,
         scorer=design.scorer_name if design.sums_bytes else "",
     )
 

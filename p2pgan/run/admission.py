@@ -63,7 +63,11 @@ def admit(key: str, value: Any) -> Any:
         return value
     if REGISTRARS[key] is _rule and str(value).partition(":")[0] in FORMS:
         return value  # `krum:F` is a built-in rule with a wrong number, and no module
-    name = REGISTRARS[key](brought(value, key if "." in key else f"--{key}"))
+    from p2pgan.gan.modules.state import seeded
+
+    with seeded(0):  # tensors that a file makes on import are the same on all machines
+        code = brought(value, key if "." in key else f"--{key}")
+    name = REGISTRARS[key](code)
     if isinstance(value, str):
         _sources[name] = key, absolute(value)
     return name

@@ -47,7 +47,7 @@ def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int
         raise ConfigError(
             expected=f"a model for images of {dataset.image_shape}",
             got=f"`{pair.name}`, for {pair.image_shape}",
-            at="--model",
+            at=pair.place,
             hint=f"`{USUAL_MODEL[dataset.name]}` is the usual model of `{dataset.name}`",
         )
     if config.train.conditional and not pair.classes:
@@ -55,7 +55,9 @@ def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int
             expected="a model with class outputs",
             got=f"`{pair.name}`, which has none",
             at="train.conditional",
-            hint="`mlp-mnist`, `cnn-mnist` and `cnn-cifar10` have them",
+            hint="see `p2pgan.Model(G, D, classes=10)`"
+            if pair.outline
+            else "`mlp-mnist`, `cnn-mnist` and `cnn-cifar10` have them",
         )
     batch_min = max(network.batch_min for network in pair.networks.values())
     if batch_size < batch_min:

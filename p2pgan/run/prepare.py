@@ -125,6 +125,23 @@ def prepare(
     return experiment
 
 
+def prepare_all(config: RunConfig, data_dir: Path) -> Experiment:
+    """As `prepare`, where all nodes are on this machine.
+
+    Raises:
+        ConfigError: also for `data` with several nodes, which would all train on the same images.
+    """
+    experiment = prepare(config, data_dir)
+    if config.data is not None and len(experiment.nodes) > 1:
+        raise ConfigError(
+            expected=f"images for each of {len(experiment.nodes)} nodes",
+            got="those of one",
+            at="data",
+            hint="`--dataset sites:PATH` has a subfolder for each; `folder:PATH` makes shards",
+        )
+    return experiment
+
+
 def with_model(config: RunConfig) -> RunConfig:
     """The configuration with its model named, and conditional if the generator takes labels.
 

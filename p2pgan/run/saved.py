@@ -32,7 +32,6 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.admission import admit
 from p2pgan.run.design import model_of
 from p2pgan.run.experiment import Experiment, spread_out
 from p2pgan.run.prepare import prepare
@@ -64,11 +63,11 @@ class Run:
 
         Args:
             path: the directory.
-            model: the user's copy of the run's own networks, as a source or an own name. Their
-                images need it; logs and scores do not.
+            model: the user's copy of the run's own networks, by its own name. Their images need
+                it; logs and scores do not.
         Raises:
             RecordError: if it is none.
-            ConfigError: if its `run.toml` is not ours, or the networks cannot be loaded.
+            ConfigError: if its `run.toml` is not ours, or the user has brought no such networks.
             CheckpointError: if they are not the run's, with what differs.
         """
         directory = RunDirectory.open(path)
@@ -78,7 +77,7 @@ class Run:
             config = msgspec.structs.replace(config, device="auto")
         if model is None:
             return cls(directory, config)
-        run = cls(directory, msgspec.structs.replace(config, model=admit("model", model)))
+        run = cls(directory, msgspec.structs.replace(config, model=model))
         if identity(run.model.name) != identity(config.model or ""):
             if run.model.outline and is_own(config.model or "") and run.saved_nodes:
                 run.checkpoint(run.saved_nodes[0])  # which says what differs
@@ -108,13 +107,15 @@ class Run:
 
     @property
     def saved_nodes(self) -> list[str]:
-        """Nodes with saved networks, in overlay order; if a coordinator has, it alone: its
-        generator is the run's."""
+        """Nodes with saved networks, in overlay order, then newcomers; if a coordinator has, it
+        alone: its generator is the run's."""
         name = self.config.algorithm
         has_coordinator = not is_own(name) and algorithm(name).has_coordinator
         if has_coordinator and self.directory.checkpoint(COORDINATOR).is_file():
             return [COORDINATOR]
-        return [node for node in self.overlay.nodes if self.directory.checkpoint(node).is_file()]
+        told = self.directory.path.glob(f"nodes/*/{self.directory.overlay_json.name}")
+        nodes = dict.fromkeys([*self.overlay.nodes, *sorted(path.parent.name for path in told)])
+        return [node for node in nodes if self.directory.checkpoint(node).is_file()]
 
     @property
     def unsaved_nodes(self) -> list[str]:
@@ -239,7 +240,8 @@ class Run:
 
         @cache
         def of_images(place: str | None) -> Experiment:
-            return prepare(msgspec.structs.replace(config, data=place), data_dir)
+            whole = {} if place is None else {"partition": "iid", "images": None}
+            return prepare(msgspec.structs.replace(config, data=place, **whole), data_dir)
 
         def of_node(node: str) -> Experiment:
             if data is None and config.dataset == OWN:

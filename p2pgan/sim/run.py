@@ -20,7 +20,7 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run import compatibility
 from p2pgan.run.checks import check_own_draw
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.run.prepare import prepare_all
 from p2pgan.run.refusals import refuse
 from p2pgan.run.summary import Outcome, begin, run_started, summary, versions
 from p2pgan.seeds import EVERYONE, stream
@@ -219,7 +219,7 @@ def prepared(config: RunConfig, data_dir: Path) -> Experiment:
     Raises:
         P2PGanError: for whatever cannot be run.
     """
-    experiment = prepare(config, data_dir)
+    experiment = prepare_all(config, data_dir)
     _check_draw(experiment)
     check_own_draw(experiment)
     return experiment

@@ -16,6 +16,7 @@ from typer.testing import CliRunner
 from p2pgan.cli.app import app
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.run.admission import admit
 from p2pgan.run.saved import Run
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/own-networks.md").read_text("utf-8")
@@ -51,7 +52,7 @@ def test_the_commands_of_the_page():
     assert len(FILE.splitlines()) <= 15
     for command in re.findall(r"^\$ p2pgan (.+)$", PAGE, re.MULTILINE):
         done(command)
-    run, z = Run.open(Path("runs/mine"), "nets.py:pair"), torch.randn(5, 16)
+    run, z = Run.open(Path("runs/mine")), torch.randn(5, 16)
     trained = run.module(json.loads(Path("mine.json").read_text())["node"])
     torch.testing.assert_close(torch.export.load("mine.pt2").module()(z).flatten(1), trained(z))
     generator, _ = runpy.run_path("nets.py")["pair"]()
@@ -102,6 +103,9 @@ def test_code_that_a_file_of_settings_names_is_never_run():
         "node start --resume --out run --id 0",
     ):
         assert "is never loaded" in str(p2pgan(command).exception), command
+    Path("theirs.toml").write_text('model = "theirs.py:other"')
+    resumed = p2pgan("node start --resume --out run --id 0 --config theirs.toml")
+    assert "is never loaded" in str(resumed.exception)
     assert not Path("ran").exists()
 
 
@@ -117,7 +121,7 @@ def test_daemons_train_them_and_go_on_with_the_same_alone():
         env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])},
         check=True,
     )
-    assert Run.open(Path("run"), "nets.py:pair").checkpoint("2").iterations == 4
+    assert Run.open(Path("run"), admit("model", "nets.py:pair")).checkpoint("2").iterations == 4
     assert "vector_mixed" in "".join(log.read_text() for log in Path("run").rglob("events.jsonl"))
     resume = "node start --resume --out run --id 0"
     assert "own-pair-" in str(p2pgan(resume).exception)

@@ -14,11 +14,12 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.site import SiteConfig
 from p2pgan.config.training import PrivacyConfig, ScoreConfig, TrainConfig
 from p2pgan.errors import ConfigError, DataError, P2PGanError
+from p2pgan.library.sources import Sources
 from p2pgan.overlay.files import write
 from p2pgan.overlay.graph import Overlay
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
-from p2pgan.run.prepare import prepare
+from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.types import NETS
 from tests.sites import CLASSES, write_sites
 
@@ -186,3 +187,12 @@ def test_images_of_a_group_stay_in_one_part(tmp_path: Path) -> None:
         data=str(folder / "a"), nodes=2, site=SiteConfig(together="name:_", test_share=0.3)
     )
     assert len(prepare(settings, NOWHERE).tests["0"]) % 4 == 0
+
+
+def test_one_sites_data_is_refused_for_all_and_gives_way_to_sites(sites, tmp_path):
+    file = tmp_path / "site.toml"
+    file.write_text(f'data = "{sites / "a"}"\nmodel = "mlp-digits"')
+    with pytest.raises(ConfigError, match="images for each of 10 nodes"):
+        prepare_all(Sources({}, file).config(), tmp_path)
+    config = Sources({"dataset": f"sites:{sites}"}, file).config()
+    assert len(prepare_all(config, tmp_path).nodes) == 3

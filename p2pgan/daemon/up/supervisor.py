@@ -33,7 +33,7 @@ from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.prepare import prepare
+from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.run.summary import begin
 
 # --------------------------------------------------------------------------------------------------
@@ -257,7 +257,7 @@ def _begun(
     config: RunConfig, data_dir: Path, out: Path | None, held: list[socket.socket]
 ) -> tuple[Experiment, RunDirectory]:
     """A new run, with a port for everybody; the sockets that hold them are added to `held`."""
-    experiment = prepare(config, data_dir)
+    experiment = prepare_all(config, data_dir)
     check_algorithm(experiment)
     overlay = whole_overlay(experiment)
     addresses = {}

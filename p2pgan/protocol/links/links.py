@@ -248,7 +248,8 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
     if hello.architecture != us.architecture:
         return Refusal(
             code="architecture",
-            text="model, algorithm, `train.conditional`, `train.tracking`, `exchange.moments`, "
+            text="model, algorithm, an own loss or rule, "
+            "`train.conditional`, `train.tracking`, `exchange.moments`, "
             "`swap.moments`, `codec`, `replay.images` or `final` differ, or `train.beta1` where "
             "moments travel; "
             "with a coordinator all settings but `coordinator`, `daemon`, `device`, `engine`, "

@@ -28,7 +28,7 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run import compatibility
 from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment, spread_out
-from p2pgan.run.prepare import prepare
+from p2pgan.run.prepare import prepare_all
 from p2pgan.run.refusals import refuse
 from p2pgan.run.summary import attacks, begin, consensus_record, run_started
 from p2pgan.seeds import EVERYONE, stream
@@ -157,7 +157,7 @@ def prepared(config: RunConfig, data_dir: Path) -> Design:
     if config.virtual.train != "networks":
         design = stand_in(config)
     else:
-        design = prepare(config, data_dir)
+        design = prepare_all(config, data_dir)
         check_algorithm(design)
         refuse(compatibility.LINKS, design.config, design.algorithm)
     if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
