@@ -124,9 +124,9 @@ def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
         case "peer_lost":
             return f"peer `{peer}` lost: {printable(fields['reason'])}"
         case "peer_refused" if fields["by"] == "us":
-            return f"peer `{peer}` refused: {_why(fields['reason'])}"
+            return f"peer `{peer}` refused: {_why(fields.get('detail') or fields['reason'])}"
         case "peer_refused":
-            return f"peer `{peer}` refuses us: {_why(fields['reason'])}"
+            return f"peer `{peer}` refuses us: {_why(fields.get('detail') or fields['reason'])}"
         case _:
             return ""
 

@@ -146,6 +146,8 @@ class PeerRefused(Body, frozen=True, kw_only=True):
     """What did not agree."""
     by: Literal["us", "them"]
     """Who refused: the node of this record (`us`) or the peer (`them`)."""
+    detail: str | None = None
+    """Where users' own networks first differ, in the words of the node that refused."""
 
 
 class OverlayChanged(Body, frozen=True, kw_only=True):

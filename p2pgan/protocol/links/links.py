@@ -51,6 +51,9 @@ from p2pgan.user_code import one_line
 LINE_HASH_BYTES: Final = 2
 """They find a line for people; `architecture` is what keeps other networks out."""
 
+OTHER_NETWORKS: Final = "the networks differ"
+"""Begins the text of a refusal that says more than its code, and so goes to the log."""
+
 MAX_FAULTS: Final = 8
 """Malformed messages and unusable vectors, less whole ones, after which a peer is refused. On a
 connection that loses nothing an honest peer of our version makes none, but for a diverged one,
@@ -267,8 +270,8 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
 def _other_networks(hello: Hello, us: Identity) -> str:
     """Our first line that the caller lacks; its own refusal of us has its line."""
     if not us.outline:
-        return f"the networks differ: `{us.node}` has built-in ones"
+        return f"{OTHER_NETWORKS}: `{us.node}` has built-in ones"
     pairs = zip_longest(us.outline_hashes, hello.outline or b"")
     first = next(i for i, (ours, theirs) in enumerate(pairs) if ours != theirs) // LINE_HASH_BYTES
     line = us.outline[first] if first < len(us.outline) else "nothing more"
-    return f"the networks differ, first where `{us.node}` has `{one_line(line)}`"
+    return f"{OTHER_NETWORKS}, first where `{us.node}` has `{one_line(line)}`"

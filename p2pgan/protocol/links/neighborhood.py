@@ -15,6 +15,7 @@ from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links.charter import closed
 from p2pgan.protocol.links.links import (
     MAX_FAULTS,
+    OTHER_NETWORKS,
     Link,
     Outward,
     Refusal,
@@ -325,7 +326,7 @@ class Neighborhood:
         if refuse.code == "not_neighbor" and link.is_attached:
             knows_us = link.route is not None  # it has called us since it said so
             self._greetings.put(link.peer, GREET_AGAIN_S if knows_us else NOT_YET_S)
-        self._record_refusal(link.peer, refuse.code, "them")
+        self._record_refusal(link.peer, refuse.code, "them", refuse.text)
         self.is_disputed = True
 
     def disowned_by(self, awaited: Collection[Outward]) -> str:
@@ -427,19 +428,20 @@ class Neighborhood:
             self._note(link)
 
     def _refuse(self, route: bytes, node: str, refusal: Refusal) -> None:
-        self._record_refusal(node, refusal.code, "us")
+        self._record_refusal(node, refusal.code, "us", refusal.text)
         message = Refuse(
             clock=self._core.tick(), node=self._core.us.node, code=refusal.code, text=refusal.text
         )
         self._core.emit(Reply(route=route, message=message))
 
-    def _record_refusal(self, node: str, code: str, by: str) -> None:
+    def _record_refusal(self, node: str, code: str, by: str, text: str = "") -> None:
         known = code if code in REFUSAL_CODES else OTHER
         self.refusals[known] = self.refusals.get(known, 0) + 1
         key = (node, code, by)
         if key not in self._recorded and len(self._recorded) < MAX_REFUSALS_RECORDED:
             self._recorded.add(key)
-            self._core.record("peer_refused", peer=node, reason=code, by=by)
+            more = {"detail": text} if text.startswith(OTHER_NETWORKS) else {}
+            self._core.record("peer_refused", peer=node, reason=code, by=by, **more)
 
     def validate(self) -> None:
         """Asserts the invariants of the class, for all links that have changed."""

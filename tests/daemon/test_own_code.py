@@ -1,0 +1,97 @@
+"""Real nodes with a user's networks: refused, joined and resumed."""
+
+from pathlib import Path
+
+import pytest
+import torch
+from torch import nn
+from typer.testing import CliRunner
+
+import p2pgan
+from p2pgan.cli.app import app
+from p2pgan.daemon import joining
+from p2pgan.gan.models import OWN_MODELS
+from p2pgan.run.saved import Run
+from tests.library.given import QUICK, pair
+from tests.library.test_node import ANY, graph  # noqa: F401
+
+MODEL = "--model tests.library.given:pair"
+
+
+def other():
+    return pair()[0], nn.Sequential(nn.Dropout(0.3), nn.Linear(64, 1))
+
+
+@pytest.fixture(autouse=True)
+def in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def member(graph):  # noqa: F811
+    common = QUICK | {"overlay": graph, "model": pair, "iterations": 10**7, "out": "run"}
+    with p2pgan.Node(0, **common) as first, p2pgan.Node(1, **common):
+        yield first
+
+
+def command(words):
+    """In a process that has loaded no networks yet."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(OWN_MODELS, "_values", {})
+        return CliRunner().invoke(app, words.split())
+
+
+def test_nodes_with_other_networks_refuse_each_other_and_both_say_why(graph, capsys):  # noqa: F811
+    common = QUICK | {"overlay": graph, "iterations": 10**7, "progress": False}
+    with (
+        p2pgan.Node(0, model=pair, out="a", **common) as a,
+        p2pgan.Node(1, model=other, out="b", **common) as b,
+    ):
+        while any(node.status()["refusal_reasons"].get("architecture", 0) < 2 for node in (a, b)):
+            pass
+    assert [node.run.summary["received"] for node in (a, b)] == [0, 0]
+    lines = capsys.readouterr().err.splitlines()
+    for node in "01":
+        said = "".join(line for line in lines if line.startswith(f"[{node}]"))
+        assert "`0` has `discriminator: 0 Dropout(p=0.1)`" in said
+        assert "`1` has `discriminator: 0 Dropout(p=0.3)`" in said
+
+
+def test_a_newcomer_needs_its_own_copy_of_the_same_networks(member, monkeypatch):
+    join, name = f"node start --join {member.address} --out late", member.run.settings["model"]
+    assert f"your own copy of the networks `{name}`" in str(command(join).exception)
+    assert "is other code" in str(command(f"{join} --model {__name__}:other").exception)
+    Path("theirs.py").write_text("open('ran', 'w').close()")
+    told, source = joining.settings_of, "theirs.py:code"
+    for named in (
+        *({"model": source}, {"model": "theirs:code"}, {"algorithm": source}),
+        *({"train": {"loss": source}}, {"robust": {"generator": source}}),
+    ):
+        changed = {"model": "mlp-digits"} | named
+        monkeypatch.setattr(joining, "settings_of", lambda c, changed=changed: told(c) | changed)
+        assert "is never loaded" in str(command(join).exception), named
+    assert not Path("ran").exists()
+
+
+def test_a_newcomer_in_the_runs_directory_is_sampled_and_scored(member):
+    with p2pgan.Node("late", join=member.address, address=ANY, out="run", model=pair) as late:
+        while not late.status()["iterations"]:
+            pass
+    member.stop()
+    assert "late" in command(f"score run {MODEL}").stdout
+    assert command(f"sample run {MODEL} --node late --out late.png").exit_code == 0
+
+
+def test_a_node_with_dropout_resumes_to_the_bit():
+    def trained(node, iterations):
+        with node:
+            while node.status()["iterations"] < iterations:
+                pass
+        return Run.open(node.run.path).checkpoint("0")
+
+    given = QUICK | {"nodes": 1, "address": ANY, "model": pair, "iterations": 10**7}
+    first = trained(p2pgan.Node(0, out="parts", **given), 1)
+    last = trained(p2pgan.Node(0, out="parts", resume=True, **given), first.iterations + 9)
+    given["iterations"] = last.iterations
+    whole = trained(p2pgan.Node(0, out="whole", **given), last.iterations)
+    assert torch.equal(last.generator, whole.generator)
