@@ -56,6 +56,7 @@ def share_directory(
     Raises:
         RecordError: if another run lies there, or an earlier start of this node that it does not
             go on from; or if it is to go on, and nothing lies there.
+        CheckpointError: if the run there has other networks of a user's.
     """
     directory = RunDirectory.open(path) if resume else RunDirectory(path)
     if not directory.run_toml.is_file():
@@ -144,6 +145,8 @@ def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> Non
     ours, theirs = flat(common_settings(config)), flat(common_settings(there))
     unlike = sorted(key for key in ours if ours[key] != theirs.get(key))
     if name == run and not unlike:
+        if config.model != there.model:
+            Run.open(directory.path, config.model)  # refuses own networks that are not the run's
         return
     raise RecordError(
         expected=f"run `{run}` with the same settings{_listed(unlike, ours)}",

@@ -95,3 +95,10 @@ def test_a_node_with_dropout_resumes_to_the_bit():
     given["iterations"] = last.iterations
     whole = trained(p2pgan.Node(0, out="whole", **given), last.iterations)
     assert torch.equal(last.generator, whole.generator)
+
+
+def test_a_run_directory_holds_one_pair_of_networks(graph):  # noqa: F811
+    common = QUICK | {"overlay": graph, "out": "run"}
+    p2pgan.Node(0, model=pair, **common).start().stop()
+    with pytest.raises(p2pgan.CheckpointError, match="networks"):
+        p2pgan.Node(1, model=other, **common).start()
