@@ -95,6 +95,12 @@ def prepare(
         check_parties(config, pair, len(overlay.nodes), batch_size)
     _check_settings(config, chosen, pair, overlay)
     train = config.train
+    if pair.outline:  # the name of a user's networks does not tell their rate
+        train = msgspec.structs.replace(
+            train,
+            learning_rate_g=train.learning_rate_g or float(pair.learning_rate),
+            learning_rate_d=train.learning_rate_d or float(pair.learning_rate),
+        )
     if not any(chosen.groups):  # nobody drifts away from anybody
         train = msgspec.structs.replace(train, tracking=False, proximal=0.0)
     resolved = msgspec.structs.replace(

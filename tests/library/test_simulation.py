@@ -99,3 +99,9 @@ def test_a_file_of_settings_loads_no_code(tmp_path):
     (tmp_path / "a.toml").write_text(f"model = '{tmp_path}/nets.py:pair'")
     with pytest.raises(p2pgan.ConfigError, match="never loaded"):
         p2pgan.simulate(config=tmp_path / "a.toml")
+
+
+def test_a_models_learning_rate_becomes_a_setting_of_the_run():
+    model = p2pgan.Model(*pair(), learning_rate=0.01)
+    run = p2pgan.simulate(nodes=1, model=model, train={"learning_rate_d": 0.02}, **QUICK)
+    assert [run.settings["train"][f"learning_rate_{net}"] for net in "gd"] == [0.01, 0.02]
