@@ -123,7 +123,7 @@ class Run:
         return bool(self.summary.get("interrupted"))
 
     def generator(self, node: str | int | None = None) -> nn.Module:
-        """A node's generator, on the CPU and in evaluation mode; that of `best` if none is named.
+        """A node's generator: on the CPU, frozen, in evaluation mode. By default that of `best`.
 
         Of your own networks it is a copy of your module. A built-in one takes latents
         `(B, run.latent)`, and labels `(B,)` if the run has `classes`.

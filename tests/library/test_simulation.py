@@ -105,3 +105,12 @@ def test_a_models_learning_rate_becomes_a_setting_of_the_run():
     model = p2pgan.Model(*pair(), learning_rate=0.01)
     run = p2pgan.simulate(nodes=1, model=model, train={"learning_rate_d": 0.02}, **QUICK)
     assert [run.settings["train"][f"learning_rate_{net}"] for net in "gd"] == [0.01, 0.02]
+
+
+def test_a_frozen_network_is_not_passed_off_as_trained():
+    G, D = p2pgan.simulate(nodes=1, model=pair, **QUICK).generator(), pair()[1]
+    with pytest.raises(p2pgan.ConfigError, match="all frozen"):
+        p2pgan.simulate(nodes=1, model=(G, D), **QUICK)
+    with pytest.warns(UserWarning, match="discriminator at .* is frozen"):
+        run = p2pgan.simulate(nodes=1, model=(G.requires_grad_(), D.requires_grad_(False)), **QUICK)
+    assert not torch.equal(run.generator()[0].weight, G[0].weight)

@@ -2,6 +2,7 @@
 
 import hashlib
 import math
+import warnings
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
@@ -74,6 +75,7 @@ def pair_of(code: Brought) -> models.Model:
     """
     with torch.inference_mode(False), torch.enable_grad(), seeded(0):
         model = _made(code)
+        _check_frozen(model, code.place)
         form_g, form_d = trial.forms(_copy(model, code.place), code.place)
         latent = math.prod(form_g.latent_shape) + form_g.labels
         if model.classes >= latent:
@@ -112,6 +114,16 @@ def pair_of(code: Brought) -> models.Model:
         outline=generator.outline + discriminator.outline,
         place=code.place,
     )
+
+
+def _check_frozen(model: Model, place: str) -> None:
+    """`Run.generator` and many training loops leave a whole module frozen."""
+    hint = "call its `requires_grad_()`"
+    if {p.requires_grad for p in model.generator.parameters()} == {False}:
+        got = "one whose parameters are all frozen"
+        raise ConfigError(expected="a generator to train", got=got, at=place, hint=hint)
+    if {p.requires_grad for p in model.discriminator.parameters()} == {False}:
+        warnings.warn(f"the discriminator at {place} is frozen; to train it, {hint}", stacklevel=1)
 
 
 def _is_function(value: object) -> bool:
