@@ -3,7 +3,7 @@
 import inspect
 import math
 import warnings
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -11,6 +11,7 @@ from typing import Any, Final
 import numpy as np
 import torch
 from torch import Tensor, nn
+from torch.overrides import TorchFunctionMode
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.adapters import DiscriminatorForm, GeneratorForm, Sigmoids, heads
@@ -33,6 +34,9 @@ KEEP_RANGE: Final = (
     *("Transpose", "Clone", "Alias", "ToCopy", "Mean", "AvgPool", "AdaptiveAvgPool", "Upsample"),
 )
 """Beginnings of autograd's names for steps after which a probability still is one."""
+
+BOUNDED: Final = frozenset({"sigmoid", "tanh", "hardsigmoid", "hardtanh", "clamp", "clip"})
+"""Functions that give an output its range."""
 
 Shape = tuple[int, ...]
 
@@ -77,7 +81,7 @@ def _generator(model: Model, at: str) -> tuple[GeneratorForm, Shape]:
         latent_shape=shape,
         labels=labels,
         image_shape=_image_shape(own, model.image_shape, at),
-        is_unit=_ends_with(made, "Sigmoid"),
+        is_unit=_ends_with(made, "Sigmoid") or _spans_unit(model.generator, shape, *more),
     )
     return form, own
 
@@ -144,6 +148,9 @@ def _discriminator(
     if last is None or _ends_with(parts[0], "Softmax", "LogSoftmax"):
         got = "one without a gradient" if last is None else "a softmax"
         raise _error("a logit or its sigmoid as the discriminator's first output", got, at)
+    if last not in steps and _spans_unit(model.discriminator, shape):
+        got, hint = "a probability made in another way", "return the logit"
+        raise _error("a logit, or a sigmoid as the discriminator's last step", got, at, hint)
     return DiscriminatorForm(
         input_shape=shape,
         is_unit=is_unit,
@@ -196,6 +203,32 @@ def _last_step(output: Tensor) -> Any:
 def _ends_with(output: Tensor, *names: str) -> bool:
     step = _last_step(output)
     return step is not None and step.name().startswith(names)
+
+
+def _spans_unit(module: nn.Module, shape: Shape, *more: Tensor) -> bool:
+    """Whether a module's first output goes from 0 to 1, as `(tanh(x) + 1) / 2` does."""
+    # A bounded function within the module may be what keeps a later step from failing.
+    with suppress(Exception), torch.no_grad(), _Saturated():
+        made = heads(module(noise(BATCH, *shape), *more))[0]
+        return {round(first, 2) for first in made.reshape(BATCH, -1)[:, 0].tolist()} == {0, 1}
+    return False
+
+
+class _Saturated(TorchFunctionMode):
+    """While entered, bounded functions are at one end for half a batch, and else at the other."""
+
+    def __torch_function__(
+        self,
+        func: Callable[..., Any],
+        types: object,
+        args: Sequence[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+    ) -> Any:
+        if getattr(func, "__name__", "").strip("_") in BOUNDED and args[0].shape[:1] == (BATCH,):
+            far = torch.full_like(args[0], 100)
+            far[::2] = -100
+            args = (far, *args[1:])
+        return func(*args, **(kwargs or {}))
 
 
 def _place_of(module: nn.Module, place: str) -> str:

@@ -1,10 +1,21 @@
 """What trial runs find out about modules."""
 
 import pytest
+import torch
 from torch import nn
 
+from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.model import Model
-from tests.gan.modules.pairs import PAIRS, Labelled, TwoHeads, around, discriminator, pair
+from tests.gan.modules.pairs import (
+    PAIRS,
+    Function,
+    Labelled,
+    TwoHeads,
+    around,
+    discriminator,
+    generator,
+    pair,
+)
 
 
 @pytest.mark.parametrize(
@@ -39,3 +50,31 @@ def test_traits(make, expected):
 def test_latent_and_images(make, latent, shape):
     found = pair(make)
     assert (found.latent, found.image_shape) == (latent, shape)
+
+
+@pytest.mark.parametrize(
+    ("last", "is_unit"),
+    [
+        (lambda x: (x.tanh() + 1) / 2, True),
+        (lambda x: x.clamp(0, 1), True),
+        (lambda x: 2 * x.sigmoid() - 1, False),
+        (lambda x: x * x.sigmoid(), False),
+    ],
+)
+def test_the_range_of_pixels(last, is_unit):
+    found = pair((nn.Sequential(nn.Linear(6, 64), Function(last)), discriminator()))
+    assert found.generator.layers[0].module.form.is_unit == is_unit
+
+
+@pytest.mark.parametrize(
+    ("last", "classes"),
+    [
+        (lambda y: y.sigmoid().clamp(1e-6, 1 - 1e-6), 0),
+        (lambda y: y.sigmoid() + 1e-8, 0),
+        (lambda y: torch.cat([y[:, :1].sigmoid(), y[:, 1:].softmax(1)], 1), 2),
+    ],
+)
+def test_a_probability_is_not_taken_for_a_logit(last, classes):
+    judge = discriminator(outputs=1 + classes).append(Function(last))
+    with pytest.raises(ConfigError, match="return the logit"):
+        pair(Model(generator(), judge, classes=classes))
