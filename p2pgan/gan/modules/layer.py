@@ -48,6 +48,8 @@ class ModuleLayer(Layer):
     traits: Traits = field(default_factory=Traits)
     chain: Chain | None = None
     """Trained in the module's place, if there is one."""
+    is_contiguous: bool = False
+    """Whether the module gets copies of its transposed matrices, as `weight.view(-1)` needs."""
 
     @cached_property
     def entries(self) -> tuple[Entry, ...]:
@@ -137,7 +139,8 @@ class ModuleLayer(Layer):
         given = [*tensors[: self.trained], *(t.clone() for t in tensors[self.trained :])]
         state: dict[str, Tensor] = {}
         for entry, tensor in zip(self.entries, given, strict=True):
-            state |= dict.fromkeys(entry.names, entry.for_module(tensor))
+            own = entry.for_module(tensor)
+            state |= dict.fromkeys(entry.names, own.contiguous() if self.is_contiguous else own)
         y = functional_call(pattern, state, (x.clone(),), tie_weights=False)
         return y, *(state[entry.names[0]] for entry in self.entries[self.trained :])
 

@@ -254,7 +254,12 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
         ConfigError: if it cannot be trained with a node's tensors in the place of its own.
     """
     layer, x = ModuleLayer(module, place), noise(2, BATCH, *shape)
-    if layer.apply(_of_two(layer), x, training=True).requires_grad:
+    try:
+        made = layer.apply(_of_two(layer), x, training=True)
+    except ConfigError:
+        layer = replace(layer, is_contiguous=True)
+        made = layer.apply(_of_two(layer), x, training=True)
+    if made.requires_grad:
         hint = "a lambda, a global or a plain list holds some; `nn.ModuleList` registers layers"
         raise _error(
             "a module whose copy has all its parameters", "one that uses others", place, hint

@@ -67,6 +67,11 @@ class Recurrent(nn.Module):
         return self.cell(x.view(-1, 3, 4))[0].flatten(1)
 
 
+class Normalised(nn.Linear):
+    def forward(self, x):
+        return functional.linear(x, self.weight / self.weight.view(-1).norm(), self.bias)
+
+
 def tied():
     one, other = nn.Linear(12, 12), nn.Linear(12, 12)
     other.weight = one.weight
@@ -138,6 +143,7 @@ PAIRS = {
     "spectral norm": around(lambda: parametrizations.spectral_norm(nn.Linear(12, 12))),
     "spectral norm by hook": around(lambda: nn.utils.spectral_norm(nn.Linear(12, 12))),
     "weight norm": around(weight_norm),
+    "view of a weight": around(lambda: Normalised(12, 12)),
     "tied": around(tied),
     "frozen": around(lambda: nn.Linear(12, 12).requires_grad_(False)),
     "odd": around(Odd),
