@@ -15,7 +15,7 @@ import torch
 from torch import Tensor, nn
 from torch.overrides import TorchFunctionMode
 
-from p2pgan.gan.modules.adapters import Adapter
+from p2pgan.gan.modules.adapters import Adapter, heads
 from p2pgan.gan.modules.state import copied, entries_of, seeded
 
 READS: Final = frozenset({"item", "tolist", "numpy", "nonzero", "__bool__", "__float__", "__int__"})
@@ -80,7 +80,7 @@ class _Steps(TorchFunctionMode):
             return result
         if name in READS:
             self.hide(1)
-        elif isinstance(result, Tensor):
+        elif any(isinstance(part, Tensor) for part in heads(result)):
             given = [*filter(None, map(_plain, args)), *_unusual(func, kwargs or {})]
             self.lines.append(f"{name.strip('_')}({', '.join(given)})")
         return result
@@ -102,10 +102,12 @@ def _unusual(function: Callable[..., Any], given: Mapping[str, Any]) -> list[str
 
 
 def _plain(value: object) -> str:
-    """A number, a text or a tuple of such; one number for equal ones. Empty for anything else."""
+    """A number, a text, a slice or a tuple of such; one for equal ones. Else empty."""
     if isinstance(value, tuple | list):
         parts = list(filter(None, map(_plain, value)))
         return f"({', '.join(parts)})" if len({*parts}) > 1 else "".join(parts[:1])
+    if isinstance(value, slice):
+        return ":".join(map(_plain, (value.start, value.stop, value.step))).removesuffix(":")
     if isinstance(value, float):
         return f"{value:g}"
     return str(value) if isinstance(value, int | str) else ""

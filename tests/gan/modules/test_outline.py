@@ -19,6 +19,8 @@ def test_other_code_with_equal_shapes_has_another_digest():
         *(nn.LeakyReLU(0.1), nn.LeakyReLU(0.2), nn.Dropout(0.1), nn.Dropout(0.3)),
         *(functional.relu, functional.gelu, lambda x: x * 2, lambda x: x * 3),
         *(lambda x: functional.elu(x, 0.1), lambda x: functional.elu(x, 0.2)),
+        *(lambda x: x * x[:, :1], lambda x: x * x[:, 1:2]),
+        *(lambda x: x - x.max(1, True)[0], lambda x: x - x.min(1, True)[0]),
     ]
     assert len({*map(digest, parts)}) == len(parts)
 
