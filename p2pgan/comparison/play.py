@@ -11,8 +11,17 @@ from typing import IO, Any, Protocol
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs
 from p2pgan.comparison.grid import AXES, Grid, Planned, in_order, plan
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, flat, keys, read_settings, to_tables, value_of
+from p2pgan.config.toml import (
+    RUN_TABLE,
+    config_from,
+    flat,
+    keys,
+    read_settings,
+    to_tables,
+    value_of,
+)
 from p2pgan.errors import ConfigError, P2PGanError, RecordError, unknown_name
+from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run.summary import commit, versions
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -31,6 +40,9 @@ class Watcher(Protocol):
 
     def mixed(self, runs: Sequence[str]) -> None:
         """These are there, made by other code than the rest will be."""
+
+    def stale(self, runs: Sequence[str]) -> None:
+        """These are there, made with a user's modules that have changed under the same name."""
 
     def replaced(self, cell: Cell) -> None:
         """What there is of this cell is not a whole run, and is removed."""
@@ -83,6 +95,8 @@ def compare(
         others = _of_other_code(all_planned, todo, directory)
         if todo and others:
             watcher.mixed(others)
+        if stale := [p.cell.run for p in all_planned if _is_stale(p, directory) and p not in todo]:
+            watcher.stale(stale)
         try:
             for left, planned in zip(range(len(todo) - 1, -1, -1), todo, strict=True):
                 done = _run(planned, directory, data_dir, watcher)
@@ -242,6 +256,15 @@ def _of_other_code(
                 if directory.run(planned.cell).made_by() != now:
                     others.append(planned.cell.run)
     return others
+
+
+def _is_stale(planned: Planned, directory: ComparisonDirectory) -> bool:
+    """Whether the cell's run has begun with other modules than the user has brought now."""
+    if is_own(name := planned.config.model or ""):
+        with suppress(ConfigError):  # a missing or damaged one says nothing
+            about = directory.run(planned.cell).read_run_toml().get(RUN_TABLE, {})
+            return about.get("fingerprint") not in (None, model(name).fingerprint)
+    return False
 
 
 def _check_equal(there: RunConfig, asked: RunConfig, of: Sequence[str], at: str) -> None:

@@ -50,6 +50,8 @@ class Model:
     """Whether the generator is made for conditional training alone."""
     outline: tuple[str, ...] = ()
     """The structure of a user's modules, a line for each step and tensor; empty: built in."""
+    fingerprint: str = ""
+    """A hash of what their name leaves out: initial weights, and steps in training mode."""
     place: str = "--model"
     """Where the user has made or chosen it, for errors."""
 

@@ -1,5 +1,6 @@
 """What a comparison shows a person while it goes: on stderr, and never on stdout."""
 
+import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -39,6 +40,12 @@ class GridProgress:
     def mixed(self, runs: Sequence[str]) -> None:
         there = f"{count_text(len(runs), 'run')} there"
         self._say(f"{there} of other code than this (commit or versions), such as {runs[0]}")
+
+    def stale(self, runs: Sequence[str]) -> None:
+        sys.stderr.write(  # also where no progress is shown
+            f"warning: kept {count_text(len(runs), 'run')} of modules with other initial weights "
+            f"or other steps in training, such as {runs[0]}; to train these, choose another `--out`\n"
+        )
 
     def replaced(self, cell: Cell) -> None:
         self._say(f"{cell.run} is not finished: from the start")

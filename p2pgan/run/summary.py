@@ -54,6 +54,8 @@ def begin(design: Design, out: Path | None, overlay: Overlay, **about: Any) -> R
         "threads": design.threads,  # blocks, and so bits, depend on it
         **about,
     }
+    if design.model.fingerprint:
+        about["fingerprint"] = design.model.fingerprint
     write_text_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}))
     overlay_files.write(overlay, directory.overlay_json)
     return directory

@@ -5,10 +5,12 @@ import signal
 
 import networkx as nx
 import pytest
+import torch
 
 import p2pgan
 from p2pgan.comparison import pictures
 from p2pgan.library.progress import Bar
+from tests.gan.modules.pairs import Function
 from tests.library.given import QUICK, pair, pixels
 
 
@@ -53,3 +55,32 @@ def test_the_same_call_goes_on_after_an_interrupt(tmp_path, monkeypatch, capsys)
 def test_wrong_axes_are_refused(arguments, said):
     with pytest.raises(p2pgan.ConfigError, match=said):
         p2pgan.compare(**arguments)
+
+
+@pytest.fixture
+def compared(tmp_path, monkeypatch):
+    monkeypatch.setattr(pictures, "draw", lambda *_: [])
+    given = QUICK | {"score": {"samples": 20, "final_samples": 0}, "out": tmp_path / "grid"}
+    return lambda model: p2pgan.compare(
+        algorithms=["gossip"], nodes=2, model=model, progress=False, **given
+    )
+
+
+class Noisy(torch.nn.Module):
+    scale = 0.1
+
+    def forward(self, x):
+        return x + self.scale * torch.randn_like(x) if self.training else x
+
+
+def test_runs_of_modules_that_have_changed_are_not_kept_silently(compared, capsys):
+    G, D = pair()
+    D.insert(0, Noisy())
+    compared((G, D)), compared((G, D))
+    assert not capsys.readouterr().err
+    compared((pair()[0], D))
+    D[0].scale = 0.2
+    compared((G, D))
+    assert capsys.readouterr().err.count("warning: kept 1 run") == 2
+    with pytest.raises(p2pgan.RecordError, match="learning_rate_g"):
+        compared(p2pgan.Model(G, D, learning_rate=0.1))

@@ -27,9 +27,9 @@ WITHOUT_EFFECT: Final = frozenset(
 """Arguments and functions that change no value."""
 
 
-def outline(adapter: Adapter, x: Tensor) -> list[str]:
+def outline(adapter: Adapter, x: Tensor, *, training: bool = False) -> list[str]:
     """The lines of an adapter's module, which is tried on a batch."""
-    tried, steps = copied(adapter).eval(), _Steps()
+    tried, steps = copied(adapter).train(training), _Steps()
     layers = {
         part: f"{name} {_layer(part)}".strip()
         for name, part in tried.module.named_modules()

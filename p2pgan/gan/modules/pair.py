@@ -92,11 +92,18 @@ def pair_of(code: Brought) -> models.Model:
                     return _filled(GeneratorAdapter(made.generator, form_g), shapes[net])
                 return _filled(DiscriminatorAdapter(made.discriminator, form_d), shapes[net])
 
+        fingerprint = hashlib.blake2b(digest_size=8)
+
         def network(net: Net, title: str) -> ModuleNetwork:
             module = adapter(net, 0)
             layer = trial.tried_layer(module, shapes[net], code.place)
             with blamed("a module that runs after `eval()`", code.place):
                 lines = outline(module, trial.noise(trial.BATCH, *shapes[net]))
+            with blamed("a module that runs", code.place):
+                steps = outline(module, trial.noise(trial.BATCH, *shapes[net]), training=True)
+            fingerprint.update("\n".join(steps).encode())
+            for values in values_of(module, layer.entries):
+                fingerprint.update(values.numpy().tobytes())
             lines = [f"{title}: {line}" for line in (f"takes {shapes[net]}", *lines)]
             return ModuleNetwork((layer,), tuple(lines), lambda seed: adapter(net, seed))
 
@@ -112,6 +119,7 @@ def pair_of(code: Brought) -> models.Model:
         learning_rate=model.learning_rate,
         needs_labels=bool(form_g.labels),
         outline=generator.outline + discriminator.outline,
+        fingerprint=fingerprint.hexdigest(),
         place=code.place,
     )
 
