@@ -1,6 +1,7 @@
 """`p2pgan.compare`: the same data under several algorithms, sizes and settings."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack
 
@@ -14,7 +15,7 @@ from p2pgan.comparison.results import Results, write_results
 from p2pgan.config.toml import flat
 from p2pgan.config.values import check
 from p2pgan.data.memory import Held
-from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.errors import ConfigError, P2PGanError, unknown_name
 from p2pgan.library.arguments import plain, read_arguments, with_settings
 from p2pgan.library.grid_progress import grid_progress
 from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from
@@ -43,6 +44,9 @@ class Comparison:
         """The files of its figures, by name."""
         self._directory = ComparisonDirectory(path)
         self._overview, self._images = results.overview, images
+        self._runs: dict[str, Run] = {}
+        with suppress(P2PGanError):  # a damaged run is an error once it is asked for
+            self._runs = self.runs  # now: later modules of the same structure take their name
 
     @property
     def scores(self) -> list[dict[str, Any]]:
@@ -62,7 +66,7 @@ class Comparison:
         """The runs that have a result, by name."""
         places = {cell.run: self._directory.run(cell) for cell in self._directory.read().cells}
         return {
-            name: Run(saved.Run.open(place.path), self._images)
+            name: self._runs.get(name) or Run(saved.Run.open(place.path), self._images)
             for name, place in places.items()
             if place.summary.is_file()
         }

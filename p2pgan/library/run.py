@@ -2,6 +2,7 @@
 
 import shutil
 import sys
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -59,7 +60,7 @@ class Run:
         self._images = images
         """Kept for `export`, which looks for copies of them."""
         if self._has_networks and opened.config.model:
-            opened.model  # noqa: B018 - bound now: later modules of this structure take the name
+            self._saved = replace(opened, networks=opened.model)
 
     @property
     def path(self) -> Path:
@@ -197,7 +198,7 @@ class Run:
         except OSError as error:
             got = error.strerror or str(error)
             raise RecordError(expected="a run that can be copied", got=got, at=str(path)) from None
-        return Run(saved.Run(RunDirectory(path), self._saved.config), self._images, self._own)
+        return Run(replace(self._saved, directory=RunDirectory(path)), self._images, self._own)
 
     def __repr__(self) -> str:
         config, directory = self._saved.config, self._saved.directory

@@ -56,6 +56,8 @@ class Run:
     directory: RunDirectory
     config: RunConfig
     """As it was, but for a GPU: one that is not here is no reason to refuse the run."""
+    networks: Model | None = None
+    """The user's, held since later modules of the same structure take their name."""
 
     @classmethod
     def open(cls, path: Path, model: str | None = None) -> "Run":
@@ -92,7 +94,7 @@ class Run:
 
     @cached_property
     def model(self) -> Model:
-        return model_of(self.config)
+        return self.networks or model_of(self.config)
 
     @cached_property
     def overlay(self) -> Overlay:

@@ -84,3 +84,15 @@ def test_runs_of_modules_that_have_changed_are_not_kept_silently(compared, capsy
     assert capsys.readouterr().err.count("warning: kept 1 run") == 2
     with pytest.raises(p2pgan.RecordError, match="learning_rate_g"):
         compared(p2pgan.Model(G, D, learning_rate=0.1))
+
+
+def test_older_results_keep_their_modules(compared, tmp_path):
+    def masked(mask):
+        G, D = pair()
+        return G.append(Function(lambda x: x * mask)), D
+
+    found = compared(masked(torch.ones(64)))
+    assert not p2pgan.simulate(nodes=1, model=masked(torch.zeros(64)), **QUICK).sample().any()
+    (run,) = found.runs.values()
+    assert run.sample().all()
+    assert torch.equal(run.save(tmp_path / "copy").sample(), run.sample())
