@@ -54,8 +54,17 @@ def test_simulations(command):
     done(f"{command} --no-pictures")
     assert '"own-' in Path("run/run.toml").read_text()
     read_without_code()
+    assert "FID" in done("score run")
     if "virtual" in command:
         assert "the same" in done("logs replay run --algorithm mine.py:metropolis")
+
+
+def test_a_run_with_a_rule_is_played_again_with_its_file():
+    rule = "--set robust.generator=rule.py:nearer"
+    done(f"simulate --algorithm fl-gan {rule} --clock virtual -n 3 --no-pictures {BRIEF}")
+    with pytest.raises(AssertionError, match="your own copy"):
+        done("logs replay run")
+    assert "the same" in done(f"logs replay run {rule}")
 
 
 def test_a_run_of_own_networks_is_read_without_them():

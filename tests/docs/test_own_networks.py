@@ -106,6 +106,9 @@ def test_code_that_a_file_of_settings_names_is_never_run():
     Path("theirs.toml").write_text('model = "theirs.py:other"')
     resumed = p2pgan("node start --resume --out run --id 0 --config theirs.toml")
     assert "is never loaded" in str(resumed.exception)
+    for grid in ('algorithms = ["theirs.py:pair"]', 'vary = { model = ["theirs.py:pair"] }'):
+        Path("recipe.toml").write_text(f'[recipe]\nabout = "theirs"\n[recipe.grid]\n{grid}')
+        assert "is never loaded" in str(p2pgan("compare recipe.toml --out grid").exception)
     assert not Path("ran").exists()
 
 

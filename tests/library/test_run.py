@@ -1,12 +1,15 @@
 """What a run gives."""
 
+import gc
 import json
 
 import numpy as np
 import pytest
 import torch
+from typer.testing import CliRunner
 
 import p2pgan
+from p2pgan.cli.app import app
 from p2pgan.gan.models import OWN_MODELS
 from tests.library.given import QUICK, pair, pixels
 
@@ -74,3 +77,12 @@ def test_a_run_without_networks_has_curves():
     )
     assert run.plot().axes[0].lines
     assert "FID" not in repr(run)
+
+
+def test_a_run_of_images_in_memory_is_scored_with_a_file_of_them(tmp_path):
+    images = pixels(seed=41)
+    path = p2pgan.simulate(nodes=2, data=images, **QUICK).path
+    gc.collect()
+    assert "--data" in str(CliRunner().invoke(app, f"score {path}").exception)
+    np.save(tmp_path / "images.npy", images)
+    assert "FID" in CliRunner().invoke(app, f"score {path} --data {tmp_path}/images.npy").stdout
