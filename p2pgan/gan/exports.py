@@ -92,14 +92,21 @@ def _quoted(path: Path) -> str:
     return f'"{text}"' if repr(text) == f"'{text}'" and '"' not in text else repr(text)
 
 
-def _program(generator: PlainGenerator, about: str) -> bytes:
+def _traced(generator: PlainGenerator) -> torch.export.ExportedProgram:
+    """For batches of any size, or not at all."""
     batch = torch.export.Dim("batch")
     sizes = tuple({0: batch} for _ in generator.inputs)
-    program = torch.export.export(
-        generator.module, tuple(generator.inputs.values()), dynamic_shapes=sizes
-    )
+    module, inputs = generator.module, tuple(generator.inputs.values())
+    try:
+        return torch.export.export(module, inputs, dynamic_shapes=sizes)
+    except RuntimeError:  # only strict tracing follows `len(x)`
+        with _quiet():
+            return torch.export.export(module, inputs, dynamic_shapes=sizes, strict=True)
+
+
+def _program(generator: PlainGenerator, about: str) -> bytes:
     file = io.BytesIO()
-    torch.export.save(program, file, extra_files={ABOUT: about})
+    torch.export.save(_traced(generator), file, extra_files={ABOUT: about})
     return file.getvalue()
 
 
@@ -115,7 +122,8 @@ def _onnx(generator: PlainGenerator, about: str) -> bytes:
     batch = torch.export.Dim("batch")
     with _quiet():
         program = torch.onnx.export(
-            generator.module,
+            # Left to itself, the exporter fixes the batch size where it cannot follow it.
+            _traced(generator) if generator.own else generator.module,
             tuple(generator.inputs.values()),
             input_names=list(generator.inputs),
             output_names=["images"],

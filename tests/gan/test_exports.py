@@ -15,6 +15,7 @@ from p2pgan.gan.exports import KINDS, encode, endings, usage
 from p2pgan.gan.models import Model
 from p2pgan.gan.plain import PlainGenerator, plain_generator
 
+from .modules import pairs as modules
 from .pairs import CONV, DIGITS
 
 WITHOUT_P2PGAN = "import sys; sys.modules['p2pgan'] = None\n"
@@ -90,3 +91,18 @@ def test_without_its_packages_onnx_is_refused(
     )
     with pytest.raises(ConfigError, match=rf"no `{missing}`.*p2pgan\[onnx\]"):
         encode(generator(DIGITS), ".onnx", "{}")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", [".pt2", ".onnx"])
+def test_a_users_module_that_calls_len_takes_any_batch(ending: str, tmp_path: Path) -> None:
+    runtime = pytest.importorskip("onnxruntime") if ending == ".onnx" else None
+    model = modules.pair(modules.around(lambda: modules.Function(lambda x: x.view(len(x), 12))))
+    vector = model.generator.initial_vector(np.random.default_rng(0), "he")
+    generator, z = plain_generator(model, vector, conditional=False), torch.randn(5, 6)
+    (path := tmp_path / f"g{ending}").write_bytes(encode(generator, ending, "{}")[ending])
+    if runtime:
+        (made,) = runtime.InferenceSession(path).run(None, {"latents": z.numpy()})
+    else:
+        made = torch.export.load(path).module()(z)
+    torch.testing.assert_close(torch.as_tensor(made), generator.module(z))
