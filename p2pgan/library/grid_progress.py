@@ -44,7 +44,7 @@ class GridProgress:
     def stale(self, runs: Sequence[str]) -> None:
         sys.stderr.write(  # also where no progress is shown
             f"warning: kept {count_text(len(runs), 'run')} of modules with other initial weights "
-            f"or other steps in training, such as {runs[0]}; to train these, choose another `--out`\n"
+            f"or other steps in training, such as {runs[0]}; another `--out` trains anew\n"
         )
 
     def replaced(self, cell: Cell) -> None:
