@@ -18,6 +18,7 @@ from torch.func import functional_call
 
 from p2pgan.gan.layers import Layer, Pullback, Slot
 from p2pgan.gan.modules.chain import Chain
+from p2pgan.gan.modules.spectral import renewed
 from p2pgan.gan.modules.state import EXCLUSIVE, Entry, copied, entries_of, seeded, tensors_of
 from p2pgan.user_code import blamed
 
@@ -73,6 +74,8 @@ class ModuleLayer(Layer):
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         nodes = [self._of_node(tensors, node) for node in range(len(x))]
+        if not training:
+            nodes = [renewed(self.module, self.entries, own) for own in nodes]
         return torch.stack(
             [self._run(own, inputs, training) for own, inputs in zip(nodes, x, strict=True)]
         )

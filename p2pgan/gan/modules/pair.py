@@ -18,6 +18,7 @@ from p2pgan.gan.modules.adapters import Adapter, DiscriminatorAdapter, Generator
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.outline import outline
+from p2pgan.gan.modules.spectral import renewed
 from p2pgan.gan.modules.state import copied, entries_of, seeded, tensors_of, values_of
 from p2pgan.gan.networks import Init, Network
 from p2pgan.types import Net
@@ -56,8 +57,9 @@ class ModuleNetwork(Network):
         module = copied(layer.module).eval().requires_grad_(False)
         views = self.views(vector_P.detach().cpu()[None])
         targets = tensors_of(module, layer.entries)
-        for entry, target, view in zip(layer.entries, targets, views, strict=True):
-            target.copy_(entry.for_module(view[0]))
+        values = renewed(module, layer.entries, [view[0] for view in views])
+        for entry, target, own in zip(layer.entries, targets, values, strict=True):
+            target.copy_(entry.for_module(own))
         return module
 
 
