@@ -7,7 +7,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat
+from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining, process
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
@@ -172,11 +172,12 @@ def _joining(sources: Sources, member: str, wish: Wish, say: Say) -> tuple[NodeP
         )
     if wish.address is None:
         wish = wish._replace(address=joining.place_beside(member))
+    _warn_of_own_settings(sources.given(), say)
     wish = wish.named(sources.config())
     charter = joining.ask(member, keys=_keys_to_join(sources.config(), wish))
     directory = joining.own_folder(wish.out, charter)
     common = joining.settings_of(charter)
-    _check_own_settings(sources.given(), common, say)
+    _check_same_code(flat(sources.given()), flat(common))
     layers = [(common, f"the run at {member}")]
     if wish.resume:
         wish = wish.resumed(directory)
@@ -230,27 +231,25 @@ def _keys_to_join(config: RunConfig, wish: Wish) -> Keyring | None:
     return Keyring(folder, wish.id)
 
 
-def _check_own_settings(given: Mapping[str, Any], common: Mapping[str, Any], say: Say) -> None:
-    """A newcomer may have settings of the run otherwise, and hardly ever should; never its code."""
+def _warn_of_own_settings(given: Mapping[str, Any], say: Say) -> None:
+    """A newcomer may have settings of the run otherwise, and hardly ever should."""
     local = {*LOCAL_KEYS, "dataset"}
-    ours = flat({key: value for key, value in given.items() if key not in local})
-    theirs = flat(common)
-    own = sorted(key for key in ours if not _is_same_code(str(ours[key]), str(theirs.get(key))))
-    for key in own:
-        if key in CODE_KEYS and (is_own(ours[key]) or is_own(str(theirs.get(key)))):
-            raise ConfigError(
-                expected=f"the run's `{one_line(str(theirs.get(key)))}`",
-                got=f"`{ours[key]}`, which is other code",
-                at=f"--join, {key}",
-                hint="members would refuse it; ask one of them for the file",
-            )
-    if own:
-        names = ", ".join(f"`{key}`" for key in own)
+    if own := keys_without_code({key: value for key, value in given.items() if key not in local}):
+        names = ", ".join(f"`{key}`" for key in sorted(own))
         say(f"warning: --join takes settings from the run, but not {names}: yours")
 
 
-def _is_same_code(ours: str, theirs: str) -> bool:
-    return is_own(ours) and identity(ours) == identity(theirs)
+def _check_same_code(given: Mapping[str, Any], common: Mapping[str, Any]) -> None:
+    """Refuses code that members would refuse; both settings are flat."""
+    for key in sorted(given.keys() & CODE_KEYS):
+        ours, theirs = str(given[key]), str(common.get(key))
+        if (is_own(ours) or is_own(theirs)) and identity(ours) != identity(theirs):
+            raise ConfigError(
+                expected=f"the run's `{one_line(theirs)}`",
+                got=f"`{ours}`, which is other code",
+                at=f"--join, {key}",
+                hint="members would refuse it; ask one of them for the file",
+            )
 
 
 def _node_id(id: str | None, role: Role, nodes: Sequence[str]) -> str:
