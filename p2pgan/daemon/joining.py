@@ -148,7 +148,7 @@ def own_settings(directory: RunDirectory) -> dict[str, Any]:
 
 
 def settle(
-    config: RunConfig, directory: RunDirectory, newcomer: Newcomer, member: str
+    config: RunConfig, directory: RunDirectory, newcomer: Newcomer, member: str = ""
 ) -> RunConfig:
     """Writes the overlay as the newcomer knows it into its own folder; the settings with that.
 
@@ -163,7 +163,7 @@ def settle(
     path = overlay_file(directory, newcomer.node)
     path.parent.mkdir(parents=True, exist_ok=True)
     overlay = grown(newcomer)
-    if newcomer.is_worker:
+    if newcomer.is_worker and member:
         overlay = overlay.with_addresses({COORDINATOR: member})
     overlay_files.write(overlay, path)
     # A coordinator's workers agree on who has begun the run; the first nodes of the file are those.

@@ -99,6 +99,10 @@ class Attachment:
             if link.is_attached and link.boot is None and row is not None and not row.boot:
                 self.membership.miss(peer)
 
+    def inquired(self, route: bytes, inquire: Inquire) -> None:
+        """Answers a caller that asks what run this is."""
+        self._core.emit(Reply(route=route, message=self._invitation(inquire)))
+
     def _invitation(self, inquire: Inquire) -> Message:
         """What somebody is told who wants to know what run this is, perhaps to come."""
         charter = self._around.charter(self.membership.rows())
