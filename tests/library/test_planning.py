@@ -96,7 +96,8 @@ def test_scores_without_images_say_where_there_are_some() -> None:
 
 def test_a_newcomers_copy_of_the_runs_code_is_no_other_setting():
     said, theirs = [], {"model": "own-theirs-0123abcd"}
-    planning._warn_of_own_settings({"model": "own-mine-0123abcd"}, theirs, said.append)
+    planning._warn_of_own_settings({"model": "own-mine-0123abcd"}, said.append)
     assert said == []
-    planning._warn_of_own_settings({"model": "own-theirs-ffffffff"}, theirs, said.append)
-    assert "but not `model`" in said[0]
+    planning._check_same_code({"model": "own-mine-0123abcd"}, theirs)
+    with pytest.raises(ConfigError, match="other code"):
+        planning._check_same_code({"model": "own-theirs-ffffffff"}, theirs)

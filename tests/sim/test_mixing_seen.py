@@ -87,8 +87,8 @@ def test_weights_that_depend_on_the_networks_are_those_of_the_log(
     found: list[np.ndarray] = []
     mix = OneByOne.mix
 
-    def spy(self: OneByOne, nets: Any, rows: Rows) -> Rows:
-        found.append(dense(mix(self, nets, rows)))
+    def spy(self: OneByOne, nets: Any, rows: Rows, round_: int) -> Rows:
+        found.append(dense(mix(self, nets, rows, round_)))
         return Rows(csr_array(found[-1]), np.arange(NODES))
 
     monkeypatch.setattr(OneByOne, "mix", spy)
