@@ -135,7 +135,7 @@ class Order:
             ready = self._ready()
             if vain := [one for one in self._awaited if self._is_in_vain(one)]:
                 yield self._let_go(vain)
-            if ready:
+            elif ready:
                 until = min(log.until for log in ready)
                 batch = list(chain.from_iterable(log.take(until) for log in ready))
                 batch.sort(key=_wall)

@@ -167,3 +167,14 @@ def test_a_sending_that_is_seen_one_look_late_still_comes_first() -> None:
     assert merged(growing, {Path("b"): logs[Path("b")]}) == []
     late = merged(growing, {Path("a"): logs[Path("a")], Path("b"): []})
     assert late == logs[Path("a")] + logs[Path("b")]
+
+
+@pytest.mark.parametrize("skew_s", [0, 20])
+@pytest.mark.parametrize("lines", range(1, 8))
+def test_all_survivors_may_wait_for_a_node_that_was_killed(lines, skew_s):
+    """Its last sendings are in no log; the logs of their receivers are still read to the end."""
+    history = [Step("a", "a", 1, False)] * lines
+    history += [Step("a", peer, 0, True) for peer in "bc"]
+    history += [Step(node, node, 1, False) for node in "bc" * 40]
+    logs = played(history, {"a": skew_s, "b": 0, "c": 0})
+    check(merged(Order(), logs), logs)
