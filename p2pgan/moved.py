@@ -48,7 +48,7 @@ MOVED: Final = {
     "daemon.sockets": "daemon.network.sockets",
     "daemon.supervisor": "daemon.up.supervisor",
     "daemon.tcp": "daemon.network.sockets",
-    "daemon.transport": "daemon.network.transport",
+    "daemon.transport": "daemon.network.transport daemon.network.dialer",
     "daemons": "config.daemon",
     "dashboard.guard": "dashboard.server",
     "dashboard.node": "dashboard.nodes",

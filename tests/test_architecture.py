@@ -53,7 +53,7 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
     "PIL": ("data/",),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),
-    "Crypto": ("mixing/secure_keys.py",),
+    "Crypto": ("mixing/secure_keys.py", "daemon/network/circuits/sealing.py"),
     "opacus": ("gan/privacy.py",),
     "starlette": ("dashboard/",),
     "uvicorn": ("dashboard/",),

@@ -2,7 +2,7 @@
 
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
@@ -48,6 +48,8 @@ def status(run: RunOption = None, control: ControlOption = None, json: JsonOptio
                 f"node `{answer['node']}` has lost {answer['records_lost']} records", err=True
             )
         _tell_faults(f"node `{answer.get('node')}`", answer)
+        for gap in answer.get("gaps", ()):
+            typer.echo(f"node `{answer['node']}`: {gap}", err=True)
         if answer.get("turned_away"):
             typer.echo(
                 f"node `{answer['node']}` has turned away callers whose key it does not know, "
@@ -74,6 +76,15 @@ def _keys(answer: dict[str, Any]) -> str:
     return "yes" if answer["is_encrypted"] else "no"
 
 
+def _link(row: dict[str, Any]) -> str | None:
+    """Which ways a link has, in a word."""
+    if row["outward"] == row["inward"] != "relayed":
+        return cast("str | None", row["outward"])
+    if "none" in (row["outward"], row["inward"]):
+        return "in only" if row["outward"] == "none" else "out only"
+    return f"via {row['relay']}" if row["relay"] else "shared"
+
+
 def _tell_faults(who: str, answer: dict[str, Any]) -> None:
     """Why vectors were refused, by us or by peers, that no honest node sends; all other reasons are
     in `--json`."""
@@ -94,11 +105,12 @@ def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption
 
     answers = _ask_all(_controls(run, control), PeersRequest())
     vectors = ("sent", "received", "mixed", "judged", "dropped")
-    columns = ("node", "peer", "state", *vectors, "faults", "keys")
+    columns = ("node", "peer", "state", *vectors, "faults", "keys", "link")
     rows: list[dict[str, Any]] = []
     for answer in answers:
         found = answer.get("peers", [])
-        rows += [{**answer, **row, "keys": _keys(row)} for row in found] if found else [answer]
+        shown = [{**answer, **row, "keys": _keys(row), "link": _link(row)} for row in found]
+        rows += shown or [answer]
         for row in found:
             _tell_faults(f"node `{answer['node']}`, peer `{row['peer']}`", row)
     _print(answers, columns, as_json=json, rows=rows)

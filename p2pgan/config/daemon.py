@@ -52,6 +52,9 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     """Ids whose keys may read the node's log from elsewhere (`p2pgan logs fetch`), where others
     call it; `*`: everybody who may call it. A log tells losses, which say more of the data than
     networks do. Empty: nobody."""
+    relays: int = 256
+    """Circuits that the node carries at most between neighbors that cannot call each other; a pair
+    needs two. It cannot read what it passes on. 0: it relays nothing."""
 
     def __post_init__(self) -> None:
         check(self.wait_s >= 0, "daemon.wait_s", "0 or more seconds", self.wait_s)
@@ -65,6 +68,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
             "1024 to 524288",
             self.chunk_bytes,
         )
+        check_least("daemon.relays", self.relays, 0)
         check_least("daemon.threads", self.threads, 1)
         check_least("daemon.checkpoint_every", self.checkpoint_every, 0)
         save_s = self.checkpoint_s

@@ -4,6 +4,7 @@ Only the user that a node runs as can ask it anything (`local_socket.py`).
 """
 
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Annotated, Final, get_args
 
@@ -14,9 +15,14 @@ from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.statistics import PeerMachineStatistics, PeerStatistics
+from p2pgan.record.schema import LinkChanged
 
 ANSWER_TIMEOUT_S: Final = 3.0
 """A node's loop never waits, so it answers within milliseconds unless the machine is overloaded."""
+
+
+GAPS_TOLD: Final = 20
+"""In a status; `peers` has all."""
 
 
 class StatusRequest(msgspec.Struct, frozen=True, tag="status"):
@@ -98,6 +104,12 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     """
     local_health: int | None = None
     """Lifeguard's score of the node's own senses, from 0, the best, to 8."""
+    gaps: tuple[str, ...] = ()
+    """A sentence for each link that lacks a way; the first `GAPS_TOLD`."""
+    relayed: int = 0
+    """Circuits that it carries for others."""
+    relayed_bytes: int = 0
+    """What it has passed on for others."""
 
 
 class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -117,6 +129,11 @@ class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
     sent_bytes: int
     received_bytes: int
     faults: int
+    outward: str | None = None
+    inward: str | None = None
+    relay: str | None = None
+    reason: str | None = None
+    """As in the record `link_changed`; `None` where the peer is not called."""
 
 
 class PeersAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="peers"):
@@ -246,9 +263,13 @@ def status_answer(
     )
 
 
-def peers_answer(statistics: PeerMachineStatistics, entrance: Entrance = OPEN) -> PeersAnswer:
-    """A machine's links as an answer."""
-    rows = [_row(peer, is_encrypted=entrance.is_encrypted) for peer in statistics.peers]
+def peers_answer(
+    statistics: PeerMachineStatistics,
+    entrance: Entrance = OPEN,
+    ways: Mapping[str, LinkChanged] | None = None,
+) -> PeersAnswer:
+    """A machine's links, and the ways that they take, as an answer."""
+    rows = [_row(peer, entrance, (ways or {}).get(peer.peer)) for peer in statistics.peers]
     return PeersAnswer(node=statistics.node, peers=rows)
 
 
@@ -271,5 +292,6 @@ def event_of(wish: Wish) -> ev.Event:
             return ev.StopRequested(reason="stopped")
 
 
-def _row(peer: PeerStatistics, *, is_encrypted: bool) -> PeerRow:
-    return msgspec.convert({**asdict(peer), "is_encrypted": is_encrypted}, PeerRow)
+def _row(peer: PeerStatistics, entrance: Entrance, link: LinkChanged | None) -> PeerRow:
+    ways = {} if link is None else msgspec.structs.asdict(link)
+    return msgspec.convert({**asdict(peer), **ways, "is_encrypted": entrance.is_encrypted}, PeerRow)

@@ -16,7 +16,10 @@ from p2pgan.daemon import local_socket
 from p2pgan.errors import TransportError
 
 MAX_BYTES: Final = 65_536
-"""Largest question or answer; a local socket takes as much at once."""
+"""Largest question."""
+
+ANSWER_BYTES: Final = 16 << 20
+"""Largest answer: a row for each of some thousand peers."""
 
 ASKERS_MAX: Final = 16
 """At a time; one more takes the place of the one that has been silent for longest."""
@@ -42,6 +45,8 @@ class Desk:
         """What each has said so far, in the order in which they came."""
         self._asker: socket.socket | None = None
         """Whose question is whole, and has no answer yet."""
+        self._unsent: dict[socket.socket, memoryview] = {}
+        """What is left of answers that a socket did not take at once."""
         self._deaf_until_s: float | None = None
         try:
             self._listening.bind(local_socket.path_of(self.address))
@@ -70,6 +75,8 @@ class Desk:
             assert isinstance(source, socket.socket)
             if source is self._listening:
                 self._accept()
+            elif source in self._unsent:
+                self._send(source)
             elif source in self._askers and self._asker is None and self._is_whole(source):
                 self._asker = source
                 return bytes(self._askers[source])
@@ -84,10 +91,20 @@ class Desk:
     def answer(self, body: bytes) -> None:
         """Answers the question that `look` has returned last, if the asker is still there."""
         if self._asker is not None:
-            with contextlib.suppress(OSError):
-                self._asker.send(body)
-            self._forget(self._asker)
-            self._asker = None
+            asker, self._asker = self._asker, None
+            self._unsent[asker] = memoryview(body)
+            self._selector.modify(asker, selectors.EVENT_WRITE)
+            self._send(asker)
+
+    def _send(self, asker: socket.socket) -> None:
+        rest = self._unsent[asker]
+        try:
+            sent = asker.send(rest)
+        except OSError as error:
+            sent = 0 if isinstance(error, BlockingIOError) else len(rest)
+        self._unsent[asker] = rest[sent:]
+        if sent == len(rest):
+            self._forget(asker)
 
     def close(self) -> None:
         """Nobody is answered any more."""
@@ -125,6 +142,7 @@ class Desk:
 
     def _forget(self, asker: socket.socket) -> None:
         del self._askers[asker]
+        self._unsent.pop(asker, None)
         self._selector.unregister(asker)
         asker.close()
 
@@ -137,20 +155,20 @@ def ask(address: str, body: bytes, timeout_s: float) -> bytes:
     """
     local_socket.check_alive(address)
     until_s = time.monotonic() + timeout_s
-    answer = b""
+    answer = bytearray()
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking, _told(address, timeout_s):
         asking.settimeout(timeout_s)
         asking.connect(local_socket.path_of(address))
         asking.sendall(body)
         asking.shutdown(socket.SHUT_WR)
-        while len(answer) <= MAX_BYTES:
+        while len(answer) <= ANSWER_BYTES:
             asking.settimeout(max(0.001, until_s - time.monotonic()))
             part = asking.recv(READ_BYTES)
             if not part:
                 break
             answer += part
     if answer:
-        return answer
+        return bytes(answer)
     raise _unanswered(address, timeout_s)
 
 

@@ -20,6 +20,7 @@ from p2pgan.config.toml import (
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
+from p2pgan.overlay.graph import Overlay
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.run.experiment import Experiment
@@ -63,7 +64,17 @@ def share_directory(
         _make_shared(experiment, directory, run)
     _check_same_run(experiment.config, directory, run)
     _check_log(experiment, directory, node, resume=resume)
+    _follow_addresses(whole_overlay(experiment), directory)
     return directory
+
+
+def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
+    """Machines move during a run: addresses that were changed in the overlay file count."""
+    stored = overlay_files.read(directory.overlay_json)
+    listed = {node: given.address(node) for node in {*given.nodes} & {*stored.nodes}}
+    moved = {node: at for node, at in listed.items() if at and at != stored.address(node)}
+    if moved:
+        overlay_files.write(stored.with_addresses(moved), directory.overlay_json)
 
 
 def join_directory(

@@ -20,13 +20,14 @@ from typing import Final, Literal
 from urllib.parse import urlsplit
 
 from p2pgan.daemon import local_socket
-from p2pgan.daemon.network.conversation import Welcome, greeting_of, welcome_of
+from p2pgan.daemon.network.conversation import Welcome, greeting_of, numeric, welcome_of
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.sockets import Keys, capabilities
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.data.datasets import DATASETS
 from p2pgan.data.download import verify
 from p2pgan.errors import TransportError
+from p2pgan.overlay.addresses import host_of
 from p2pgan.overlay.graph import Overlay
 
 TESTED: Final[Mapping[str, str]] = {
@@ -237,14 +238,18 @@ def stand_in(place: Place) -> tuple[Finding, Transport | None]:
     check = f"address of {place.node}"
     if place.address is None:
         return Finding(check=check, verdict="failed", found="none in the overlay"), None
+    said: list[str] = []
     try:
-        transport = Transport(place.address, {}, keys=place.keys)
+        transport = Transport(place.address, {}, say=said.append, keys=place.keys)
     except TransportError as error:
         problem = reach(place.address, 1.0)
         if problem:
             return Finding(check=check, verdict="failed", found=str(error)), None
         found = f"{place.address}: a node answers there"
         return Finding(check=check, verdict="ok", found=found), None
+    if said:
+        found = said[0].removeprefix("warning: ")
+        return Finding(check=check, verdict="warning", found=found), transport
     return Finding(check=check, verdict="ok", found=f"{transport.address} can be bound"), transport
 
 
@@ -289,7 +294,7 @@ def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
         )
     return Finding(
         check=check, verdict="warning", found=f"{address}: {problem}",
-        hint="start it, or `p2pgan doctor --listen` there; else look at its firewall",
+        hint="start it, or `p2pgan doctor --listen` there; behind a firewall it has to call us",
     )  # fmt: skip
 
 
@@ -312,7 +317,9 @@ def reach(address: str, timeout_s: float) -> str:
     if not address.startswith("tcp://") or host is None or port is None:
         return "no `tcp://HOST:PORT`"
     try:
-        greeting = greeting_of(host, port, timeout_s)
+        greeting = greeting_of(host_of(numeric(address, timeout_s)) or host, port, timeout_s)
+    except TransportError as error:
+        return error.got
     except TimeoutError:
         return f"no answer within {timeout_s:g} s"
     except OSError as error:

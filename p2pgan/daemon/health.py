@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
+from p2pgan.daemon.reach import Gap
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.statistics import PeerMachineStatistics, reason_of
@@ -63,6 +64,8 @@ class Health:
     saved_s: float | None
     """When it has saved last."""
     entrance: Entrance = OPEN
+    gaps: tuple[Gap, ...] = ()
+    """Links that lack a way."""
 
     def problem(self, now: float) -> str:
         """Why the node cannot be called healthy; empty: it can."""

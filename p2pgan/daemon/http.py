@@ -95,7 +95,9 @@ class HealthServer:
             case "/healthz":
                 return _verdict(start, self._problem(health))
             case "/readyz":
-                return _verdict(start, _unready(health) or self._problem(health))
+                gaps = () if health is None else health.gaps
+                problem = _unready(health) or self._problem(health)
+                return _verdict(start, problem, [gap.text for gap in gaps])
         return _say(start, "404 Not Found", "expected /healthz, /readyz or /metrics")
 
     def _problem(self, health: Health | None) -> str:
@@ -103,15 +105,17 @@ class HealthServer:
 
 
 def _unready(health: Health | None) -> str:
-    if health is None or health.standing == "taking part":
+    """A neighbor that is gone leaves a node ready; one that is heard one way only does not."""
+    if health is None:
         return ""
+    if health.standing == "taking part":
+        return "a link goes one way only" if any(gap.is_one_way for gap in health.gaps) else ""
     return f"the node is {health.statistics.phase}"
 
 
-def _verdict(start: StartResponse, problem: str) -> Iterable[bytes]:
-    if problem:
-        return _say(start, "503 Service Unavailable", problem)
-    return _say(start, "200 OK", "ok")
+def _verdict(start: StartResponse, problem: str, notes: Iterable[str] = ()) -> Iterable[bytes]:
+    status = "503 Service Unavailable" if problem else "200 OK"
+    return _say(start, status, "\n".join([problem or "ok", *notes]))
 
 
 def _say(start: StartResponse, status: str, line: str) -> Iterable[bytes]:

@@ -15,8 +15,9 @@ import msgspec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, read_settings, tables_of
 from p2pgan.daemon.doctor import reach
-from p2pgan.daemon.network.conversation import conversation
+from p2pgan.daemon.network.conversation import conversation, numeric
 from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.names import LOOKUP_S
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.overlay import files as overlay_files
@@ -217,8 +218,8 @@ def place_beside(member: str) -> str:
     Raises:
         ConfigError: if the member cannot be looked up.
     """
-    parts = urlsplit(member)
     try:
+        parts = urlsplit(numeric(member, LOOKUP_S))
         family, _, _, _, place = socket.getaddrinfo(parts.hostname, parts.port)[0]
         with socket.socket(family, socket.SOCK_DGRAM) as probe:  # sends nothing
             probe.connect(place)
@@ -230,10 +231,10 @@ def place_beside(member: str) -> str:
                 port = str(USUAL_PORT)
             except OSError:
                 port = "*"
-    except OSError as error:
+    except (OSError, TransportError) as error:
         raise ConfigError(
             expected="a member that can be looked up, or an address to listen at",
-            got=error.strerror or str(error),
+            got=error.got if isinstance(error, TransportError) else error.strerror or str(error),
             at="--join",
             hint="such as `--address tcp://10.0.0.9:5550`: members connect to it",
         ) from None

@@ -9,6 +9,7 @@ import os
 import secrets
 import socket
 import stat
+import sys
 import tempfile
 import warnings
 from collections.abc import Iterator
@@ -22,8 +23,8 @@ from p2pgan.errors import TransportError
 
 SCHEME: Final = "ipc://"
 
-PATH_BYTES_MAX: Final = 107
-"""What a socket's path can have (`sun_path` in unix(7)), but for the end."""
+PATH_BYTES_MAX: Final = 107 if sys.platform == "linux" else 103
+"""What a socket's path can have (`sun_path`, shorter on macOS and BSD), but for the end."""
 
 OWNER_ONLY: Final = 0o700
 

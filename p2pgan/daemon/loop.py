@@ -8,11 +8,15 @@ once a second the loop looks whether the training thread still lives, and tells 
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Final
+
+import msgspec
 
 from p2pgan.daemon import control
 from p2pgan.daemon.health import Health, Observed, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
+from p2pgan.daemon.reach import Reach
 from p2pgan.daemon.remote_logs import Librarian
 from p2pgan.daemon.trainer import Trainer
 from p2pgan.node.host import Ended, Host, Machinery, Recorder, Surroundings, Voice
@@ -20,11 +24,14 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import ReadLog
+from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.types import Net
 
 POLL_MAX_S: Final = 1.0
 """The loop looks up at least so often; signals and the trainer wake it earlier."""
 
+LINKS_S: Final = 1.0
+"""Between two looks at the ways of all links."""
 
 HEALTH_S: Final = 0.5
 """Health is told so often at the most, unless the node begins or ceases to take part."""
@@ -70,6 +77,7 @@ class NodeLoop:
         self._machine, self._host = machine, Host(machine, around)
         self._begun_s = clock()
         self._pid = 0
+        self._reach, self._links_s = Reach(), self._begun_s
         self._wishes: deque[ev.Event] = deque()
         self._settle: Callable[[], None] = lambda: None
         self._records_lost: Callable[[], int] = lambda: 0
@@ -132,6 +140,7 @@ class NodeLoop:
             while self._wishes:
                 self._host.feed([self._wishes.popleft()])
             self._look_at_trainer()
+            self._look_at_links()
             self._lend()
             self._tell()
         return self._host.ended
@@ -143,6 +152,17 @@ class NodeLoop:
             self._is_stalled = is_stalled
             self._host.feed([ev.WorkStalled(is_stalled=is_stalled)])
 
+    def _look_at_links(self) -> None:
+        """Logs the ways of links. Peers that have left, have died or refuse us lack none."""
+        now = self._clock()
+        if now < self._links_s or standing(self._machine.phase.value) == "ending":
+            return
+        self._links_s = now + LINKS_S
+        ways = self._transport.ways()
+        awaited = {peer: link for peer, link in ways.items() if self._machine.awaits(peer)}
+        for link in self._reach.look(awaited, now):
+            self._host.note(link)
+
     def _tell(self) -> None:
         """Tells all watchers how the node is, if that is news."""
         now, told = self._clock(), self._told
@@ -153,7 +173,8 @@ class NodeLoop:
             return
         statistics = self._machine.statistics()
         entrance = self._transport.entrance
-        self._told = self._observed.health(statistics, entrance, now=now, begun_s=self._begun_s)
+        health = self._observed.health(statistics, entrance, now=now, begun_s=self._begun_s)
+        self._told = replace(health, gaps=tuple(self._reach.gaps))
         for watcher in self._watchers:
             watcher(self._told)
 
@@ -193,19 +214,10 @@ class NodeLoop:
         statistics, entrance = self._machine.statistics(), self._transport.entrance
         match question:
             case control.StatusRequest():
-                uptime_s = self._clock() - self._begun_s
-                return control.encode(
-                    control.status_answer(
-                        statistics,
-                        pid=self._pid,
-                        address=self._transport.address,
-                        uptime_s=uptime_s,
-                        records_lost=self._records_lost(),
-                        entrance=entrance,
-                    )
-                )
+                return control.encode(self._status(statistics))
             case control.PeersRequest():
-                return control.encode(control.peers_answer(statistics, entrance))
+                ways = self._transport.ways()
+                return control.encode(control.peers_answer(statistics, entrance, ways))
             case control.ScoresRequest():
                 if question.now and (reason := self._take(ev.ScoresRequested())):
                     return control.encode(control.Declined(node=statistics.node, reason=reason))
@@ -217,6 +229,19 @@ class NodeLoop:
                     return control.encode(control.Declined(node=statistics.node, reason=reason))
                 granted = control.Granted(node=statistics.node, phase=statistics.phase)
                 return control.encode(granted)
+
+    def _status(self, statistics: PeerMachineStatistics) -> control.StatusAnswer:
+        status = control.status_answer(
+            statistics,
+            pid=self._pid,
+            address=self._transport.address,
+            uptime_s=self._clock() - self._begun_s,
+            records_lost=self._records_lost(),
+            entrance=self._transport.entrance,
+        )
+        gaps = tuple(gap.text for gap in self._reach.gaps[: control.GAPS_TOLD])
+        relayed, size = self._transport.relayed
+        return msgspec.structs.replace(status, gaps=gaps, relayed=relayed, relayed_bytes=size)
 
     def _take(self, wish: ev.Event) -> str:
         """Takes a wish of the owner's, unless it is in vain; then why."""

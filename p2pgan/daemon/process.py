@@ -6,7 +6,7 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -25,14 +25,17 @@ from p2pgan.config.toml import (
 )
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.loop import NodeLoop
+from p2pgan.daemon.network.circuits.routing import Station
 from p2pgan.daemon.network.keys import Keyring, check_exposure, folder_of
+from p2pgan.daemon.network.listening import places_of
+from p2pgan.daemon.network.names import is_wildcard, look_up
 from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.remote_logs import Librarian
+from p2pgan.daemon.slow_links import SlowLinks
 from p2pgan.daemon.sole import sole
 from p2pgan.daemon.trainer import Trainer
 from p2pgan.daemon.watchers import watchers
-from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, P2PGanError, RecordError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, remove_parts, unwatched
 from p2pgan.inspect.words import Teller
@@ -47,8 +50,10 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
+from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import KINDS, Body, CheckpointRestored
+from p2pgan.record.schema import KINDS, Body, CheckpointRestored, NodeStarted
+from p2pgan.record.schema import Record as LogRecord
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
@@ -60,7 +65,10 @@ EXIT_INTERRUPTED: Final = 130
 """Of a node that was told to stop at once; one that has stopped in good order is done."""
 
 EXIT_ALONE: Final = 3
-"""Of a node with a user's images that has trained to its end and never met a neighbor."""
+"""Of a node that has trained to its end and never met a neighbor."""
+
+MEETINGS: Final = ("peer_joined", "vector_received")
+"""Records that show a neighbor to have been there."""
 
 ABORTED: Final = "aborted"
 """Why a node stopped that was told so twice."""
@@ -166,7 +174,7 @@ def _run_alone(
     keys = _keys(plan, overlay, say)
     seat = replace(
         _seat(plan, experiment, directory, say),
-        keys=None if keys is None else Keys(secret=keys.secret_bytes, public_of=keys.bytes_of),
+        keys=_as_bytes(keys),
         write=partial(write_checkpoint, reached=reached),
     )
     company = _company(plan, experiment, overlay)
@@ -176,11 +184,7 @@ def _run_alone(
         int(plan.config.daemon.tape_mb * MEGABYTE),
     )
     part = part_of(experiment, overlay, seat, company, tape.settings)
-    neighbors = {peer: _address(overlay, peer) for peer in part.neighbors}
-    address = plan.address or _address(overlay, plan.node)
-    check_exposure(address, has_keys=keys is not None, is_insecure=plan.is_insecure)
-    allow_descriptors()
-    transport = Transport(address, neighbors, say=say, keys=keys)
+    transport = _transport(plan, overlay, part.neighbors, keys, say)
     trainer = Trainer(part.make_work, transport.wake, plan.config.daemon.stalled_s)
     start_s = time.monotonic()
     ended: Ended | None = None
@@ -217,14 +221,52 @@ def _run_alone(
         _close(trainer, transport, ended)
     if tape.problem:
         say(f"warning: the tape for `p2pgan logs replay` ends before the node: {tape.problem}")
-    if neighbors and not log.has_met and not plan.resume and ended.reason == "finished":
-        return _status_alone(experiment, say)
+    if part.neighbors and ended.reason == "finished" and not (log.has_met or _had_met(plan)):
+        say("warning: no neighbor was ever there: the generator knows this node's images alone")
+        return EXIT_ALONE
     return _status(ended, plan, say)
 
 
-def _status_alone(experiment: Experiment, say: Say) -> int:
-    say("warning: no neighbor was ever there: the generator knows this node's images alone")
-    return EXIT_ALONE if experiment.data_name in (OWN, "folder") else EXIT_DONE
+def _had_met(plan: NodePlan) -> bool:
+    """Whether an earlier start of the node has met a peer."""
+    return any(record.kind in MEETINGS for record in _earlier(plan))
+
+
+def _earlier(plan: NodePlan) -> Iterator[LogRecord]:
+    """The log of a node that goes on, as far as it can be read."""
+    if plan.resume:
+        with suppress(RecordError):
+            yield from read(RunDirectory(plan.directory).node_events(plan.node))
+
+
+def _transport(
+    plan: NodePlan, overlay: Overlay, peers: Sequence[str], keys: Keyring | None, say: Say
+) -> Transport:
+    neighbors = {peer: _address(overlay, peer) for peer in peers}
+    address = plan.address or _address(overlay, plan.node)
+    check_exposure(address, has_keys=keys is not None, is_insecure=plan.is_insecure)
+    if keys is None and plan.is_insecure:  # else a transport without keys stays closed
+        places = places_of(address, may_be_open=True)
+        if places.remark:
+            say(f"warning: {places.remark}")
+            (address,) = places.addresses
+    allow_descriptors()
+    station = Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
+    return Transport(address, neighbors, say=say, keys=keys, station=station)
+
+
+def _as_bytes(keys: Keyring | None) -> Keys | None:
+    return None if keys is None else Keys(secret=keys.secret_bytes, public_of=keys.bytes_of)
+
+
+def _new_address(plan: NodePlan, overlay: Overlay) -> str:
+    """Where a node listens that comes back elsewhere than it began; else empty. One that has always
+    listened elsewhere than the overlay says is behind a router or a proxy."""
+    address = plan.address or overlay.address(plan.node)
+    if not address or is_wildcard(address) or address.endswith((":*", ":0")):
+        return ""
+    first = next((r.body for r in _earlier(plan) if isinstance(r.body, NodeStarted)), None)
+    return "" if first is None or first.address in look_up(address).addresses else address
 
 
 def _librarian(plan: NodePlan, directory: RunDirectory, transport: Transport) -> Librarian:
@@ -264,7 +306,7 @@ def _close(trainer: Trainer, transport: Transport, ended: Ended | None) -> None:
 def _company(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> Company:
     """Whom the node knows of when it starts."""
     shared = to_toml(without_places(experiment.config))
-    address = plan.advertised or ""
+    address = plan.advertised or _new_address(plan, overlay)
     new = plan.newcomer
     if new is None:
         return Company(base=overlay, config=shared, address=address)
@@ -322,16 +364,19 @@ class Log:
         self._writer, self._directory, self._say = writer, directory, say
         self._teller = Teller()
         self._saved = ""
+        self._slow: SlowLinks | None = None
         self.has_met = False
         """Whether any peer has been there."""
 
     def __call__(self, record: Record) -> None:
-        self.has_met |= record.kind == "peer_joined"
+        self.has_met |= record.kind in MEETINGS
         fields = dict(record.fields)
         if "path" in fields:
             fields["path"] = os.path.relpath(fields["path"], self._directory.path)
         self._write(msgspec.convert(fields, KINDS[record.kind]), record.clock)
         self._show(record.kind, fields)
+        if self._slow is not None and (advice := self._slow.advice(record.kind, fields)):
+            self._say(advice)
 
     def settle(self) -> None:
         """Hands all records that wait to the operating system."""
@@ -342,6 +387,8 @@ class Log:
 
     def begin(self, plan: NodePlan, experiment: Experiment, resumption: Resumption | None) -> None:
         """Writes the first record of this start."""
+        if plan.config.membership.preset in ("auto", "lan"):
+            self._slow = SlowLinks()
         if resumption is None:
             is_anew = _goes_on(plan, experiment)
             self._write(run_started(experiment.config, is_anew=is_anew), clock=0)

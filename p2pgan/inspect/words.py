@@ -10,7 +10,7 @@ from typing import Any, Final, Literal
 from p2pgan.inspect.recognition import FORGOTTEN
 from p2pgan.inspect.tail import fields_of, head_of, plain
 from p2pgan.inspect.text import Clock, bytes_text, count_text, number_text, printable
-from p2pgan.record.schema import Record
+from p2pgan.record.schema import LinkChanged, Record
 
 Weight = Literal["warning", "news", "progress", "detail"]
 """How much a record matters: always told, told, told now and then, left to `p2pgan logs`."""
@@ -67,6 +67,8 @@ def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
             return "warning"
         case "peer_lost":
             return "warning" if fields["reason"] in {"silent", "dead"} else "news"
+        case "link_changed":
+            return "warning" if "none" in (fields["outward"], fields["inward"]) else "news"
         case "node_degraded":
             return "warning" if fields["is_degraded"] else "news"
         case "run_started" if fields.get("is_anew"):
@@ -87,6 +89,8 @@ def words(kind: str, fields: Mapping[str, Any]) -> str:
         told = _of_vector(kind, printable(fields["peer"]), fields)
     elif kind == "fault_injected":
         told = _of_fault(fields)
+    elif kind == "link_changed":
+        told = way_in_words(LinkChanged(**fields))
     elif "peer" in fields:
         told = _of_peer(kind, printable(fields["peer"]), fields)
     elif kind.startswith("node_"):
@@ -106,6 +110,27 @@ def line_in_words(record: Record, clock: Clock | None = None) -> str:
     fields = fields_of(record)
     mark = "warning: " if weight_of(record.kind, fields) == "warning" else ""
     return f"{head_of(record, clock)} {mark}{words(record.kind, fields)}"
+
+
+def way_in_words(link: LinkChanged) -> str:
+    """Which way a link lacks, or takes."""
+    match link.outward, link.inward:
+        case "none", "none":
+            told = "has no link with us in either direction"
+        case "none", _:
+            told = "reaches us, and we cannot reach it"
+        case _, "none":
+            told = "is reached, and cannot reach us"
+        case _ if link.relay is not None:
+            told = f"is linked through `{printable(link.relay)}`"
+        case "reverse", _:
+            told = "cannot be called: its connection serves both ways"
+        case _, "reverse":
+            told = "cannot call us: our connection serves both ways"
+        case _:
+            told = "is linked directly both ways"
+    reason = f" ({printable(link.reason)})" if link.reason else ""
+    return f"peer `{printable(link.peer)}` {told}{reason}"
 
 
 def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:

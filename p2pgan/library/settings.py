@@ -442,6 +442,9 @@ class DaemonSettings(TypedDict, total=False):
     """Ids whose keys may read the node's log from elsewhere (`p2pgan logs fetch`), where others
     call it; `*`: everybody who may call it. A log tells losses, which say more of the data than
     networks do. Empty: nobody."""
+    relays: int
+    """Circuits that the node carries at most between neighbors that cannot call each other; a pair
+    needs two. It cannot read what it passes on. 0: it relays nothing."""
 
 
 class MembershipSettings(TypedDict, total=False):

@@ -1,7 +1,7 @@
 """Keys that two workers share, what they seal with them, and masks that grow out of them.
 
 X25519 (RFC 7748), AES-128 in counter mode and in GCM are PyCryptodome's, BLAKE2b (RFC 7693) is
-Python's own. This module only fixes what is taken, and nothing else imports the library.
+Python's own. This module only fixes what is taken.
 """
 
 from collections.abc import Callable, Mapping, Sequence

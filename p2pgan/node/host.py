@@ -315,8 +315,13 @@ class Host:
     def _write_beside(self) -> None:
         beside, self._beside = self._beside, ()
         for body in beside:
-            kind, fields = kind_of(type(body)), msgspec.structs.asdict(body)
-            self._around.record(do.Record(kind=kind, fields=fields, clock=self._clock))
+            self.note(body)
+
+    def note(self, body: Body) -> None:
+        """Records what the machine does not know of, at the clock of its latest record."""
+        kind, fields = kind_of(type(body)), msgspec.structs.asdict(body)
+        self._has_written = True
+        self._around.record(do.Record(kind=kind, fields=fields, clock=self._clock))
 
     def _write_traffic(self, round_: int, clock: int) -> None:
         sent, received = self._around.network.tallies.take()

@@ -18,7 +18,8 @@ _Z85: Final = (
 
 KEY_CHARS: Final = 40
 
-_TCP = re.compile(r"(?P<host>tcp://(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.-]+)):(?P<port>[0-9]{1,5})")
+_IPV6: Final = r"[0-9A-Fa-f:.]+(%[A-Za-z0-9_.-]+)?"
+_TCP = re.compile(rf"(?P<host>tcp://(\[{_IPV6}\]|[A-Za-z0-9_.-]+)):(?P<port>[0-9]{{1,5}})")
 _IPC = re.compile(r"ipc://\S+")
 _ANY_HOST = re.compile(r"tcp://\*(?=:)")
 _PORT = re.compile(r"(?<!:):[0-9]+$|\]:[0-9]+$")
@@ -37,7 +38,7 @@ def check_address(address: object, at: str) -> str:
         expected=f"an address `tcp://HOST:PORT` (port 1 to {PORT_MAX}) or `ipc://PATH`",
         got=f"`{address}`",
         at=at,
-        hint="such as `tcp://10.0.0.3:5550`",
+        hint="such as `tcp://10.0.0.3:5550` or `tcp://[fd00::3]:5550`",
     )
 
 
@@ -64,6 +65,19 @@ def _is_reachable(address: str) -> bool:
     if tcp is None:
         return _IPC.fullmatch(address) is not None
     return 1 <= int(tcp["port"]) <= PORT_MAX
+
+
+def host_of(address: str) -> str | None:
+    """The name or number in a `tcp://` address, without brackets; other addresses have none."""
+    if not address.startswith("tcp://"):
+        return None
+    return address.removeprefix("tcp://").rpartition(":")[0].strip("[]")
+
+
+def with_host(address: str, host: str) -> str:
+    """The same port at another host."""
+    port = address.rpartition(":")[2]
+    return f"tcp://[{host}]:{port}" if ":" in host else f"tcp://{host}:{port}"
 
 
 def is_public_key(text: str) -> bool:
@@ -101,6 +115,8 @@ def address_at(host: str, at: str) -> str:
     """
     if host.startswith(("tcp://", "ipc://")):
         return check_address(host, at)
+    if host.count(":") > 1 and re.fullmatch(_IPV6, host):
+        host = f"[{host}]"
     has_port = _PORT.search(host) is not None
     return check_address(f"tcp://{host}" if has_port else f"tcp://{host}:{USUAL_PORT}", at)
 

@@ -512,6 +512,14 @@ class Machine(Moments, ABC):
         link = self._neighborhood.links.get(peer)
         return link is not None and link.is_ready
 
+    def awaits(self, peer: str) -> bool:
+        """Whether a neighbor should be linked with us: it was never met, or it has neither gone nor
+        refused us."""
+        link = self._neighborhood.links.get(peer)
+        if link is None or link.left or link.outward is Outward.REFUSED:
+            return False
+        return link.is_attached or link.boot is None
+
     def members(self) -> Sequence[Member]:
         """Everybody who was ever there; empty where members do not watch each other."""
         return () if self._attachment is None else self._attachment.membership.rows()

@@ -229,6 +229,8 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
     """By whose features it shares statistics of test images; left out: it shares none."""
     outline: Annotated[bytes, msgspec.Meta(max_length=MAX_OUTLINE_BYTES)] | UnsetType = UNSET
     """A short hash of each line that describes its user's code, to tell where two nodes differ."""
+    circuits: bool | UnsetType = UNSET
+    """Whether its transport knows circuits (`daemon.network.circuits`); machines leave it out."""
 
 
 class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
@@ -239,6 +241,8 @@ class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
     round: Count
     incarnation: Count = 0
     """As in `Member`."""
+    circuits: bool | UnsetType = UNSET
+    """As in `Hello`."""
 
 
 class Refuse(_Message, frozen=True, kw_only=True, tag="refuse"):

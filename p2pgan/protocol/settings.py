@@ -60,8 +60,8 @@ PRESETS: Final[Mapping[str, Timing]] = MappingProxyType(
     }
 )
 """As memberlist has them (`config.go`: `DefaultLocalConfig`, `DefaultLANConfig`,
-`DefaultWANConfig`; 3 indirect checks). `local` gives an answer 0.5 s where memberlist gives it
-0.2 s: trainers of one machine share its processors."""
+`DefaultWANConfig`). `local` gives an answer 0.5 s and asks 3 helpers, where memberlist has 0.2 s
+and 1: trainers of one machine share its processors."""
 
 
 # --------------------------------------------------------------------------------------------------

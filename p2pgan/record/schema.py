@@ -101,6 +101,26 @@ class PeerJoined(Body, frozen=True, kw_only=True):
     """Id of the peer."""
 
 
+Way = Literal["direct", "reverse", "relayed", "none"]
+
+
+class LinkChanged(Body, frozen=True, kw_only=True):
+    """The link between two daemons lacks a way, or takes other ways than before. A link of which
+    there is no such record is direct both ways."""
+
+    peer: str
+    """Id of the peer."""
+    outward: Way
+    """How our messages get there: over our own connection, over the peer's, through a relay, or not
+    at all."""
+    inward: Way
+    """How the peer's get here: over its connection, over ours, through a relay, or not at all."""
+    relay: str | None = None
+    """Id of the relay."""
+    reason: str | None = None
+    """Why a way is not direct, with the address that was called."""
+
+
 class PeerSuspected(Body, frozen=True, kw_only=True):
     """A peer has been silent for too long, and may be gone."""
 
@@ -473,6 +493,7 @@ AnyBody = (
     | NodeStopped
     | NodeDegraded
     | PeerJoined
+    | LinkChanged
     | PeerSuspected
     | PeerRecovered
     | PeerDegraded

@@ -11,6 +11,7 @@ import zmq
 from zmq.utils.monitor import recv_monitor_message
 
 from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.names import look_up
 from p2pgan.daemon.network.sockets import Connection, Context, Keys, call, hear
 from p2pgan.errors import TransportError
 from p2pgan.protocol.frames import decode, encode
@@ -78,6 +79,26 @@ def welcome_of(address: str, timeout_s: float, keys: Keys | None) -> Welcome:
     return welcome
 
 
+def numeric(address: str, timeout_s: float) -> str:
+    """The first number of a name at which a node answers; if none does, the first.
+
+    Raises:
+        TransportError: if the name stands for none.
+    """
+    found = look_up(address, timeout_s)
+    if not found.addresses:
+        raise TransportError(
+            expected="a host that can be looked up",
+            got=found.problem,
+            at=f"`{address}`",
+            hint="check its spelling, or give its IP address",
+        )
+    others = len(found.addresses) - 1
+    share_s = timeout_s / (others + 2)
+    heard = (one for one in found.addresses if others and _wants_key(one, share_s) is not None)
+    return next(heard, found.addresses[0])
+
+
 def _pairs(keys: Keyring | None, node: str | None) -> Sequence[Keys | None]:
     """What a connection to somebody can be encrypted with, of whom we may not know who it is."""
     if keys is None:
@@ -91,6 +112,7 @@ def _knock(
 ) -> tuple[Welcome, Connection | None]:
     """Calls whoever listens at an address, with one key after the other."""
     ends_s = time.monotonic() + timeout_s
+    address = numeric(address, timeout_s)
     welcome: Welcome = "other_key"
     for pair in tried:
         connection = call(context, "member", address, pair)

@@ -31,6 +31,10 @@ HELD_BYTES: Final = HIGH_WATER_MARK * 262_144
 """Of one connection, 16 MiB: a full queue of chunks of the usual size. What an honest peer has on
 its way is half of it at most: a window of 4 MiB, and what it has given up (`node.flow`)."""
 
+TRUNK_SHARES: Final = 3
+"""A connection with several circuits may hold so many times that: their windows together can fill
+ZeroMQ's queue with the largest chunks, and the kernel's buffer behind it."""
+
 LEAST_PEERS: Final = 4
 """All connections together may hold that for every neighbor, or for so many if there are fewer. So
 it does not help to open more of them."""
@@ -82,6 +86,8 @@ class Source:
     """Whether a message was read since the last look."""
     rubbish: int = 0
     """Messages that could not be read."""
+    shares: int = 1
+    """How many times `HELD_BYTES` it may hold."""
 
 
 class Intake:
@@ -119,6 +125,11 @@ class Intake:
         found.read += size
         found.has_spoken, found.is_stranger, found.route = True, False, route
 
+    def widen(self, descriptor: int | None) -> None:
+        """A connection carries several circuits."""
+        if descriptor is not None and descriptor in self._connections:
+            self._connections[descriptor].shares = TRUNK_SHARES
+
     def spoilt(self, descriptor: int | None) -> dict[int, Source]:
         """A message could not be read; with one too many its sender is cut, and returned as those
         of `look`."""
@@ -154,7 +165,7 @@ class Intake:
             return {}
         self._looked_s = now
         self._cut_strangers(now)
-        held = {descriptor: _held(descriptor, c) for descriptor, c in self._connections.items()}
+        held = {fd: _held(fd, c) // c.shares for fd, c in self._connections.items()}
         total, floods = sum(held.values()), {}
 
         def harm(descriptor: int) -> tuple[bool, bool, int]:

@@ -7,9 +7,7 @@ Both are certificates as pyzmq writes and reads them. The name of a file says wh
 nothing else does: keys are handed out by people and never travel between nodes.
 """
 
-import ipaddress
 import os
-import socket
 import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
@@ -21,6 +19,7 @@ import zmq
 from zmq.auth import create_certificates, load_certificate
 from zmq.utils import z85
 
+from p2pgan.daemon.network.names import is_loopback, look_up
 from p2pgan.errors import ConfigError
 from p2pgan.overlay.addresses import is_public_key
 from p2pgan.overlay.parts import ID_LENGTH_MAX, is_id
@@ -335,11 +334,5 @@ def check_exposure(address: str, *, has_keys: bool, is_insecure: bool) -> None:
 def is_local(address: str) -> bool:
     """Whether only this machine reaches an address. What cannot be looked up, such as the name of a
     network card, is taken to be open."""
-    if not address.startswith("tcp://"):
-        return True
-    host = address.removeprefix("tcp://").rpartition(":")[0].strip("[]")
-    try:
-        found = {str(info[4][0]) for info in socket.getaddrinfo(host, None)}
-        return all(ipaddress.ip_address(ip.partition("%")[0]).is_loopback for ip in found)
-    except (OSError, ValueError):
-        return False
+    found = look_up(address).addresses
+    return bool(found) and all(map(is_loopback, found))

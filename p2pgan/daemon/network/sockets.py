@@ -12,13 +12,14 @@ import os
 import resource
 import socket
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 import zmq
 
 from p2pgan.daemon.network.keys import KeyPair
+from p2pgan.daemon.network.names import look_up
 from p2pgan.errors import TransportError
 from p2pgan.node.sending import (
     HEARTBEAT_MS,
@@ -27,6 +28,7 @@ from p2pgan.node.sending import (
     RECONNECT_MAX_MS,
     RECONNECT_MS,
 )
+from p2pgan.overlay.addresses import host_of
 from p2pgan.protocol.frames import MAX_FRAME_BYTES
 
 Context = zmq.Context["zmq.Socket[bytes]"]
@@ -43,6 +45,19 @@ CONNECT_TIMEOUT_MS: Final = 5_000
 
 MESSAGES_AT_ONCE: Final = 64
 """Read from one socket before the others have their turn."""
+
+
+BACKLOG: Final = 1024
+"""Callers that may wait to be accepted: all workers of a coordinator call at once."""
+
+
+def new_context() -> Context:
+    """One with room for as many sockets as there are descriptors; ZeroMQ's default is 1,023, and a
+    neighbor takes three."""
+    context: Context = zmq.Context()
+    most = context.get(zmq.SOCKET_LIMIT)
+    context.set(zmq.MAX_SOCKETS, int(min(most, descriptors())))
+    return context
 
 
 class Connection(NamedTuple):
@@ -76,15 +91,18 @@ class Listening(NamedTuple):
         self.router.close(linger=0)
 
 
-def listen(context: Context, address: str, own: KeyPair | None = None) -> Listening:
+def listen(
+    context: Context, address: str, own: KeyPair | None = None, others: Sequence[str] = ()
+) -> Listening:
     """A ROUTER that others call.
 
     Args:
         context: where an `Authenticator` says who may, if there is a key.
         address: where.
         own: our key pair; without one, nothing is encrypted and everybody may call.
+        others: further addresses of the same name and port, such as that of the other IP family.
     Raises:
-        TransportError: if it cannot be bound.
+        TransportError: if one is in use, or none is this machine's.
     """
     bound = context.socket(zmq.ROUTER)
     _configure(bound)
@@ -98,12 +116,27 @@ def listen(context: Context, address: str, own: KeyPair | None = None) -> Listen
         bound.setsockopt(zmq.ZAP_DOMAIN, DOMAIN)
         bound.setsockopt(zmq.ZAP_ENFORCE_DOMAIN, 1)
     listening = Listening(bound, _arrivals(context, bound))
-    try:
-        bound.bind(_numeric(address))
-    except zmq.ZMQError as error:
-        listening.close()
-        raise _cannot_bind(address, error) from None
+    bound.setsockopt(zmq.BACKLOG, BACKLOG)
+    errors = []
+    for place in (*reversed(others), address):  # the last is the socket's `endpoint`
+        try:
+            _bind(bound, place)
+        except zmq.ZMQError as error:
+            errors.append(error)
+            if error.errno == zmq.EADDRINUSE or len(errors) > len(others):
+                listening.close()
+                raise _cannot_bind(place, error) from None
     return listening
+
+
+def _bind(bound: Socket, address: str) -> None:
+    """`*` is all interfaces of both families. All binds of a socket have one port."""
+    if host_of(address) not in dict(socket.if_nameindex()).values():
+        address = next(iter(look_up(address).addresses), address)
+    if before := endpoint(bound):
+        address = f"{address.rpartition(':')[0]}:{before.rpartition(':')[2]}"
+    bound.setsockopt(zmq.IPV6, "[" in address or host_of(address) == "*")
+    bound.bind(address)
 
 
 def _arrivals(context: Context, bound: Socket) -> Socket:
@@ -139,14 +172,22 @@ third it does so ten times a second, for ever."""
 LINK_EVENTS: Final = zmq.EVENT_CONNECTED | zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED
 
 
-def call(context: Context, peer: str, address: str, keys: Keys | None = None) -> Connection:
+def call(
+    context: Context,
+    peer: str,
+    address: str,
+    keys: Keys | None = None,
+    *,
+    tells_retries: bool = False,
+) -> Connection:
     """A DEALER that connects to a peer, again and again if need be, but for what `REBUFFS` says.
 
     Args:
         context: of the process.
         peer: its id, for errors.
-        address: where it listens.
+        address: where it listens; numeric, or ZeroMQ's I/O thread waits for the name server.
         keys: `None`: nothing is encrypted.
+        tells_retries: whether the monitor tells of each call that has failed.
     Raises:
         TransportError: if ZeroMQ does not take the address, or has no descriptors left.
     """
@@ -159,11 +200,13 @@ def call(context: Context, peer: str, address: str, keys: Keys | None = None) ->
         dealer.setsockopt(zmq.RECONNECT_IVL, RECONNECT_MS)
         dealer.setsockopt(zmq.RECONNECT_IVL_MAX, RECONNECT_MAX_MS)
         dealer.setsockopt(zmq.CONNECT_TIMEOUT, CONNECT_TIMEOUT_MS)
+        dealer.setsockopt(zmq.IPV6, "[" in address)
         if keys is not None:
             dealer.setsockopt(zmq.CURVE_PUBLICKEY, keys.own.public.encode())
             dealer.setsockopt(zmq.CURVE_SECRETKEY, keys.own.secret.encode())
             dealer.setsockopt(zmq.CURVE_SERVERKEY, keys.theirs.encode())
-        monitor = dealer.get_monitor_socket(functools.reduce(operator.or_, REBUFFS, LINK_EVENTS))
+        events = LINK_EVENTS | (zmq.EVENT_CONNECT_RETRIED if tells_retries else 0)
+        monitor = dealer.get_monitor_socket(functools.reduce(operator.or_, REBUFFS, events))
         made.append(monitor)
         has_message(monitor)  # it has none: from now on it signals
         dealer.connect(address)
@@ -241,8 +284,8 @@ def messages(source: Socket) -> Iterator[Heard]:
 COPIED_BYTES: Final = 16_384
 """Below, a copy costs less than to keep what ZeroMQ has allocated."""
 
-PARTS_KEPT: Final = 4
-"""A route, a header, a payload, and one that proves that there are too many."""
+PARTS_KEPT: Final = 5
+"""A route, an envelope, a header, a payload, and one that proves that there are too many."""
 
 
 def hear(source: Socket) -> Heard:
@@ -274,17 +317,6 @@ def capabilities() -> Capabilities:
     return Capabilities(zmq.zmq_version(), zmq.has("ipc"), zmq.has("curve"))
 
 
-def _numeric(address: str) -> str:
-    """ZeroMQ binds numbers and interfaces only; a host's name is looked up first."""
-    scheme, _, rest = address.partition("://")
-    host, colon, port = rest.rpartition(":")
-    if scheme != "tcp" or not colon or not any(letter.isalpha() for letter in host) or "[" in host:
-        return address
-    with contextlib.suppress(OSError):
-        return f"tcp://{socket.gethostbyname(host)}:{port}"
-    return address
-
-
 def _cannot_connect(peer: str, address: str, error: zmq.ZMQError) -> TransportError:
     is_full = error.errno in (errno.EMFILE, errno.ENFILE)
     return TransportError(
@@ -301,13 +333,14 @@ def _cannot_connect(peer: str, address: str, error: zmq.ZMQError) -> TransportEr
 
 def _cannot_bind(address: str, error: zmq.ZMQError) -> TransportError:
     taken = error.errno == zmq.EADDRINUSE
+    anywhere = "'tcp://[::]:PORT'" if "[" in address else "tcp://0.0.0.0:PORT"
     return TransportError(
         expected="an address of this machine that is free",
         got="one in use" if taken else error.strerror or str(error),
         at=f"`{address}`",
         hint="another process listens there: stop it, or choose another port"
         if taken
-        else "`--address tcp://0.0.0.0:PORT` listens on all interfaces",
+        else f"`--address {anywhere}` listens on all interfaces, as is needed behind a router",
     )
 
 
@@ -391,6 +424,10 @@ DESCRIPTORS_TO_PEER: Final = 4
 """For a connection of ours: the socket, its two mailboxes, and its monitor's."""
 
 
+MACOS_DESCRIPTORS: Final = 10_240
+"""`OPEN_MAX`: macOS has no hard limit, and refuses an unlimited soft one."""
+
+
 def has_room(connections: int, callers: int) -> bool:
     """Whether there are descriptors for so many connections of ours, and for one of everybody who
     may call us: if ZeroMQ cannot accept a caller, it tries without end."""
@@ -406,8 +443,10 @@ def descriptors() -> float:
 def allow_descriptors() -> None:
     """Lets this process open as many files and sockets as its owner may allow it."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with contextlib.suppress(ValueError, OSError):  # some systems have no such number
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    for wanted in (most, MACOS_DESCRIPTORS) if descriptors() < MACOS_DESCRIPTORS else (most,):
+        with contextlib.suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
+            return
 
 
 def too_few(reached: int) -> str:

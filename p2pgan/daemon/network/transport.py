@@ -1,8 +1,8 @@
 """The connections of a node: queues that never block, and one poll for all that happens.
 
-Every node binds one ROUTER, where its neighbors call it, and opens one DEALER to each neighbor.
-What is received comes out as events of the protocol; what is to be sent waits in a bounded queue
-per peer until the socket takes it.
+Every node binds one ROUTER, where its neighbors call it, and opens one DEALER to each neighbor
+(`dialer`). Where that cannot be, a circuit takes the DEALER's place (`circuits`). What is received
+comes out as events of the protocol; what is to be sent waits in a bounded queue per peer.
 
 All of a `Transport` belongs to one thread, but for `wake`.
 """
@@ -11,90 +11,55 @@ import contextlib
 import math
 import socket
 import time
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Any, Final
 
 import zmq
+from msgspec.structs import replace
 from zmq.utils.monitor import recv_monitor_message
 
 from p2pgan.daemon.desk import Desk
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.daemon.network.auth import Authenticator
+from p2pgan.daemon.network.circuits.envelopes import is_envelope
+from p2pgan.daemon.network.circuits.handshakes import Handshakes
+from p2pgan.daemon.network.circuits.routing import Routing, Station
+from p2pgan.daemon.network.circuits.switch import End, Trunk
+from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.intake import Intake, Source
 from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.listening import places_of
 from p2pgan.daemon.network.sockets import (
     LINGER_MS,
-    REBUFFS,
-    Connection,
-    Context,
-    Keys,
-    call,
-    descriptor,
+    Heard,
     endpoint,
     has_message,
-    has_room,
     listen,
     messages,
-    too_few,
+    new_context,
 )
-from p2pgan.errors import P2PGanError, TransportError
+from p2pgan.errors import P2PGanError, RemoteProtocolError
 from p2pgan.node.receiving import answered, received
 from p2pgan.node.sending import Frames, Outbox, Tallies, post, queued
 from p2pgan.overlay.addresses import check_address
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import encode
 from p2pgan.protocol.instructions import SendVector
-from p2pgan.protocol.messages import Credit, Message, VectorAck
+from p2pgan.protocol.messages import Credit, Hello, Message, Refuse, VectorAck, Welcome
+from p2pgan.record.schema import LinkChanged, Way
 
 KEYS_S: Final = 0.5
 """Between two looks at the key files; most rounds take longer."""
 
-AGAIN_S: Final = 1.0
-"""Until a peer is called again that did not want us; the key that it lacks may have come."""
+TOO_OLD: Final = "its version of p2pgan needs an open port on both sides"
 
-REBUFFS_BORNE: Final = 3
-"""One after the other, before people are told."""
-
+LAST_WORDS_S: Final = 1.0
+"""How long the end of a caller's connection waits at most for its messages to be read."""
 
 ARRIVALS_AT_ONCE: Final = 1024
 """Comings and goings of callers that are read before others have their turn: anybody can connect,
 and as fast as we read."""
-
-
-@dataclass(slots=True)
-class PeerSocket:
-    """Our own connection to a neighbor."""
-
-    name: str
-    connection: Connection
-    fd: int
-    monitor_fd: int
-    outbox: Outbox = field(default_factory=Outbox)
-    unsent: Frames | None = None
-    """Frames that the socket did not take; they go first."""
-    is_watched: bool = False
-    """Whether the poller tells when the socket takes more."""
-
-    def forget(self) -> None:
-        """Empties the queue: the connection that it was meant for is gone."""
-        self.outbox, self.unsent = Outbox(), None
-
-    def flush(self, now: float) -> None:
-        """Sends until nothing waits, there is no credit, or the socket takes no more."""
-        while (frames := self.unsent or self.outbox.next(now)) is not None:
-            self.unsent = frames
-            try:
-                self.connection.dealer.send_multipart(frames, zmq.NOBLOCK)
-            except zmq.Again:
-                return
-            self.unsent = None
-
-    @property
-    def has_more(self) -> bool:
-        """Whether something waits, for the socket or for credit."""
-        return self.unsent is not None or self.outbox.has_items
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,6 +79,7 @@ class Transport:
         say: takes lines for people.
         keys: our own, and those of everybody who may call; what comes of changes in their files is
             seen to here. `None`: nothing is encrypted, and everybody may call.
+        station: this node as circuits know it; `None`: there are none, and all links are direct.
     Raises:
         OverlayError: if a neighbor's address makes no sense.
         TransportError: if an address cannot be bound or connected to.
@@ -126,43 +92,33 @@ class Transport:
         clock: Callable[[], float] = time.monotonic,
         say: Callable[[str], None] = lambda line: None,
         keys: Keyring | None = None,
+        station: Station | None = None,
     ) -> None:
         self._desk = Desk()
         self._clock = clock
-        self._context: Context = zmq.Context()
+        self._context = new_context()
         self._poller = zmq.Poller()
         self._wake_receive, self._wake_send = socket.socketpair()
-        self._peers: dict[str, PeerSocket] = {}
-        self._names: dict[int, str] = {}
-        """Whose connection, or monitor of it, a file descriptor belongs to."""
-        self._touched: dict[str, None] = {}
-        """Peers whose connections were used since they were last looked at."""
         self.replies_lost = 0
         """Answers to callers that were gone or did not read."""
         self.tallies = Tallies()
         """What was sent and received."""
-        self._say = say
-        self._is_short = False
-        """Whether somebody was told that descriptors do not suffice."""
-        self._addresses = dict(neighbors)
-        """Everybody whom we are to call, whether or not there is a connection."""
-        self._again: dict[str, float] = {}
-        """When peers are called again that did not want us."""
-        self._rebuffs: Counter[str] = Counter()
-        """How often they did not, one time after the other."""
         self._intake = Intake()
         self._keys, self._look_s = keys, -math.inf
         self._authenticator: Authenticator | None = None
+        self._dialer = Dialer(self._context, self._poller, self._intake, keys, clock, say)
+        self._has_circuits = station is not None
+        self._listed = dict(neighbors) if station is not None else {}
+        """Addresses that stay worth a call, whatever members say of a peer."""
+        self._routing = Routing(station or Station("", 0), self._dialer, self.tallies, clock)
+        self._switch, self._events = self._routing.switch, self._routing.events
+        self._handshakes = Handshakes(self._switch, self._dialer.write, self._write)
+        self._routes: dict[int, bytes | None] = {}
+        """Connections of callers by descriptor, with their routes once they have said hello."""
+        self._ended: dict[bytes, float] = {}
+        """Routes whose connections have ended, and when."""
         try:
-            if keys is not None:  # before anybody can call
-                self._authenticator = Authenticator(self._context, self._poller, keys, say)
-            self._router, self._arrivals = listen(
-                self._context, address, keys.own if keys else None
-            )
-            self._poller.register(self._router, zmq.POLLIN)
-            self._poller.register(self._arrivals, zmq.POLLIN)
-            if self._authenticator is not None:
-                self._authenticator.port = _port(self.address)
+            self._listen(address, say)
             for peer, peer_address in neighbors.items():
                 self.dial(peer, peer_address)
         except P2PGanError:
@@ -172,6 +128,21 @@ class Transport:
             end.setblocking(False)
         self._poller.register(self._wake_receive, zmq.POLLIN)
         self._poller.register(self._desk.fileno(), zmq.POLLIN)
+
+    def _listen(self, address: str, say: Callable[[str], None]) -> None:
+        keys = self._keys
+        places = places_of(address, may_be_open=keys is not None)
+        if places.remark:
+            say(f"warning: {places.remark}")
+        if keys is not None:  # before anybody can call
+            self._authenticator = Authenticator(self._context, self._poller, keys, say)
+        first, *others = places.addresses
+        own = keys.own if keys else None
+        self._router, self._arrivals = listen(self._context, first, own, others)
+        self._poller.register(self._router, zmq.POLLIN)
+        self._poller.register(self._arrivals, zmq.POLLIN)
+        if self._authenticator is not None:
+            self._authenticator.port = _port(self.address)
 
     @property
     def control(self) -> str:
@@ -190,6 +161,34 @@ class Transport:
             return OPEN
         return Entrance(is_encrypted=True, turned_away=self._authenticator.turned_away)
 
+    @property
+    def relayed(self) -> tuple[int, int]:
+        """Circuits of others that we carry now, and bytes that we have passed on."""
+        return self._switch.relayed, self._switch.relayed_bytes
+
+    def ways(self) -> dict[str, LinkChanged]:
+        """How messages get to each peer that we are to call, and how its own get here."""
+        circuits = {end.peer: end for end in self._routing.callers.values()}
+        found = {}
+        for peer, path in self._routing.paths.items():
+            caller, reason = self._handshakes.caller(peer), None
+            ends = path.detour, None if caller else circuits.get(peer)
+            outward = _way(ends[0], is_direct=path.is_connected and not path.is_astray)
+            inward = _way(ends[1], is_direct=caller is not None)
+            if outward != "direct":
+                is_old = caller is not None and not caller.knows_circuits
+                causes = self._dialer.problem(peer), path.problem, TOO_OLD if is_old else ""
+                reason = "; ".join(filter(None, causes))
+            elif inward != "direct":
+                reason = f"its calls do not arrive at {self.address}"
+                if inward == "none" and peer not in self._handshakes.outward:
+                    reason += f"; {TOO_OLD}"
+            relay = next((end.relay for end in ends if end and end.relay), None)
+            found[peer] = LinkChanged(
+                peer=peer, outward=outward, inward=inward, relay=relay, reason=reason
+            )
+        return found
+
     # -- in ----------------------------------------------------------------------------------------
 
     def poll(self, timeout_s: float) -> list[ev.Event | ControlRequest]:
@@ -198,30 +197,31 @@ class Transport:
         Answers come before the end of the connection that brought them, and the end of connections
         before new callers, who may take the place of the one that went.
         """
-        found: list[ev.Event | ControlRequest] = [*self._follow_keys()]
-        self._call_again()
-        for peer in self._peers.values():
-            self._flush(peer)
-        heard = self._half_heard()
-        wait_s = 0.0 if heard or found else max(0.0, min(timeout_s, self._held_s()))
+        self._follow_keys()
+        due_s = min(self._routing.attend(), self._dialer.attend())
+        due_s = min(due_s, self._look_s) if self._keys else due_s
+        heard = self._dialer.half_heard()
+        wait_s = 0.0 if heard or self._events else max(0.0, min(timeout_s, due_s - self._clock()))
         ready, floods = self._wait(wait_s)
-        found += self._flooded(floods)
+        self._flooded(floods)
         if ready.pop(self._wake_receive.fileno(), None):
             self._drain_wakes()
-        heard |= {self._names[source]: None for source in ready if source in self._names}
-        # Some may have been closed meanwhile: by what the machine said to the last events.
-        heard = {name: None for name in heard if name in self._peers}
+        heard = list(dict.fromkeys([*heard, *self._dialer.signalled(ready)]))
         for name in heard:
-            found += self._answers(name, self._peers[name])
+            for answer in self._dialer.answers(name):
+                self._answered(name, answer)
         for name in heard:
-            if self._peers[name].monitor_fd in ready:
-                found += self._changes(name, self._peers[name])
+            for change in self._dialer.changes(name, ready):
+                self._changed(change)
         if self._arrivals in ready:
             self._note_arrivals()
         if self._authenticator is not None and self._authenticator.socket in ready:
             self._authenticator.answer()
-        if self._router in ready:
-            found += self._calls()
+        for call in messages(self._router) if self._router in ready else ():
+            self._called(call)
+        self._bury_callers()
+        found: list[ev.Event | ControlRequest] = [*self._events]
+        self._events.clear()
         self._desk.wake()
         if self._desk.fileno() in ready and (body := self._desk.look()) is not None:
             found.append(ControlRequest(body=body))
@@ -233,7 +233,7 @@ class Transport:
         while True:
             left_s = max(0.0, until_s - self._clock())
             ready = dict(self._poller.poll(math.ceil(min(left_s, self._intake.watch_s) * 1000)))
-            floods = self._intake.look(self._clock(), len(self._addresses))
+            floods = self._intake.look(self._clock(), len(self._dialer.targets))
             if ready or floods or left_s <= self._intake.watch_s:
                 return ready, floods
 
@@ -244,48 +244,29 @@ class Transport:
             told = recv_monitor_message(self._arrivals)
             if self._authenticator is not None:
                 self._authenticator.forget(told["value"])
+            if route := self._routes.pop(told["value"], None):
+                self._ended[route] = self._clock()
             if told["event"] == zmq.EVENT_ACCEPTED:
+                self._routes[told["value"]] = None
                 self._intake.opened(told["value"])
             else:
                 self._intake.closed(told["value"])
 
-    def _flooded(self, floods: Mapping[int, Source]) -> Iterator[ev.Event]:
-        for descriptor_, flood in floods.items():
+    def _bury_callers(self) -> None:
+        """Ends the trunks of connections that are gone, once their last messages are read."""
+        if self._ended:
+            before_s = self._clock() - LAST_WORDS_S if has_message(self._router) else math.inf
+            for route in [route for route, at_s in self._ended.items() if at_s < before_s]:
+                del self._ended[route]
+                self._handshakes.left(route)
+
+    def _flooded(self, floods: Mapping[int, Source]) -> None:
+        for descriptor, flood in floods.items():
             caller = None
             if self._authenticator is not None and not flood.peer:
-                caller = self._authenticator.ban(descriptor_)
-            yield ev.Flooded(peer=flood.peer or None, route=flood.route or None, caller=caller)
-
-    def _half_heard(self) -> dict[str, None]:
-        """Peers whose answers are there, though nothing tells of it any more.
-
-        Connections are watched by their file descriptors, which costs nothing for each, where to
-        ask every socket takes as long as to read a message. ZeroMQ signals there only once: what it
-        notices while it sends, or what was left unread, is not signalled again (zmq_getsockopt,
-        ZMQ_FD).
-        """
-        touched, self._touched = self._touched, {}
-        there = (name for name in touched if name in self._peers)
-        return {name: None for name in there if has_message(self._peers[name].connection.dealer)}
-
-    def _flush(self, peer: PeerSocket) -> None:
-        """Sends what waits; where the socket does not take all of it, it says when it does."""
-        if peer.has_more:
-            peer.flush(self._clock())
-            self._touched[peer.name] = None
-        is_refused = peer.unsent is not None
-        if is_refused != peer.is_watched:
-            peer.is_watched = is_refused
-            if peer.is_watched:
-                self._poller.register(peer.connection.dealer, zmq.POLLOUT)
-            else:
-                self._poller.unregister(peer.connection.dealer)
-
-    def _held_s(self) -> float:
-        """How long vectors wait for credit at most, peers to be called, and keys to be read."""
-        waiting = [peer.outbox.resumes_s for peer in self._peers.values() if peer.unsent is None]
-        waiting += [*self._again.values(), self._look_s if self._keys else None]
-        return min((at_s - self._clock() for at_s in waiting if at_s is not None), default=math.inf)
+                caller = self._authenticator.ban(descriptor)
+            peer, route = flood.peer or None, flood.route or None
+            self._events.append(ev.Flooded(peer=peer, route=route, caller=caller))
 
     def wake(self) -> None:
         """Ends a `poll`. May be called from any thread and from signal handlers."""
@@ -297,83 +278,136 @@ class Transport:
             while self._wake_receive.recv(1024):
                 pass
 
-    def _answers(self, name: str, peer: PeerSocket) -> Iterator[ev.Event]:
-        self._touched[name] = None  # there may be more than are read at once
-        for heard in messages(peer.connection.dealer):
-            self._intake.read(heard.descriptor, heard.size)
-            yield answered(name, heard.parts, self.tallies)
+    def _answered(self, name: str, heard: Heard) -> None:
+        if self._is_carried(self._handshakes.outward.get(name), heard.parts, heard):
+            return
+        event, path = answered(name, heard.parts, self.tallies), self._routing.paths[name]
+        if path.detour is not None:
+            return  # of a connection that the link has left
+        if self._has_circuits and isinstance(event, ev.Answered):
+            self._handshakes.answered(name, event.message)
+            if isinstance(event.message, Welcome | Refuse) and event.message.node != name:
+                path.is_astray = True
+                self._dialer.targets[name].problem = "another node answers there"
+        self._events.append(event)
 
-    def _changes(self, name: str, peer: PeerSocket) -> Iterator[ev.Event]:
-        while has_message(peer.connection.monitor):
-            told = recv_monitor_message(peer.connection.monitor)
-            event = told["event"]
-            if event == zmq.EVENT_CONNECTED:
-                self._intake.opened(told["value"], name)
-            elif event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
-                del self._rebuffs[name]
-                yield ev.LinkUp(peer=name)
-            elif event == zmq.EVENT_DISCONNECTED:
-                self._intake.closed(told["value"])
-                yield ev.LinkDown(peer=name)
-            elif event != zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL or self._keys is not None:
-                self._rebuffed(name, REBUFFS[event])
+    def _changed(self, change: ev.LinkUp | ev.LinkDown) -> None:
+        self._handshakes.lost(change.peer)
+        self._routing.changed(change)
+
+    def _called(self, heard: Heard) -> None:
+        route, frames = bytes(heard.parts[0]), heard.parts[1:]
+        self._intake.read(heard.descriptor, heard.size, route)
+        caller = None
+        if self._authenticator is not None:
+            caller = self._authenticator.caller(heard.frame)
+            if caller is None:
                 return
+        if self._is_carried(self._handshakes.inward(route, caller), frames, heard):
+            return
+        event = received(route, frames, self.tallies, caller)
+        self._events.append(event)
+        if isinstance(event, ev.Malformed):
+            self._flooded(self._intake.spoilt(heard.descriptor))
+        elif self._has_circuits and isinstance(event.message, Hello):
+            self._note_arrivals()  # its descriptor may have been another's a moment ago
+            self._handshakes.greeted(event, event.message)
+            self._note_route(heard.descriptor, route)
 
-    def _calls(self) -> Iterator[ev.Event]:
-        for heard in messages(self._router):
-            self._intake.read(heard.descriptor, heard.size, bytes(heard.parts[0]))
-            caller = None
-            if self._authenticator is not None:
-                caller = self._authenticator.caller(heard.frame)
-                if caller is None:
-                    continue
-            route, *frames = heard.parts
-            event = received(bytes(route), frames, self.tallies, caller)
-            yield event
-            if isinstance(event, ev.Malformed):
-                yield from self._flooded(self._intake.spoilt(heard.descriptor))
+    def _note_route(self, descriptor: int | None, route: bytes) -> None:
+        """A caller has said hello, and may be gone by now."""
+        ended: bytes | None = route
+        if descriptor is not None and descriptor in self._routes:
+            before, self._routes[descriptor] = self._routes[descriptor], route
+            ended = None if before == route else before
+        if ended:
+            self._ended[ended] = self._clock()
+
+    def _is_carried(self, trunk: Trunk | None, frames: Frames, heard: Heard) -> bool:
+        """Whether a message was a circuit's; a broken one is malformed like any other."""
+        if trunk is None or not is_envelope(frames[0]):
+            return False
+        try:
+            self._switch.hear(trunk, frames)
+        except RemoteProtocolError:
+            return False
+        if len(trunk.legs) > 1:
+            self._intake.widen(heard.descriptor)
+        return True
 
     # -- out ---------------------------------------------------------------------------------------
 
     def send(self, peer: str, message: Message) -> None:
-        """Sends over our own connection, behind everything that waits there; but what members say
+        """Sends over our link to a peer, behind everything that waits there; but what members say
         of each other goes ahead of it."""
-        there = self._peers.get(peer)
-        if there is not None:  # its connection may have gone, as the sender is about to hear
-            post(message, there.outbox, self.tallies)
-            self._flush(there)
+        outbox = self._outbox(peer)
+        if outbox is not None:
+            post(self._marked(message), outbox, self.tallies)
+            self._flush(peer)
 
     def send_vector(self, order: SendVector, data: bytes, chunk_bytes: int) -> str | None:
         """Sends a vector in chunks; the exchange id of the one whose place it took, if any."""
-        peer = self._peers.get(order.peer)
-        if peer is None:  # as in `send`
+        outbox = self._outbox(order.peer)
+        if outbox is None:
             return None
-        vector = queued(order, data, chunk_bytes, self.tallies)
-        replaced = peer.outbox.push_vector(vector)
-        self._flush(peer)
+        replaced = outbox.push_vector(queued(order, data, chunk_bytes, self.tallies))
+        self._flush(order.peer)
         return replaced
 
     def credit(self, peer: str, answer: Credit | VectorAck) -> None:
         """A peer says that a chunk or a whole vector has come: more may be sent there."""
-        there = self._peers.get(peer)
-        if there is not None:  # its connection may have gone since it said so
-            there.outbox.credit(answer, self._clock())
-            self._flush(there)
+        outbox = self._outbox(peer)
+        if outbox is not None:
+            outbox.credit(answer, self._clock())
+            self._flush(peer)
 
     def forget(self, peer: str) -> None:
-        """Empties what waits for a peer whose connection broke, if it was not closed meanwhile."""
-        if peer in self._peers:
-            self._peers[peer].forget()
+        """Empties what waits for a peer whose link broke, if it was not closed meanwhile."""
+        if peer in self._dialer.sockets:
+            self._dialer.sockets[peer].forget()
+        if peer in self._routing.paths:
+            self._routing.paths[peer].outbox = Outbox()
 
     def reply(self, route: bytes, message: Message) -> None:
         """Answers a caller, if it is still there and reads."""
-        frames = encode(message)
+        self._handshakes.replying(route, message)
+        frames, trunk = encode(self._marked(message)), self._handshakes.inward(route)
+        if route in self._routing.callers:
+            self._switch.send(self._routing.callers[route], frames)
+            is_sent = True
+        elif trunk is not None and (trunk.legs or trunk.queue):  # vectors may fill the connection
+            is_sent = self._switch.put(trunk, frames)
+        else:
+            is_sent = self._write(route, frames)
+        if is_sent:
+            self.tallies.sent(message, frames)
+        else:
+            self.replies_lost += 1
+
+    def _write(self, route: bytes, frames: Frames) -> bool:
         try:
             self._router.send_multipart([route, *frames], zmq.NOBLOCK)
         except zmq.ZMQError:  # slow, or gone: EHOSTUNREACH
-            self.replies_lost += 1
+            return False
+        return True
+
+    def _marked(self, message: Message) -> Message:
+        if self._has_circuits and isinstance(message, Hello | Welcome):
+            return replace(message, circuits=True)
+        return message
+
+    def _outbox(self, peer: str) -> Outbox | None:
+        """Of our link to a peer; `None`: it has gone, as the machine is about to hear."""
+        path, there = self._routing.paths.get(peer), self._dialer.sockets.get(peer)
+        if path is not None and path.detour is not None:
+            return path.outbox
+        return None if there is None else there.outbox
+
+    def _flush(self, peer: str) -> None:
+        if self._routing.paths[peer].detour is None:
+            self._dialer.flush(self._dialer.sockets[peer])
         else:
-            self.tallies.sent(message, frames)
+            self._routing.flush(peer)
 
     def answer_control(self, body: bytes) -> None:
         """Answers the latest `ControlRequest`."""
@@ -381,8 +415,8 @@ class Transport:
 
     def close(self, linger_ms: int = LINGER_MS) -> None:
         """Closes all sockets; what is on its way has `linger_ms` to leave."""
-        for peer in self._peers.values():
-            peer.connection.close(linger_ms)
+        self._switch.flush()
+        self._dialer.close(linger_ms)
         self._context.destroy(linger=linger_ms)
         self._desk.close()
         self._wake_receive.close()
@@ -400,45 +434,17 @@ class Transport:
             TransportError: if ZeroMQ does not take it.
         """
         self.hang_up(peer)
-        self._addresses[peer] = check_address(address, f"peer `{peer}`")
-        self._call(peer)
+        check_address(address, f"peer `{peer}`")
+        self._routing.want(peer)
+        self._dialer.dial(peer, (address, self._listed.get(peer, address)))
 
-    def _call(self, peer: str) -> None:
-        """Connects to a peer that there is no connection to, if that can be."""
-        keys = None
-        if self._keys is not None:
-            theirs = self._keys.key_of(peer)
-            if theirs is None:
-                place = self._keys.folder / f"{peer}.key"
-                self._say(f"warning: `{peer}` is not called before its public key is at {place}")
-                return
-            keys = Keys(self._keys.own, theirs)
-        if has_room(len(self._peers) + 1, len(self._addresses)):
-            self._peers[peer] = self._dialled(peer, self._addresses[peer], keys)
-        elif not self._is_short:
-            self._is_short = True
-            self._say(too_few(len(self._peers)))
+    def hang_up(self, peer: str) -> None:
+        """Closes our link to a peer; what the socket took still leaves."""
+        self._routing.give_up(peer)
+        self._handshakes.lost(peer)
+        self._dialer.hang_up(peer)
 
-    def _rebuffed(self, peer: str, why: str) -> None:
-        """A peer does not want us: calls it again after a while, as ZeroMQ would not, or would all
-        the time."""
-        self._rebuffs[peer] += 1
-        if self._rebuffs[peer] == REBUFFS_BORNE:  # it may just have been busy
-            self._say(f"warning: no connection to `{peer}`: {why}")
-        self._let_go(peer, linger_ms=0)
-        self._again[peer] = self._clock() + AGAIN_S
-
-    def _call_again(self) -> None:
-        """Calls those whose time has come."""
-        now = self._clock()
-        for peer in [peer for peer, at_s in self._again.items() if at_s <= now]:
-            del self._again[peer]
-            try:
-                self._call(peer)
-            except TransportError:  # no descriptors left
-                self._again[peer] = now + AGAIN_S
-
-    def _follow_keys(self) -> Iterator[ev.Event]:
+    def _follow_keys(self) -> None:
         """Now and then looks whether keys have changed: lets go of whoever has lost its own, and
         calls whoever has got one."""
         if self._keys is None or self._authenticator is None or self._clock() < self._look_s:
@@ -448,36 +454,15 @@ class Transport:
         changed = self._keys.look()
         if changed:
             self._authenticator.cut_strangers()
-        for peer in sorted(self._addresses.keys() & changed):
-            if peer in self._peers:
-                self._let_go(peer, linger_ms=0)
-                yield ev.LinkDown(peer=peer)
-            self._again[peer] = -math.inf
+            self._switch.rekey(changed)
+            for change in self._dialer.rekey(changed):
+                self._changed(change)
 
-    def hang_up(self, peer: str) -> None:
-        """Closes our connection to a peer; what the socket took still leaves."""
-        self._addresses.pop(peer, None)
-        self._again.pop(peer, None)
-        if peer in self._peers:
-            self._let_go(peer, LINGER_MS)
 
-    def _let_go(self, peer: str, linger_ms: int) -> None:
-        gone = self._peers.pop(peer)
-        for source in (gone.fd, gone.monitor_fd):
-            self._poller.unregister(source)
-            del self._names[source]
-        if gone.is_watched:
-            self._poller.unregister(gone.connection.dealer)
-        gone.connection.close(linger_ms)
-
-    def _dialled(self, peer: str, address: str, keys: Keys | None) -> PeerSocket:
-        connection = call(self._context, peer, address, keys)
-        self._touched[peer] = None
-        fds = descriptor(connection.dealer), descriptor(connection.monitor)
-        for fd in fds:
-            self._poller.register(fd, zmq.POLLIN)
-            self._names[fd] = peer
-        return PeerSocket(peer, connection, *fds)
+def _way(end: End | None, *, is_direct: bool) -> Way:
+    if end is None:
+        return "direct" if is_direct else "none"
+    return "reverse" if end.relay is None else "relayed"
 
 
 def _port(address: str) -> int | None:

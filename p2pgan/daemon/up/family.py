@@ -18,7 +18,7 @@ import msgspec
 
 from p2pgan.config.daemon import DaemonConfig, http_place
 from p2pgan.config.toml import flat, to_tables
-from p2pgan.daemon.process import NodePlan
+from p2pgan.daemon.process import EXIT_ALONE, NodePlan
 from p2pgan.daemon.up import children
 from p2pgan.daemon.up.children import Post, grace_s, guard
 from p2pgan.daemon.up.forks import warm_up
@@ -262,7 +262,10 @@ class Family:
         child.process, child.gone_s = None, time.monotonic()
         asked = self._kill_at_s is not None
         expected = {0, 130, -signal.SIGTERM, -signal.SIGINT} if asked else {0}
-        if code not in expected:
+        if code == EXIT_ALONE:  # it is done: another start would change nothing
+            self.failed[child.node] = "it never met a neighbor"
+            say(f"node `{child.node}` failed: {self.failed[child.node]}")
+        elif code not in expected:
             self._fail(child, self._cause(child, code), say)
 
     def _fail(self, child: Child, cause: str, say: Callable[[str], None]) -> None:

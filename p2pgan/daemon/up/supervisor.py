@@ -7,6 +7,7 @@ other from the overlay file as they would on N machines.
 import re
 import signal
 import socket
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -55,6 +56,7 @@ def hold_port(port: int, *, at: str) -> socket.socket:
 
     The socket is bound but does not listen, and allows its address to be used again, as ZeroMQ's
     do: on Linux a node can then bind the port, and the system hands it to nobody who asks for any.
+    macOS and BSD allow that only beside a socket that is bound to all interfaces.
 
     Args:
         port: which; 0: any that is free.
@@ -65,7 +67,7 @@ def hold_port(port: int, *, at: str) -> socket.socket:
     held = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
-        held.bind(("127.0.0.1", port))
+        held.bind(("127.0.0.1" if sys.platform == "linux" else "", port))
     except OSError as error:
         held.close()
         raise TransportError(

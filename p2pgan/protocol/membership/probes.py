@@ -36,7 +36,7 @@ from p2pgan.protocol.timers import Alarms, Deadline, DeadlineSettings
 # memberlist `awareness.go`).
 
 HEALTH_MAX: Final = 8
-"""At the worst a node probes nine times as slowly as at its best; memberlist's bound."""
+"""At the worst a node probes nine times as slowly as at its best; memberlist's score ends at 7."""
 
 
 class Health:

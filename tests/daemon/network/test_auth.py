@@ -52,7 +52,7 @@ def folder(tmp_path: Path) -> Path:
 def join(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Party]]:
     """Opens transports; they look at their keys all the time, and call again soon."""
     monkeypatch.setattr(transport, "KEYS_S", 0.0)
-    monkeypatch.setattr(transport, "AGAIN_S", 0.05)
+    monkeypatch.setattr("p2pgan.daemon.network.dialer.AGAIN_S", 0.05)
     with ExitStack() as stack:
 
         def open_(node: str, keys: Path = folder, **neighbors: str) -> Party:

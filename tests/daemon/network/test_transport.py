@@ -201,7 +201,7 @@ def test_a_probe_does_not_wait_for_a_vector_on_a_slow_link(
         a.transport.send("B", Ping(clock=2, number=1, digest=b""))
         a.transport.send("B", Leave(clock=3))
         until(lambda: a.of(ev.LinkUp) and b.of(ev.Received)[-1].message == Leave(clock=3))
-        assert a.transport._peers["B"].outbox.flow.window < START_WINDOW
+        assert a.transport._dialer.sockets["B"].outbox.flow.window < START_WINDOW
     messages = [event.message for event in b.of(ev.Received)]
     (place,) = [place for place, message in enumerate(messages) if isinstance(message, Ping)]
     assert place < len(messages) - 2, "it comes amid the vector"

@@ -1,0 +1,240 @@
+"""Which way the link to each peer takes, and the events that a machine sees of it.
+
+    direct    our own connection
+    reverse   the peer's connection, once ours has not come about within `REVERSE_AFTER_S`
+    relayed   through a member that is connected with both, after `RELAY_AFTER_S`
+
+A reverse link is as good as a direct one: it stays, and the peer is not called meanwhile. A relayed
+link gives way to either as soon as it can, by a `LinkDown` and a `LinkUp`.
+"""
+
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple, Protocol
+
+from p2pgan.daemon.network.circuits.switch import OWN_BYTES, End, Switch, Trunk
+from p2pgan.node.receiving import answered, received
+from p2pgan.node.saving import Keys
+from p2pgan.node.sending import Frames, Outbox, Tallies
+from p2pgan.protocol import events as ev
+
+HURRY_AFTER_S: Final = 0.5
+"""A peer that has called us is up: our call of it, if it has not got through by then, is renewed.
+"""
+
+REVERSE_AFTER_S: Final = 2.0
+"""Time for a call of ours to a peer that is up: a lookup, TCP and ZeroMQ's handshake."""
+
+RELAY_AFTER_S: Final = 6.0
+"""More than the longest pause between two calls; also between two searches for a relay."""
+
+RELAYS_ASKED: Final = 16
+"""In one search; the next search goes on with other members."""
+
+CALLS_AT_ONCE: Final = 16
+"""Relays that are asked at one look, for all peers together; each call makes a key pair."""
+
+LOOK_S: Final = 0.25
+"""Between two looks at links that lack a way."""
+
+RELAY_PROBLEMS: Final[Mapping[str, str]] = {
+    "no_relay": "`{}` does not relay (`daemon.relays=0`)",
+    "full": "`{}` has no room to relay (`daemon.relays`)",
+    "unknown_key": "through `{}`, one of the two lacks the other's key",
+    "tampered": "what came through `{}` had been changed",
+    "silent": "nothing comes through `{}`",
+}
+
+
+class Station(NamedTuple):
+    """A node as its circuits know it."""
+
+    node: str
+    relays: int
+    """Circuits of others that it carries at most."""
+    keys: Keys | None = None
+
+
+class Calls(Protocol):
+    """Makes our own connections; a `Dialer` is one."""
+
+    def rest(self, peer: str) -> None:
+        """Calls a peer no more until `hurry`."""
+
+    def hurry(self, peer: str) -> None:
+        """Calls a peer now, unless a connection stands."""
+
+
+@dataclass(slots=True)
+class Path:
+    """How our messages get to one peer."""
+
+    down_s: float
+    """Since when no connection of ours leads there."""
+    search_s: float
+    """When a relay is asked next."""
+    is_connected: bool = False
+    """Whether a connection of ours stands, and carries the link."""
+    is_astray: bool = False
+    """Whether another node answers over it, as at a private address of another network."""
+    hurried_for: Trunk | None = None
+    circuit: End | None = None
+    outbox: Outbox = field(default_factory=Outbox)
+    """Of the circuit."""
+    asked: int = 0
+    """Relays so far."""
+    problem: str = ""
+    """Why the latest relay that reaches the peer was of no use."""
+
+    @property
+    def detour(self) -> End | None:
+        """The circuit, if it carries the link."""
+        return self.circuit if self.circuit is not None and self.circuit.is_open else None
+
+
+class Routing:
+    """Finds a way to every peer that we are to call.
+
+    Args:
+        station: this node.
+        calls: our own connections.
+        tallies: count what circuits bring.
+        clock: monotonic seconds.
+    """
+
+    def __init__(
+        self, station: Station, calls: Calls, tallies: Tallies, clock: Callable[[], float]
+    ) -> None:
+        self._calls, self._tallies, self._clock = calls, tallies, clock
+        self._has_keys = station.keys is not None
+        self.switch = Switch(station.node, station.keys, station.relays, self, clock)
+        self.paths: dict[str, Path] = {}
+        self.callers: dict[bytes, End] = {}
+        """Circuits that others have opened to us, by route."""
+        self.events: list[ev.Event] = []
+        """For the machine, in order; whoever takes them empties it."""
+        self._waiting: set[str] = set()
+        """Peers for whose circuits something waits."""
+        self._look_s = -math.inf
+        self._is_searching = False
+
+    def want(self, peer: str) -> None:
+        """A peer is called from now on."""
+        now = self._clock()
+        self.paths[peer] = Path(down_s=now, search_s=now + RELAY_AFTER_S)
+
+    def give_up(self, peer: str) -> None:
+        """A peer is called no more, and nothing more is told of our link to it."""
+        path = self.paths.pop(peer, None)
+        if path is not None and path.circuit is not None:
+            self.switch.close(path.circuit)
+        self.events[:] = [event for event in self.events if getattr(event, "peer", None) != peer]
+
+    def changed(self, event: ev.LinkUp | ev.LinkDown) -> None:
+        """Our own connection to a peer has come or gone."""
+        path, now = self.paths[event.peer], self._clock()
+        if isinstance(event, ev.LinkUp) and path.circuit is not None:
+            self.switch.close(path.circuit)
+        if path.is_connected:
+            path.down_s, path.search_s = now, now + RELAY_AFTER_S
+        path.is_connected, path.is_astray = isinstance(event, ev.LinkUp), False
+        if path.detour is None:
+            self.events.append(event)
+
+    def flush(self, peer: str) -> None:
+        """Sends what waits for the circuit to a peer, as far as credit and its trunk allow."""
+        path = self.paths.get(peer)
+        while path is not None and (end := path.detour) is not None and path.outbox.has_items:
+            has_room = end.trunk.queued_bytes < OWN_BYTES
+            frames = path.outbox.next(self._clock()) if has_room else None
+            if frames is None:
+                self._waiting.add(peer)
+                return
+            self.switch.send(end, frames)
+        self._waiting.discard(peer)
+
+    def attend(self) -> float:
+        """Looks for ways, and sends what waits; when to do so again, a second from now at most if
+        there are circuits."""
+        if not self.switch.trunks:
+            return math.inf
+        now = self._clock()
+        if now >= self._look_s:
+            self._look_s = now + LOOK_S
+            self.switch.beat()
+            self._search(now)
+        for peer in list(self._waiting):
+            self.flush(peer)
+        return min(self.switch.flush(), self._look_s if self._is_searching else now + 1)
+
+    def _search(self, now: float) -> None:
+        self._is_searching = False
+        due = []
+        for peer, path in self.paths.items():
+            is_reverse = path.circuit is not None and path.circuit.relay is None
+            if is_reverse or (path.is_connected and not path.is_astray):
+                continue
+            if peer in self.switch.trunks:
+                self._is_searching = True
+                self._reverse(peer, path, self.switch.trunks[peer][-1], now)
+            elif path.circuit is None and now >= path.search_s:
+                self._is_searching = True
+                due.append((path.search_s, peer))
+        for _, peer in sorted(due)[:CALLS_AT_ONCE]:
+            self._ask_relay(peer, self.paths[peer], now)
+
+    def _reverse(self, peer: str, path: Path, trunk: Trunk, now: float) -> None:
+        waited_s = now - max(trunk.since_s, path.down_s)
+        if waited_s >= HURRY_AFTER_S and path.hurried_for is not trunk:
+            path.hurried_for, path.down_s = trunk, now - HURRY_AFTER_S
+            self._calls.hurry(peer)
+        elif waited_s >= REVERSE_AFTER_S:
+            if path.circuit is not None:
+                self.switch.close(path.circuit)
+            path.circuit = self.switch.open(peer, trunk)
+
+    def _ask_relay(self, peer: str, path: Path, now: float) -> None:
+        relays = list(self.switch.trunks.values())
+        path.circuit = self.switch.open(peer, relays[path.asked % len(relays)][-1])
+        path.asked += 1
+        is_last = path.asked % min(len(relays), RELAYS_ASKED) == 0
+        path.search_s = now + RELAY_AFTER_S if is_last else now
+
+    # -- what the switch tells ---------------------------------------------------------------------
+
+    def opened(self, end: End) -> None:
+        """As in `Ends`."""
+        if not end.is_caller:
+            self.callers[end.route] = end
+            return
+        path = self.paths[end.peer]
+        if end.relay is None or path.is_connected:
+            self._calls.rest(end.peer)
+        if path.is_connected:
+            self.events.append(ev.LinkDown(peer=end.peer))
+        path.is_connected, path.outbox, path.problem = False, Outbox(), ""
+        self.events.append(ev.LinkUp(peer=end.peer))
+
+    def arrived(self, end: End, frames: Frames) -> None:
+        """As in `Ends`."""
+        if end.is_caller:
+            self.events.append(answered(end.peer, frames, self._tallies))
+        else:
+            caller = end.peer if self._has_keys else None
+            self.events.append(received(end.route, frames, self._tallies, caller))
+        if isinstance(self.events[-1], ev.Malformed):
+            self.switch.close(end)
+
+    def closed(self, end: End, code: str) -> None:
+        """As in `Ends`."""
+        self.callers.pop(end.route, None)
+        path = self.paths.get(end.peer)
+        if path is None or path.circuit is not end:
+            return
+        path.circuit, path.outbox, path.down_s = None, Outbox(), self._clock()
+        if end.relay is not None and code in RELAY_PROBLEMS:
+            path.problem = RELAY_PROBLEMS[code].format(end.relay)
+        if end.is_open:
+            self.events.append(ev.LinkDown(peer=end.peer))
+            self._calls.hurry(end.peer)

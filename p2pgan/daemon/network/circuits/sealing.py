@@ -1,0 +1,102 @@
+"""Encryption from one end of a relayed circuit to the other.
+
+The ends agree on a secret as Noise's KK pattern does: by X25519 between every pair of their
+long-lived keys and of keys made for this circuit. BLAKE2b turns it, with both names and the fresh
+public keys, into an AES-256-GCM key for each direction. Nonces count the frames, so a frame that is
+changed, repeated, reordered or left out does not open.
+
+Nodes without long-lived keys have the fresh ones alone. That hides their traffic from a relay that
+listens, not from one that poses as each end to the other.
+"""
+
+import secrets
+from collections.abc import Sequence
+from hashlib import blake2b
+from itertools import count
+from typing import Final, NamedTuple
+
+import msgspec
+from Crypto.Cipher import AES
+
+from p2pgan.daemon.network.circuits.envelopes import Open
+from p2pgan.errors import RemoteProtocolError
+from p2pgan.mixing.secure_keys import KeyPair
+from p2pgan.node.sending import Frames
+
+KEY_BYTES: Final = 32
+NONCE_BYTES: Final = 12
+TAG_BYTES: Final = 16
+
+
+class Identities(NamedTuple):
+    """The long-lived keys of a circuit's ends."""
+
+    own: KeyPair
+    theirs: bytes
+
+
+class Seal:
+    """The keys of one end, and how many frames each has served."""
+
+    def __init__(self, sending: bytes, receiving: bytes) -> None:
+        self._sending, self._receiving = sending, receiving
+        self._sent, self._received = count(), count()
+
+    def wrap(self, frames: Sequence[bytes | memoryview]) -> Frames:
+        """A message as the relay sees it."""
+        wrapped: Frames = []
+        for frame in frames:
+            nonce = _nonce(next(self._sent), len(frames))
+            cipher = AES.new(self._sending, AES.MODE_GCM, nonce=nonce)
+            wrapped.append(b"".join(cipher.encrypt_and_digest(frame)))
+        return wrapped
+
+    def unwrap(self, frames: Sequence[bytes | memoryview]) -> Frames:
+        """A message as it was sent.
+
+        Raises:
+            RemoteProtocolError: if it is not the other end's next one.
+        """
+        opened: Frames = []
+        for frame in frames:
+            nonce = _nonce(next(self._received), len(frames))
+            cipher = AES.new(self._receiving, AES.MODE_GCM, nonce=nonce)
+            try:
+                opened.append(cipher.decrypt_and_verify(frame[:-TAG_BYTES], frame[-TAG_BYTES:]))
+            except ValueError:
+                raise RemoteProtocolError(
+                    expected="a sealed frame", got="other bytes", at="relayed circuit"
+                ) from None
+        return opened
+
+
+def fresh_pair() -> KeyPair:
+    """Keys for one circuit."""
+    return KeyPair(secrets.token_bytes(KEY_BYTES))
+
+
+def agree(call: Open, fresh: KeyPair, theirs: bytes, identities: Identities | None) -> Seal:
+    """The seal of one end.
+
+    Args:
+        call: what has opened the circuit.
+        fresh: our keys for it.
+        theirs: the other end's public key for it.
+        identities: `None`: nodes have no keys.
+    Raises:
+        RemoteProtocolError: if a key is none.
+    """
+    is_caller = call.public == fresh.public
+    shared = [fresh.agree(theirs)]
+    if identities is not None:
+        mixed = [fresh.agree(identities.theirs), identities.own.agree(theirs)]
+        shared += [*(mixed if is_caller else mixed[::-1]), identities.own.agree(identities.theirs)]
+    transcript = msgspec.msgpack.encode([call, theirs if is_caller else fresh.public, shared])
+    keys = blake2b(transcript, digest_size=2 * KEY_BYTES, person=b"p2pgan circuit").digest()
+    forth, back = keys[:KEY_BYTES], keys[KEY_BYTES:]
+    return Seal(forth, back) if is_caller else Seal(back, forth)
+
+
+def _nonce(number: int, frames: int) -> bytes:
+    """Holds the length of the message as well, so that no frame can be cut off it."""
+    return number.to_bytes(NONCE_BYTES - 1) + bytes([frames])

@@ -1,0 +1,357 @@
+"""Circuits on trunks: ours, those that end here, and those that we relay.
+
+A circuit delivers every message once and in order, or it ends, and both ends hear of that. Senders
+of vectors wait for credit from the far end, so a relay holds one window of a circuit at most; the
+limits here are for members that do not wait.
+"""
+
+import math
+import secrets
+from collections import deque
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+from typing import Final, Literal, Protocol
+
+from p2pgan.daemon.network.circuits import envelopes
+from p2pgan.daemon.network.circuits.envelopes import ID_BYTES, Accept, Close, Data, Envelope, Open
+from p2pgan.daemon.network.circuits.sealing import Identities, Seal, agree, fresh_pair
+from p2pgan.errors import RemoteProtocolError
+from p2pgan.mixing.secure_keys import KeyPair
+from p2pgan.node.saving import Keys
+from p2pgan.node.sending import Frames
+from p2pgan.protocol.frames import MAX_FRAMES
+
+OWN_BYTES: Final = 8 << 20
+"""While so much waits for a trunk, our own vectors stay in their outboxes."""
+
+TRUNK_BYTES: Final = 32 << 20
+"""May wait for one trunk; a circuit that brings more ends."""
+
+RELAYED_BYTES: Final = 128 << 20
+"""While so much waits for all trunks together, a relayed circuit that would add to it ends."""
+
+MESSAGE_BYTES: Final = 256
+"""What a message that waits is taken to cost beside its frames."""
+
+CIRCUITS_MAX: Final = 4096
+"""On one trunk: two for each worker of the largest run, and as many that are about to end."""
+
+HANDSHAKES_MAX: Final = 16
+"""Relayed calls that are taken from one trunk in a second; each costs milliseconds."""
+
+SETTLED_S: Final = 2.0
+"""Age of a trunk before calls are relayed to it: a node that has just come up is about to call its
+neighbors itself."""
+
+BEAT_S: Final = 5.0
+"""An end that has sent nothing for so long sends a heartbeat."""
+
+SILENT_S: Final = 60.0
+"""A circuit that brings nothing for so long ends. A broken trunk is noticed earlier; this is for a
+relay that passes nothing on, and leaves time for a first window on a slow link."""
+
+ACCEPT_S: Final = 10.0
+"""How long a call waits for its answer."""
+
+RETRY_S: Final = 0.01
+"""Until a trunk that was full is offered more; a ROUTER does not tell which caller has room."""
+
+Code = Literal["closed", "unreachable", "no_relay", "full", "unknown_key", "tampered", "silent"]
+"""Why a circuit ends. On the wire it is plain text: a newer peer may have more reasons."""
+
+
+@dataclass(eq=False, slots=True)
+class Trunk:
+    """A connection to a member that carries circuits."""
+
+    peer: str
+    write: Callable[[Frames], bool]
+    """Whether the connection took a message."""
+    since_s: float
+    legs: dict[bytes, "End | Hop"] = field(default_factory=dict)
+    queue: deque[Frames] = field(default_factory=deque)
+    queued_bytes: int = 0
+    handshakes: deque[float] = field(default_factory=lambda: deque(maxlen=HANDSHAKES_MAX))
+    """When the latest relayed calls were taken."""
+
+
+@dataclass(eq=False, slots=True, kw_only=True)
+class End:
+    """Our end of a circuit."""
+
+    trunk: Trunk
+    call: Open
+    is_caller: bool
+    heard_s: float
+    sent_s: float
+    is_open: bool = False
+    fresh: KeyPair | None = None
+    """Our keys for a relayed call, until it is accepted."""
+    seal: Seal | None = None
+    route: bytes = field(default_factory=lambda: secrets.token_bytes(16))
+    """Stands for the caller in our machine; no other caller can guess and claim it."""
+
+    @property
+    def peer(self) -> str:
+        """The node at the other end."""
+        return self.call.callee if self.is_caller else self.call.caller
+
+    @property
+    def relay(self) -> str | None:
+        """The node in between."""
+        return None if self.trunk.peer == self.peer else self.trunk.peer
+
+
+@dataclass(slots=True)
+class Hop:
+    """One direction of a circuit that we relay."""
+
+    onward: Trunk
+    heard_s: float
+
+
+class Ends(Protocol):
+    """Told of the circuits that begin or end at this node."""
+
+    def opened(self, end: End) -> None:
+        """Messages may be sent from now on."""
+
+    def arrived(self, end: End, frames: Frames) -> None:
+        """The other end has sent a message."""
+
+    def closed(self, end: End, code: str) -> None:
+        """A circuit has ended, or a call was refused."""
+
+
+class Switch:
+    """All trunks of a node, and their circuits.
+
+    Args:
+        node: our id.
+        keys: `None`: nodes have none.
+        relays: how many circuits of others we carry at most.
+        ends: told of our own.
+        clock: monotonic seconds.
+    """
+
+    def __init__(
+        self, node: str, keys: Keys | None, relays: int, ends: Ends, clock: Callable[[], float]
+    ) -> None:
+        self._node, self._relays, self._ends, self._clock = node, relays, ends, clock
+        self._keys = keys
+        self._own = None if keys is None else KeyPair(keys.secret)
+        self.trunks: dict[str, list[Trunk]] = {}
+        """By peer: our connection there, the peer's here, or both."""
+        self._full: dict[Trunk, None] = {}
+        self.relayed = 0
+        """Circuits of others that we carry now."""
+        self.relayed_bytes = 0
+        """Of all that we have passed on."""
+
+    def add(self, peer: str, write: Callable[[Frames], bool]) -> Trunk:
+        """A connection carries circuits from now on."""
+        trunk = Trunk(peer, write, self._clock())
+        self.trunks.setdefault(peer, []).append(trunk)
+        return trunk
+
+    def remove(self, trunk: Trunk) -> None:
+        """A connection carries none any more."""
+        self.trunks[trunk.peer].remove(trunk)
+        if not self.trunks[trunk.peer]:
+            del self.trunks[trunk.peer]
+        for circuit in list(trunk.legs):
+            self._drop(trunk, circuit, "unreachable")
+        self._full.pop(trunk, None)
+
+    # -- our own circuits --------------------------------------------------------------------------
+
+    def open(self, peer: str, trunk: Trunk) -> End:
+        """Calls a peer over a trunk that leads to it, or to a relay."""
+        fresh, now = None if trunk.peer == peer else fresh_pair(), self._clock()
+        call = Open(secrets.token_bytes(ID_BYTES), self._node, peer, fresh.public if fresh else b"")
+        end = End(trunk=trunk, call=call, is_caller=True, heard_s=now, sent_s=now, fresh=fresh)
+        trunk.legs[call.circuit] = end
+        self._say(trunk, call)
+        return end
+
+    def send(self, end: End, frames: Frames) -> None:
+        """Sends a message over an open circuit, which ends if its trunk is full."""
+        end.sent_s = self._clock()
+        frames = frames if end.seal is None else end.seal.wrap(frames)
+        if not self.put(end.trunk, [envelopes.encode(Data(end.call.circuit)), *frames]):
+            self.close(end, "full")
+
+    def close(self, end: End, code: Code = "closed") -> None:
+        """Ends a circuit, behind all that was sent over it."""
+        self._close(end.trunk, end.call.circuit, code)
+
+    def rekey(self, peers: Collection[str]) -> None:
+        """Ends the circuits of peers whose keys have changed."""
+        for _, _, leg in self._legs():
+            if isinstance(leg, End) and leg.peer in peers:
+                self.close(leg, "unknown_key")
+
+    # -- what comes --------------------------------------------------------------------------------
+
+    def hear(self, trunk: Trunk, frames: Frames) -> None:
+        """Takes a message that begins with an envelope.
+
+        Raises:
+            RemoteProtocolError: if the peer at the trunk's other end should not have sent it.
+        """
+        envelope, carried = envelopes.decode(frames[0]), frames[1:]
+        if isinstance(envelope, Data) != bool(carried) or len(carried) > MAX_FRAMES:
+            raise RemoteProtocolError(
+                expected="a message with data alone", got=f"{len(carried)} frames", at="circuit"
+            )
+        leg = trunk.legs.get(envelope.circuit)
+        if isinstance(envelope, Close):
+            self._drop(trunk, envelope.circuit, envelope.code)
+        elif isinstance(envelope, Open):
+            if refusal := self._called(trunk, envelope):
+                self._close(trunk, envelope.circuit, refusal)
+        elif leg is None:
+            self._close(trunk, envelope.circuit, "closed")
+        elif isinstance(leg, Hop):
+            self._pass_on(trunk, envelope.circuit, leg, frames)
+        else:
+            self._take(leg, envelope, carried)
+
+    def _called(self, trunk: Trunk, call: Open) -> Code | None:
+        """Accepts a call, or passes it on; else why not."""
+        now = self._clock()
+        if call.circuit in trunk.legs or len(trunk.legs) >= CIRCUITS_MAX:
+            return "full"
+        if call.callee != self._node:
+            return self._relay(trunk, call)
+        end = End(trunk=trunk, call=call, is_caller=False, heard_s=now, sent_s=now, is_open=True)
+        answer = Accept(call.circuit)
+        if end.relay is not None:
+            if len(trunk.handshakes) == HANDSHAKES_MAX and now < trunk.handshakes[0] + 1:
+                return "full"
+            trunk.handshakes.append(now)
+            fresh = fresh_pair()
+            try:
+                end.seal = agree(call, fresh, call.public, self._identities(end.peer))
+            except RemoteProtocolError:
+                return "unknown_key"
+            answer = Accept(call.circuit, fresh.public, bytes(end.seal.wrap([b""])[0]))
+        trunk.legs[call.circuit] = end
+        self._say(trunk, answer)
+        self._ends.opened(end)
+        return None
+
+    def _take(self, end: End, envelope: Accept | Data, frames: Frames) -> None:
+        if end.is_open == isinstance(envelope, Accept):
+            self.close(end, "tampered")
+            return
+        try:
+            if isinstance(envelope, Accept) and end.fresh is not None:
+                end.seal = agree(end.call, end.fresh, envelope.public, self._identities(end.peer))
+                end.fresh, frames = None, [envelope.proof]
+            frames = frames if end.seal is None else end.seal.unwrap(frames)
+        except RemoteProtocolError:
+            self.close(end, "tampered" if end.is_open else "unknown_key")
+            return
+        end.heard_s = self._clock()
+        if not end.is_open:
+            end.is_open = True
+            self._ends.opened(end)
+        elif frames[0]:
+            self._ends.arrived(end, frames)
+
+    def _identities(self, peer: str) -> Identities | None:
+        if self._keys is None or self._own is None:
+            return None
+        theirs = self._keys.public_of(peer)
+        if theirs is None:
+            raise RemoteProtocolError(expected="a known key", got="none", at="relayed circuit")
+        return Identities(self._own, theirs)
+
+    # -- circuits of others ------------------------------------------------------------------------
+
+    def _relay(self, trunk: Trunk, call: Open) -> Code | None:
+        """A member calls in its own name alone, so no circuit passes two relays."""
+        now = self._clock()
+        settled = [to for to in self.trunks.get(call.callee, ()) if now >= to.since_s + SETTLED_S]
+        if not settled or call.caller != trunk.peer or call.caller == call.callee:
+            return "unreachable"
+        if not self._relays:
+            return "no_relay"
+        onward = settled[-1]
+        taken = [leg for leg in trunk.legs.values() if isinstance(leg, Hop)]
+        # A pair needs two, and as many again while those end: one member cannot take all places.
+        is_greedy = sum(leg.onward is onward for leg in taken) >= 4
+        if self.relayed >= self._relays or is_greedy or call.circuit in onward.legs:
+            return "full"
+        trunk.legs[call.circuit], onward.legs[call.circuit] = Hop(onward, now), Hop(trunk, now)
+        self.relayed += 1
+        self._say(onward, call)
+        return None
+
+    def _pass_on(self, trunk: Trunk, circuit: bytes, hop: Hop, frames: Frames) -> None:
+        hop.heard_s = self._clock()
+        is_full = hop.onward.queue and sum(to.queued_bytes for to in self._full) >= RELAYED_BYTES
+        if is_full or not self.put(hop.onward, frames):
+            self._close(trunk, circuit, "full")
+        else:
+            self.relayed_bytes += sum(map(len, frames))
+
+    # -- trunks ------------------------------------------------------------------------------------
+
+    def put(self, trunk: Trunk, frames: Frames, room: int = TRUNK_BYTES) -> bool:
+        """Sends a message behind all that waits; `False`: more than `room` bytes do."""
+        if not trunk.queue and trunk.write(frames):
+            return True
+        if trunk.queued_bytes >= room:
+            return False
+        trunk.queue.append(frames)
+        trunk.queued_bytes += _cost(frames)
+        self._full[trunk] = None
+        return True
+
+    def flush(self) -> float:
+        """Sends what waits; when to do so again."""
+        for trunk in list(self._full):
+            while trunk.queue and trunk.write(trunk.queue[0]):
+                trunk.queued_bytes -= _cost(trunk.queue.popleft())
+            if not trunk.queue:
+                del self._full[trunk]
+        return self._clock() + RETRY_S if self._full else math.inf
+
+    def beat(self) -> None:
+        """Sends heartbeats, and ends circuits that are silent; wanted about once a second."""
+        now = self._clock()
+        for trunk, circuit, leg in self._legs():
+            is_call = isinstance(leg, End) and not leg.is_open
+            if now >= leg.heard_s + (ACCEPT_S if is_call else SILENT_S):
+                self._close(trunk, circuit, "silent")
+            elif isinstance(leg, End) and leg.is_open and now >= leg.sent_s + BEAT_S:
+                self.send(leg, [b""])
+
+    def _legs(self) -> list[tuple[Trunk, bytes, End | Hop]]:
+        trunks = (trunk for some in self.trunks.values() for trunk in some)
+        return [(trunk, circuit, leg) for trunk in trunks for circuit, leg in trunk.legs.items()]
+
+    def _say(self, trunk: Trunk, envelope: Envelope) -> None:
+        """There is room for it beyond that for data, so that a circuit that overflows is told."""
+        self.put(trunk, [envelopes.encode(envelope)], TRUNK_BYTES + OWN_BYTES)
+
+    def _close(self, trunk: Trunk, circuit: bytes, code: Code) -> None:
+        self._say(trunk, Close(circuit, code))
+        self._drop(trunk, circuit, code)
+
+    def _drop(self, trunk: Trunk, circuit: bytes, code: str) -> None:
+        """A circuit has ended on this trunk: tells its other side."""
+        leg = trunk.legs.pop(circuit, None)
+        if isinstance(leg, Hop):
+            del leg.onward.legs[circuit]
+            self.relayed -= 1
+            self._say(leg.onward, Close(circuit, code))
+        elif leg is not None:
+            self._ends.closed(leg, code)
+            leg.is_open = False
+
+
+def _cost(frames: Frames) -> int:
+    return MESSAGE_BYTES + sum(map(len, frames))

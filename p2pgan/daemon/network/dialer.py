@@ -1,0 +1,341 @@
+"""The connections that a node opens: one DEALER to each peer, called until it answers.
+
+ZeroMQ itself calls a single numeric address again and again. A peer with a host name, or with more
+than one address, is called from here: each number in turn, and the name is looked up at every pass.
+"""
+
+import math
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import zmq
+from zmq.utils.monitor import recv_monitor_message
+
+from p2pgan.daemon.network.intake import Intake
+from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.names import Resolver, name_in
+from p2pgan.daemon.network.sockets import (
+    LINGER_MS,
+    REBUFFS,
+    Connection,
+    Context,
+    Heard,
+    Keys,
+    call,
+    descriptor,
+    has_message,
+    has_room,
+    messages,
+    too_few,
+)
+from p2pgan.errors import TransportError
+from p2pgan.node.sending import RECONNECT_MAX_MS, RECONNECT_MS, Frames, Outbox
+from p2pgan.protocol import events as ev
+
+AGAIN_S: Final = 1.0
+"""Until a peer is called again that did not want us; the key that it lacks may have come."""
+
+REBUFFS_BORNE: Final = 3
+"""One after the other, before people are told."""
+
+
+@dataclass(slots=True)
+class PeerSocket:
+    """Our own connection to a neighbor."""
+
+    name: str
+    connection: Connection
+    fd: int
+    monitor_fd: int
+    outbox: Outbox = field(default_factory=Outbox)
+    unsent: Frames | None = None
+    """Frames that the socket did not take; they go first."""
+    is_watched: bool = False
+    """Whether the poller tells when the socket takes more."""
+    stream_fd: int | None = None
+    """Of the TCP connection, while there is one."""
+
+    def forget(self) -> None:
+        """Empties the queue: the connection that it was meant for is gone."""
+        self.outbox, self.unsent = Outbox(), None
+
+    def flush(self, now: float) -> None:
+        """Sends until nothing waits, there is no credit, or the socket takes no more."""
+        while (frames := self.unsent or self.outbox.next(now)) is not None:
+            self.unsent = None if self.write(frames) else frames
+            if self.unsent is not None:
+                return
+
+    def write(self, frames: Frames) -> bool:
+        """Whether the socket took a message."""
+        try:
+            self.connection.dealer.send_multipart(frames, zmq.NOBLOCK)
+        except zmq.Again:
+            return False
+        return True
+
+    @property
+    def has_more(self) -> bool:
+        """Whether something waits, for the socket or for credit."""
+        return self.unsent is not None or self.outbox.has_items
+
+
+@dataclass(slots=True)
+class Target:
+    """A peer that we are to call, whether or not there is a connection."""
+
+    addresses: tuple[str, ...]
+    """Where it may listen, the likeliest first."""
+    untried: list[str] = field(default_factory=list)
+    """Numeric addresses that are left of this pass."""
+    pause_s: float = RECONNECT_MS / 1000
+    """After this pass; it doubles."""
+    rebuffs: int = 0
+    """How often it did not want us, one time after the other."""
+    problem: str = ""
+    """Why there is no connection, if more is known than that nothing answers."""
+    is_resting: bool = False
+    """Whether it is reached in another way, and not called."""
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether ZeroMQ can be left to call again."""
+        return len(self.addresses) == 1 and name_in(self.addresses[0]) is None
+
+
+class Dialer:
+    """Keeps a connection to each peer, or tries to.
+
+    Args:
+        context: of the node's sockets.
+        poller: is given the descriptors of all connections.
+        intake: is told of all connections.
+        keys: `None`: nothing is encrypted.
+        clock: monotonic seconds.
+        say: takes lines for people.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        poller: zmq.Poller,
+        intake: Intake,
+        keys: Keyring | None,
+        clock: Callable[[], float],
+        say: Callable[[str], None],
+    ) -> None:
+        self._context, self._poller, self._intake = context, poller, intake
+        self._keys, self._clock, self._say = keys, clock, say
+        self._resolver = Resolver()
+        self.targets: dict[str, Target] = {}
+        self.sockets: dict[str, PeerSocket] = {}
+        self._names: dict[int, str] = {}
+        """Whose connection, or monitor of it, a file descriptor belongs to."""
+        self._touched: dict[str, None] = {}
+        """Peers whose connections were used since they were last looked at."""
+        self._again: dict[str, float] = {}
+        """When peers without a socket are called again."""
+        self._is_short = False
+        """Whether the owner was told that descriptors do not suffice."""
+
+    def dial(self, peer: str, addresses: Iterable[str]) -> None:
+        """Calls a peer that was not called so far.
+
+        Raises:
+            TransportError: if ZeroMQ does not take the address.
+        """
+        self.targets[peer] = Target(tuple(dict.fromkeys(addresses)))
+        self._call(peer)
+
+    def hang_up(self, peer: str) -> None:
+        """Closes our connection to a peer; what the socket took still leaves."""
+        if self.targets.pop(peer, None) is not None:
+            self._let_go(peer, LINGER_MS)
+            self._resolver.keep(one for to in self.targets.values() for one in to.addresses)
+
+    def rest(self, peer: str) -> None:
+        """Calls a peer no more until `hurry`."""
+        self.targets[peer].is_resting = True
+        self._let_go(peer)
+
+    def hurry(self, peer: str) -> None:
+        """Calls a peer without the pause that failed calls have earned it."""
+        target, there = self.targets[peer], self.sockets.get(peer)
+        target.is_resting, target.pause_s = False, RECONNECT_MS / 1000
+        if there is None or there.stream_fd is None:
+            self._call_later(peer, 0.0)
+
+    def rekey(self, peers: Collection[str]) -> Iterator[ev.LinkDown]:
+        """Calls anew those whose keys have changed."""
+        for peer in sorted(self.targets.keys() & peers):
+            was_called = peer in self.sockets
+            if not self.targets[peer].is_resting:
+                self._call_later(peer, 0.0)
+            if was_called:
+                yield ev.LinkDown(peer=peer)
+
+    def problem(self, peer: str) -> str:
+        """Why no connection of ours leads to a peer, for people."""
+        target = self.targets[peer]
+        return f"{target.addresses[0]}: {target.problem or 'no answer'}"
+
+    def close(self, linger_ms: int) -> None:
+        """Closes all connections."""
+        for peer in self.sockets.values():
+            peer.connection.close(linger_ms)
+
+    # -- a turn of the loop ------------------------------------------------------------------------
+
+    def attend(self) -> float:
+        """Calls those whose time has come, and sends what waits; when to do so again."""
+        now = self._clock()
+        for name in [name for name, at_s in self._again.items() if at_s <= now]:
+            del self._again[name]
+            try:
+                self._call(name)
+            except TransportError:  # no descriptors left
+                self._again[name] = now + AGAIN_S
+        due_s = min(self._again.values(), default=math.inf)
+        for peer in self.sockets.values():
+            if peer.is_watched or peer.has_more:
+                self.flush(peer)
+                if peer.unsent is None and peer.outbox.resumes_s is not None:
+                    due_s = min(due_s, peer.outbox.resumes_s)
+        return due_s
+
+    def flush(self, peer: PeerSocket) -> None:
+        """Sends what waits; where the socket does not take all of it, it says when it does."""
+        if peer.has_more:
+            peer.flush(self._clock())
+            self._touched[peer.name] = None
+        is_refused = peer.unsent is not None
+        if is_refused != peer.is_watched:
+            peer.is_watched = is_refused
+            if peer.is_watched:
+                self._poller.register(peer.connection.dealer, zmq.POLLOUT)
+            else:
+                self._poller.unregister(peer.connection.dealer)
+
+    def write(self, name: str, frames: Frames) -> bool:
+        """Whether the connection to a peer took a message, which passes its outbox."""
+        self._touched[name] = None
+        return name in self.sockets and self.sockets[name].write(frames)
+
+    def half_heard(self) -> list[str]:
+        """Peers whose answers are there, though nothing tells of it any more.
+
+        Connections are watched by their file descriptors, which costs nothing for each, where to
+        ask every socket takes as long as to read a message. ZeroMQ signals there only once: what it
+        notices while it sends, or what was left unread, is not signalled again (zmq_getsockopt,
+        ZMQ_FD).
+        """
+        touched, self._touched = self._touched, {}
+        there = (self.sockets[name] for name in touched if name in self.sockets)
+        return [peer.name for peer in there if has_message(peer.connection.dealer)]
+
+    def signalled(self, ready: Mapping[Any, int]) -> list[str]:
+        """Peers that a poll has found to have news."""
+        return [self._names[source] for source in ready if source in self._names]
+
+    def answers(self, name: str) -> list[Heard]:
+        """What has come back from a peer."""
+        if name not in self.sockets:
+            return []
+        self._touched[name] = None  # there may be more than are read at once
+        found = list(messages(self.sockets[name].connection.dealer))
+        for heard in found:
+            self._intake.read(heard.descriptor, heard.size)
+        return found
+
+    def changes(self, name: str, ready: Mapping[Any, int]) -> list[ev.LinkUp | ev.LinkDown]:
+        """Whether the connection to a peer has come or gone."""
+        peer, found = self.sockets.get(name), list[ev.LinkUp | ev.LinkDown]()
+        if peer is None or peer.monitor_fd not in ready:
+            return found
+        target = self.targets[name]
+        while name in self.sockets and has_message(peer.connection.monitor):
+            told = recv_monitor_message(peer.connection.monitor)
+            event = told["event"]
+            if event == zmq.EVENT_CONNECTED:
+                peer.stream_fd = told["value"]
+                self._intake.opened(told["value"], name)
+            elif event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
+                target = self.targets[name] = Target(target.addresses)
+                found.append(ev.LinkUp(peer=name))
+            elif event == zmq.EVENT_DISCONNECTED:
+                peer.stream_fd = None
+                self._intake.closed(told["value"])
+                found.append(ev.LinkDown(peer=name))
+            elif event == zmq.EVENT_CONNECT_RETRIED:
+                self._call_next(name)
+            elif event != zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL or self._keys is not None:
+                self._rebuffed(name, REBUFFS[event])
+        return found
+
+    # -- calls -------------------------------------------------------------------------------------
+
+    def _call(self, peer: str) -> None:
+        """Connects to a peer that has no socket, if that can be."""
+        target, keys = self.targets[peer], None
+        if self._keys is not None:
+            theirs = self._keys.key_of(peer)
+            if theirs is None:
+                target.problem = "its public key is missing here"
+                place = self._keys.folder / f"{peer}.key"
+                self._say(f"warning: `{peer}` is not called before its public key is at {place}")
+                return
+            keys = Keys(self._keys.own, theirs)
+        if not has_room(len(self.sockets) + 1, len(self.targets)):
+            target.problem = "this process may open no more sockets"
+            if not self._is_short:
+                self._is_short = True
+                self._say(too_few(len(self.sockets)))
+            return
+        if not target.untried:
+            found = [self._resolver.find(address) for address in target.addresses]
+            target.untried = [address for one in found for address in one.addresses]
+            target.problem = target.problem if target.rebuffs else found[0].problem
+        if not target.untried:
+            self._call_next(peer)
+            return
+        address = target.untried.pop(0)
+        connection = call(self._context, peer, address, keys, tells_retries=not target.is_plain)
+        self._touched[peer] = None
+        fds = descriptor(connection.dealer), descriptor(connection.monitor)
+        for fd in fds:
+            self._poller.register(fd, zmq.POLLIN)
+            self._names[fd] = peer
+        self.sockets[peer] = PeerSocket(peer, connection, *fds)
+
+    def _call_next(self, peer: str) -> None:
+        """An address has failed: the next one at once, the next pass after a pause."""
+        target = self.targets[peer]
+        self._call_later(peer, 0.0 if target.untried else target.pause_s)
+        if not target.untried:
+            target.pause_s = min(2 * target.pause_s, RECONNECT_MAX_MS / 1000)
+
+    def _rebuffed(self, peer: str, why: str) -> None:
+        """A peer does not want us: calls it again after a while, as ZeroMQ would not, or would all
+        the time."""
+        target = self.targets[peer]
+        target.rebuffs, target.problem = target.rebuffs + 1, why
+        if target.rebuffs == REBUFFS_BORNE:  # it may just have been busy
+            self._say(f"warning: no connection to `{peer}`: {why}")
+        self._call_later(peer, AGAIN_S)
+
+    def _call_later(self, peer: str, pause_s: float) -> None:
+        self._let_go(peer)
+        self._again[peer] = self._clock() + pause_s
+
+    def _let_go(self, peer: str, linger_ms: int = 0) -> None:
+        self._again.pop(peer, None)
+        gone = self.sockets.pop(peer, None)
+        if gone is None:
+            return
+        for source in (gone.fd, gone.monitor_fd):
+            self._poller.unregister(source)
+            del self._names[source]
+        if gone.is_watched:
+            self._poller.unregister(gone.connection.dealer)
+        gone.connection.close(linger_ms)

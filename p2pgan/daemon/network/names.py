@@ -1,0 +1,133 @@
+"""Host names become numeric addresses, outside ZeroMQ and outside a node's loop.
+
+libzmq looks names up in its only I/O thread, where a silent name server stops every connection. So
+it is given numbers alone. The system's lookup cannot be interrupted: each runs in a thread that
+nothing waits for longer than a deadline.
+"""
+
+import ipaddress
+import socket
+import threading
+import time
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from p2pgan.overlay.addresses import host_of, with_host
+
+LOOKUP_S: Final = 5.0
+"""After this a name server counts as silent. An answer that comes later is still taken."""
+
+LOOKUPS_MAX: Final = 256
+"""Lookups under way at once; each holds a thread."""
+
+SILENT: Final = "no name server answers"
+
+
+class Found(NamedTuple):
+    """What an address stands for."""
+
+    addresses: tuple[str, ...] = ()
+    """Numeric, IPv4 first."""
+    problem: str = ""
+    """Why the latest lookup gave none."""
+
+
+class Lookup(threading.Thread):
+    """One question for a host's numbers, which begins at once."""
+
+    def __init__(self, host: str) -> None:
+        super().__init__(name="lookup", daemon=True)
+        self.host, self.begun_s = host, time.monotonic()
+        self.numbers: list[str] = []
+        self.problem = SILENT
+        self.start()
+
+    def run(self) -> None:
+        try:
+            found = socket.getaddrinfo(self.host, None)
+        except (OSError, UnicodeError) as error:
+            if not isinstance(error, OSError) or error.errno != socket.EAI_AGAIN:
+                self.problem = "the name is not known"
+            return
+        numbers = dict.fromkeys(str(info[4][0]) for info in found)
+        self.numbers, self.problem = sorted(numbers, key=lambda number: ":" in number), ""
+
+
+class Resolver:
+    """Answers at once with what is known of a name, and looks it up again meanwhile.
+
+    A lookup that fails leaves the last answer in place: a peer that has not moved is reached
+    without a name server.
+    """
+
+    def __init__(self) -> None:
+        self._lookups: dict[str, Lookup] = {}
+        self._numbers: dict[str, list[str]] = {}
+        self._problems: dict[str, str] = {}
+
+    def find(self, address: str) -> Found:
+        """What an address stands for, as far as is known now."""
+        host = name_in(address)
+        if host is None:
+            return Found((address,))
+        self._collect()
+        if host not in self._lookups and len(self._lookups) < LOOKUPS_MAX:
+            self._lookups[host] = Lookup(host)
+        return _found(address, self._numbers.get(host, ()), self._problems.get(host, ""))
+
+    def keep(self, addresses: Iterable[str]) -> None:
+        """Forgets the names of all other addresses."""
+        if self._problems:
+            for host in self._problems.keys() - map(host_of, addresses):
+                del self._problems[host]
+                self._numbers.pop(host, None)
+
+    def _collect(self) -> None:
+        for host, lookup in list(self._lookups.items()):
+            if not lookup.is_alive():
+                del self._lookups[host]
+                self._problems[host] = lookup.problem
+                self._numbers[host] = lookup.numbers or self._numbers.get(host, [])
+            elif time.monotonic() >= lookup.begun_s + LOOKUP_S:
+                self._problems[host] = SILENT
+
+
+def look_up(address: str, timeout_s: float | None = None) -> Found:
+    """What an address stands for; waits for the answer, by default `LOOKUP_S` at most."""
+    host = name_in(address)
+    if host is None:
+        return Found((address,))
+    lookup = Lookup(host)
+    lookup.join(LOOKUP_S if timeout_s is None else timeout_s)
+    if lookup.is_alive():
+        return Found(problem=SILENT)
+    return _found(address, lookup.numbers, lookup.problem)
+
+
+def name_in(address: str) -> str | None:
+    """The host of an address, if it is a name."""
+    host = host_of(address)
+    return host if host not in (None, "*") and _number_in(address) is None else None
+
+
+def is_loopback(address: str) -> bool:
+    """Whether a numeric address leads to this machine alone."""
+    number = _number_in(address)
+    return host_of(address) is None if number is None else number.is_loopback
+
+
+def is_wildcard(address: str) -> bool:
+    """Whether an address stands for all interfaces, so that no other machine can call it."""
+    number = _number_in(address)
+    return host_of(address) == "*" if number is None else number.is_unspecified
+
+
+def _number_in(address: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    try:
+        return ipaddress.ip_address(host_of(address) or "")
+    except ValueError:
+        return None
+
+
+def _found(address: str, numbers: Iterable[str], problem: str) -> Found:
+    return Found(tuple(with_host(address, number) for number in numbers), problem)
