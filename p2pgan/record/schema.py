@@ -16,7 +16,7 @@ import msgspec
 from p2pgan.types import Net
 
 SCHEMA = "1.0"
-"""Major and minor version of the log. A new field or kind raises the minor one."""
+"""Version of the log. Readers pass over fields and kinds that they do not know."""
 
 
 class Envelope(msgspec.Struct, frozen=True, kw_only=True):

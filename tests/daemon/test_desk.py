@@ -116,3 +116,14 @@ def test_a_socket_that_says_nothing_is_no_answer() -> None:
         with pytest.raises(TransportError, match=r"within 0\.05 s"):
             ask(address, b"?", 0.05)
     local_socket.remove(address)
+
+
+def test_an_answer_may_be_longer_than_a_socket_takes_at_once(open_desk):
+    answers, long = [], bytes(range(256)) * 8000
+    thread = threading.Thread(target=lambda: answers.append(ask(open_desk.address, b"?", 60.0)))
+    thread.start()
+    whole(open_desk)
+    open_desk.answer(long)
+    while thread.is_alive():
+        assert open_desk.look() is None
+    assert answers == [long]

@@ -4,6 +4,7 @@ import http.client
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
@@ -13,6 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from p2pgan.daemon.health import LOOP_SILENCE_S
 from p2pgan.daemon.http import READERS_MAX, REQUEST_S, HealthServer
+from p2pgan.daemon.reach import Gap
 from p2pgan.errors import TransportError
 from tests.daemon.test_health import health_of
 
@@ -178,3 +180,11 @@ def answered(server: HealthServer) -> tuple[int, str] | None:
 def test_a_port_in_use_is_one_line(server: HealthServer) -> None:
     with pytest.raises(TransportError, match="in use"):
         HealthServer(server.url.removeprefix("http://"))
+
+
+@pytest.mark.parametrize(("is_one_way", "status"), [(True, 503), (False, 200)])
+def test_a_missing_way_is_named(server, is_one_way, status):
+    server.tell(replace(health_of(), gaps=(Gap(is_one_way=is_one_way, text="peer `b`"),)))
+    found, text = get(server, "/readyz")
+    assert (found, text.splitlines()[1:]) == (status, ["peer `b`"])
+    assert get(server, "/healthz") == (200, "ok\n")

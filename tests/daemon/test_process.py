@@ -569,3 +569,40 @@ def test_every_start_has_a_secret_of_its_own() -> None:
     assert private.secret is None
     assert None not in (first, second)
     assert first != second
+
+
+def addressed(tmp_path, **addresses):
+    """A gossip pair whose sockets lie in a folder."""
+    changes = {"algorithm": "gossip", "daemon": DaemonConfig(wait_s=0.0, drain_s=0.0)}
+    places = {"0": "ipc://zero", "1": "ipc://one", **addresses}
+    overlay = experiment_of(tmp_path).overlay.with_addresses(places)
+    overlay_files.write(overlay, tmp_path / "given.json")
+    return experiment_of(tmp_path, overlay=str(tmp_path / "given.json"), **changes)
+
+
+def test_a_node_that_never_met_a_neighbor_says_so_however_often_it_starts(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for resume in (False, True):
+        said = []
+        plan = plan_of(addressed(tmp_path), tmp_path, resume=resume)
+        assert process.run_node(plan, said.append) == process.EXIT_ALONE
+        assert "no neighbor was ever there" in said[-1]
+
+
+@pytest.mark.parametrize(
+    ("address", "told"),
+    [("ipc://inner", ""), ("ipc://new", "ipc://new"), ("tcp://0.0.0.0:5550", "")],
+)
+def test_only_an_address_that_has_changed_is_announced(tmp_path, monkeypatch, address, told):
+    monkeypatch.chdir(tmp_path)
+    experiment = addressed(tmp_path)
+    process.run_node(plan_of(experiment, tmp_path, address="ipc://inner"), lambda line: None)
+    plan = plan_of(experiment, tmp_path, address=address, resume=True)
+    assert process._company(plan, experiment, experiment.overlay).address == told
+
+
+def test_an_address_that_was_changed_in_the_overlay_file_counts(tmp_path):
+    process.share_directory(addressed(tmp_path), tmp_path / "run", "r", "0")
+    moved = addressed(tmp_path, **{"1": "ipc://moved"})
+    directory = process.share_directory(moved, tmp_path / "run", "r", "0")
+    assert overlay_files.read(directory.overlay_json).address("1") == "ipc://moved"
