@@ -105,7 +105,7 @@ def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption
 
     answers = _ask_all(_controls(run, control), PeersRequest())
     vectors = ("sent", "received", "mixed", "judged", "dropped")
-    columns = ("node", "peer", "state", *vectors, "faults", "keys", "link")
+    columns = ["node", "peer", "state", *vectors, "faults", "keys"]
     rows: list[dict[str, Any]] = []
     for answer in answers:
         found = answer.get("peers", [])
@@ -113,6 +113,10 @@ def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption
         rows += shown or [answer]
         for row in found:
             _tell_faults(f"node `{answer['node']}`, peer `{row['peer']}`", row)
+    if any(row.get("link") not in (None, "direct") for row in rows):
+        columns.append("link")
+        if not any(row.get("judged") for row in rows):  # 80 columns have no room for both
+            columns.remove("judged")
     _print(answers, columns, as_json=json, rows=rows)
 
 
