@@ -24,7 +24,7 @@ from p2pgan.gan.blocks import Batch, Block, DiscriminatorStep, Feed, Game, Judge
 from p2pgan.gan.checkpoint import Memory, Sampler, to_bytes, to_tensor
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
-from p2pgan.gan.machine import Machine, blocks, products_in, threads_of_calls
+from p2pgan.gan.machine import Machine, blocks, keep_freed_memory, products_in, threads_of_calls
 from p2pgan.gan.models import Model
 from p2pgan.gan.players import Adam, Clock, Player
 from p2pgan.gan.stores import Stores
@@ -194,6 +194,7 @@ class Cohort:
         parts = Parts.of(model, config, rows)
         self.vectors, self.exchanged, self.judged, self.corrections, self.anchors = parts
         self._threads = threads_of_calls(model, inputs.batch, machine)
+        keep_freed_memory(model)
         self._precision = machine.precision
         self._inputs = inputs
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)

@@ -206,13 +206,22 @@ def _per_node(
     """
     n = len(images[0])
     if not _is_grouped(images[0].device):
-        rows = [product(*(t[node] for t in (*images, *weights)), groups=1) for node in range(n)]
-        return rows[0].unsqueeze(0) if n == 1 else torch.stack(rows)
+        tensors = (*images, *weights)
+        rows = [product(*(_channels_last(t[node]) for t in tensors), groups=1) for node in range(n)]
+        if n == 1:
+            return rows[0].unsqueeze(0)
+        return torch.stack([row.movedim(1, -1) for row in rows]).movedim(-1, 2)
     channels = [image.transpose(0, 1).flatten(1, 2) for image in images]
     y = product(*channels, *(weight.flatten(0, 1) for weight in weights), groups=n)
     if to_weight:
         return y.reshape(weights[0].shape)
     return y.reshape(len(y), n, -1, *y.shape[2:]).transpose(0, 1)
+
+
+def _channels_last(tensor: Tensor) -> Tensor:
+    """The layout that oneDNN computes in; it copies images of any other there and back, each time.
+    Elementwise layers keep it, so a network converts once."""
+    return tensor.to(memory_format=torch.channels_last) if tensor.dim() == 4 else tensor
 
 
 def _is_grouped(device: torch.device) -> bool:

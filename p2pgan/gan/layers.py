@@ -40,6 +40,7 @@ class Slot:
     role: Role
     fan_in: int = 0
     fan_out: int = 0
+    starts_at_zero: bool = field(default=False, repr=False)
 
     @property
     def size(self) -> int:
@@ -226,9 +227,10 @@ class BatchNorm(Layer):
         def pullback(
             gradient: Tensor, *, inputs: bool, parameters: bool
         ) -> tuple[Tensor | None, Sequence[Tensor]]:
+            channels = _nodes_to_channels(x)
             gradient_x, *gradients = torch.ops.aten.native_batch_norm_backward(
-                _nodes_to_channels(gradient).contiguous(),
-                _nodes_to_channels(x),
+                _laid_out_as(channels, _nodes_to_channels(gradient)),
+                channels,
                 scale_NC.flatten(),
                 mean_NC.flatten(),
                 var_NC.flatten(),
@@ -286,7 +288,7 @@ class Reshape(Layer):
         def pullback(
             gradient: Tensor, *, inputs: bool, parameters: bool
         ) -> tuple[Tensor | None, Sequence[Tensor]]:
-            return gradient.reshape(x.shape), ()
+            return _laid_out_as(x, gradient.reshape(x.shape)), ()
 
         return self.apply(tensors, x, training=True), pullback
 
@@ -367,6 +369,13 @@ class MinibatchDiscrimination(Layer):
     @property
     def couples_samples(self) -> bool:
         return True
+
+
+def _laid_out_as(model: Tensor, values: Tensor) -> Tensor:
+    """The values in the memory order of another tensor; kernels are slow on mixed orders."""
+    if model.is_contiguous():
+        return values.contiguous()
+    return values if values.stride() == model.stride() else torch.empty_like(model).copy_(values)
 
 
 def _nodes_to_channels(x: Tensor) -> Tensor:

@@ -13,7 +13,9 @@ The rules ask for sizes alone and measure nothing, so that the same run is cut i
 time.
 """
 
+import ctypes
 import itertools
+import platform
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -57,6 +59,23 @@ def products_in(precision: Precision) -> Iterator[None]:
         with EXCLUSIVE:
             for switch, value in zip(switches, _entered.pop(), strict=True):
                 switch.fp32_precision = value
+
+
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
+"""From glibc's `malloc.h`."""
+
+
+def keep_freed_memory(model: Model) -> None:
+    """Lets the process keep up to 256 MiB that it has freed, if a model has convolutions.
+
+    glibc hands their activations back to the kernel after every step, and the next step pays a
+    page fault for each 4 KiB of them.
+    """
+    has_kernels = any(len(slot.shape) == 4 for slot in model.discriminator.slots)
+    if has_kernels and platform.libc_ver()[0] == "glibc":
+        libc = ctypes.CDLL(None)
+        libc.mallopt(M_MMAP_THRESHOLD, 32 << 20)
+        libc.mallopt(M_TRIM_THRESHOLD, 256 << 20)
 
 
 BYTES_PER_PARAMETER = 12

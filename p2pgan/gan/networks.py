@@ -123,7 +123,7 @@ class Network:
 def _initial(slot: Slot, rng: np.random.Generator, init: Init) -> np.ndarray:
     if slot.role in ("scale", "running_var"):
         return np.ones(slot.shape)
-    if slot.role in ("bias", "running_mean"):
+    if slot.role in ("bias", "running_mean") or slot.starts_at_zero:
         return np.zeros(slot.shape)
     if init == "he":
         gain = math.sqrt(2 / (1 + LEAKY_SLOPE**2))
