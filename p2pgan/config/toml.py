@@ -75,7 +75,7 @@ copy of the overlay lie, how private their data are, and what virtual time makes
 CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "robust.discriminator")
 """The keys that take a user's code."""
 
-ADDED: Final = ("classes", "exchange.weighting")
+ADDED: Final = ("classes", "exchange.weighting", "train.augment")
 """Common keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""
 

@@ -153,8 +153,8 @@ class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """How each node trains between two exchanges."""
 
     loss: str = "nonsaturating"
-    """`minimax`, `nonsaturating`, `hinge`, `lsgan` or `wgan-gp`; with `--set` also your own,
-    `FILE.py:NAME`."""
+    """`minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp`, or `relativistic`, which pairs
+    images and has the penalties R1 and R2; with `--set` also your own, `FILE.py:NAME`."""
     discriminator_steps: int = 1
     """L: discriminator steps before each generator step."""
     learning_rate_g: float | None = None
@@ -166,7 +166,7 @@ class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     beta2: float = 0.999
     """Adam's decay of the second moment."""
     gradient_penalty: float = 10.0
-    """Weight of the gradient penalty of `wgan-gp`; other losses ignore it."""
+    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`."""
     init: Literal["he", "glorot"] = "he"
     """Initial weights: He et al. 2015 with the leaky-ReLU gain, or Glorot and Bengio 2010."""
     conditional: bool = False
@@ -182,6 +182,9 @@ class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     proximal: float = 0.0
     """Share of the way back to where they were after the last exchange that both networks are
     pulled in every iteration (FedProx): it keeps nodes near each other, and slows them down."""
+    augment: bool = False
+    """For small shards: the discriminator sees all images flipped, translated and shifted in
+    brightness, the more often the more it overfits (ADA). The generator's images stay plain."""
 
     def __post_init__(self) -> None:
         check_least("train.discriminator_steps", self.discriminator_steps, 1)

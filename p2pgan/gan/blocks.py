@@ -15,10 +15,12 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.latents import Latents
-from p2pgan.gan.losses import Curve, Loss
-from p2pgan.gan.players import Player
+from p2pgan.gan.losses import Curve, Loss, zero_centred_penalty
+from p2pgan.gan.players import Player, Tape
 from p2pgan.gan.privacy import Terms
+from p2pgan.gan.zero_centred import Trace, is_piecewise_linear
 from p2pgan.types import NETS, Net
 
 
@@ -109,6 +111,8 @@ class Critics:
 
     def __init__(self, game: Game, player: Player) -> None:
         self.game, self.player = game, player
+        is_centred = game.loss.penalty is zero_centred_penalty
+        self._is_traced = is_centred and is_piecewise_linear(player.network.layers)
 
     def learn(
         self, real: Batch, fake: Tensor, labels_NB: Tensor, proportions: Iterator[Tensor]
@@ -123,20 +127,29 @@ class Critics:
         """
         if real.terms is not None:
             return self._learn_privately(real, real.terms, fake, labels_NB)
-        extra, penalty_N = self._penalty(real.images, fake, proportions)
-        labels = (real.labels_NB, labels_NB)
-        if self.player.network.couples_samples:
-            passes = [self.player(images) for images in (real.images, fake)]
-            judged = [Judged(y, own) for (y, _), own in zip(passes, labels, strict=True)]
-            gradients = self._gradients(*judged)
-            tapes = [tape for _, tape in passes]
-        else:  # real and generated images in one pass
-            y, tape = self.player(torch.cat([real.images, fake], 1))
-            halves = y.tensor_split(2, 1)
-            judged = [Judged(half, own) for half, own in zip(halves, labels, strict=True)]
-            gradients, tapes = [torch.cat(self._gradients(*judged), 1)], [tape]
-        self.player.descend(list(zip(tapes, gradients, strict=True)), extra)
-        return DiscriminatorStep(judged[0], judged[1], penalty_N)
+        player = self.player
+        extra: Sequence[Tensor] | None
+        penalty_N: Tensor | None
+        passes: list[tuple[Tensor, Tape]]
+        if self._is_traced:
+            trace = Trace(player.network.layers, player.tensors, torch.cat([real.images, fake], 1))
+            extra, penalty_N = trace.penalty(self.game.penalty_weight / fake.shape[1])
+            passes = [(trace.y, trace.tape)]
+        else:
+            extra, penalty_N = self._penalty(real.images, fake, proportions)
+            both = [real.images, fake]
+            batches = both if player.network.couples_samples else [torch.cat(both, 1)]
+            passes = [player(images) for images in batches]
+        is_joint = len(passes) == 1
+        of_real, of_fake = passes[0][0].tensor_split(2, 1) if is_joint else (y for y, _ in passes)
+        if self.game.loss.is_paired:
+            of_real, of_fake = _less(of_real, of_fake), _less(of_fake, of_real)
+        judged = Judged(of_real, real.labels_NB), Judged(of_fake, labels_NB)
+        gradients = self._gradients(*judged)
+        gradients = [torch.cat(gradients, 1)] if is_joint else gradients
+        tapes = [tape for _, tape in passes]
+        player.descend(list(zip(tapes, gradients, strict=True)), extra)
+        return DiscriminatorStep(*judged, penalty_N)
 
     def _learn_privately(
         self, real: Batch, terms: Terms, fake: Tensor, labels_NB: Tensor
@@ -160,7 +173,11 @@ class Critics:
         return DiscriminatorStep(real=None, fake=judged)
 
     def feedback(
-        self, fake: Tensor, labels_NB: Tensor, asked: Curve | None = None
+        self,
+        fake: Tensor,
+        labels_NB: Tensor,
+        asked: Curve | None = None,
+        real: Tensor | None = None,
     ) -> tuple[Judged, Tensor]:
         """What the generator's loss gains with every value of its images, `(N, B, C, H, W)`.
 
@@ -171,8 +188,12 @@ class Critics:
             fake: generated images `(N, B, C, H, W)`.
             labels_NB: what they were asked to be.
             asked: another loss in the generator's place.
+            real: their partners, which a paired loss needs.
         """
         y, tape = self.player(fake)
+        if self.game.loss.is_paired:
+            assert real is not None, "a paired loss without partners"
+            y = _less(y, self.player(real)[0])
         judged = Judged(y, labels_NB)
         curve = asked or self.game.loss.fooling
         gradient = judged.gradient(curve, conditional=self.game.conditional)
@@ -209,12 +230,18 @@ class Critics:
         return [gradient.contiguous() for gradient in gradients], penalty_N.detach()
 
 
+def _less(logits: Tensor, partners: Tensor) -> Tensor:
+    """Outputs `(N, B, O)` with the first of each less that of its partner."""
+    return torch.cat([logits[..., :1] - partners[..., :1], logits[..., 1:]], -1)
+
+
 class Block:
     """Some nodes of a cohort, with their networks laid out for training."""
 
     def __init__(self, game: Game, generator: Player, discriminator: Player) -> None:
         self._game = game
         self.generator, self.critics = generator, Critics(game, discriminator)
+        self.augmenter: Augmenter | None = None
 
     @contextmanager
     def loaded(self, places: Sequence[int] | None = None) -> Iterator[None]:
@@ -226,6 +253,8 @@ class Block:
         players = (self.generator, self.critics.player)
         for player in players:
             player.load(places)
+        if self.augmenter is not None:
+            self.augmenter.places = places or range(len(self.augmenter.probability_N))
         try:
             yield
         finally:
@@ -250,18 +279,32 @@ class Block:
         images in discriminator steps as well, where nothing else of it changes. To be called in
         inference mode: gradients are taken here, and nothing is to be recorded.
         """
-        steps = range(self._game.discriminator_steps)
-        return [self._discriminator_step(feed) for _ in steps], self._generator_step(feed)
+        steps = []
+        for _ in range(self._game.discriminator_steps):
+            real = next(feed.real)
+            if self.augmenter is not None:
+                distortion = self.augmenter.draw(real.images, feed.proportions)
+                real = Batch(distortion(real.images), real.labels_NB)
+            steps.append(self._discriminator_step(feed, real))
+        return steps, self._generator_step(feed, real.images)
 
-    def _discriminator_step(self, feed: Feed) -> DiscriminatorStep:
-        batch, latents = next(feed.real), next(feed.latents)
+    def _discriminator_step(self, feed: Feed, real: Batch) -> DiscriminatorStep:
+        latents = next(feed.latents)
         generated, _ = self.generator(latents.z_NBZ)
-        return self.critics.learn(batch, generated, latents.labels_NB, feed.proportions)
+        if self.augmenter is not None:
+            generated = self.augmenter.draw(generated, feed.proportions)(generated)
+        step = self.critics.learn(real, generated, latents.labels_NB, feed.proportions)
+        if self.augmenter is not None and step.real is not None:
+            self.augmenter.adapt(step.real.logits[..., 0])
+        return step
 
-    def _generator_step(self, feed: Feed) -> Judged:
+    def _generator_step(self, feed: Feed, real: Tensor) -> Judged:
         latents = next(feed.latents)
         generated, tape = self.generator(latents.z_NBZ)
-        judged, gradient_x = self.critics.feedback(generated, latents.labels_NB)
+        distortion = self.augmenter and self.augmenter.draw(generated, feed.proportions)
+        shown = distortion(generated) if distortion else generated
+        judged, gradient_x = self.critics.feedback(shown, latents.labels_NB, real=real)
+        gradient_x = distortion.pull(gradient_x) if distortion else gradient_x
         self.generator.descend([(tape, gradient_x)])
         for player in (self.generator, self.critics.player):
             player.correct()

@@ -238,6 +238,8 @@ class Memory(msgspec.Struct, frozen=True, kw_only=True):
     """Where the sampler of real images stands."""
     store: bytes = b""
     """Generated images that some real ones are replaced by (`gan.stores`), if there is a store."""
+    augmented: float = 0.0
+    """Probability of each transformation of `train.augment`."""
 
 
 class Sampler(Protocol):

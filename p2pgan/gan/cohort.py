@@ -20,6 +20,7 @@ from torch import Tensor
 
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.asking import Asking, AskingBlock
+from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.blocks import Batch, Block, DiscriminatorStep, Feed, Game, Judged
 from p2pgan.gan.checkpoint import Memory, Sampler, to_bytes, to_tensor
 from p2pgan.gan.latents import LatentSource
@@ -217,6 +218,8 @@ class Cohort:
             nodes: make(self._game, player("G", nodes), player("D", nodes))
             for nodes in blocks(model, len(rows["G"]), machine)
         }
+        for nodes, block in self.blocks.items() if config.augment else ():
+            block.augmenter = Augmenter(len(nodes), self.judged.device)
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
         """So many iterations (at least 1) of every node: `L` discriminator steps, a generator step.
@@ -284,6 +287,7 @@ class Cohort:
             streams=tuple(map(position, inputs.latents.streams_of(node))),
             batches=inputs.samplers[node].position if inputs.samplers else "",
             store=inputs.stores.remember(node) if inputs.stores else b"",
+            augmented=float(self._augmented(node)),
         )
 
     def recall(self, node: int, memory: Memory) -> None:
@@ -309,6 +313,14 @@ class Cohort:
             inputs.samplers[node].go_to(memory.batches)
         if inputs.stores:
             inputs.stores.recall(node, memory.store)
+        self._augmented(node).fill_(memory.augmented)
+
+    def _augmented(self, node: int) -> Tensor:
+        """A view of a node's probability of augmentation."""
+        for nodes, block in self.blocks.items():
+            if node in nodes and block.augmenter is not None:
+                return block.augmenter.probability_N[node - nodes.start]
+        return torch.zeros(())
 
     def _players(self, node: int) -> list[tuple[Net, Player, int]]:
         """Both networks of a node, each with its place among those that it is trained with."""
@@ -365,6 +377,8 @@ def mean_losses(game: Game, steps: Sequence[DiscriminatorStep], judged: Sequence
     real = [step.real for step in steps if step.real is not None]
     if real:
         d_KN += _stacked(real).value(curves.real, conditional=conditional)
+    if curves.is_paired:  # both images of a pair have told its loss
+        d_KN -= _stacked(real).value(curves.real, conditional=False)
     penalties = [step.penalty_N for step in steps if step.penalty_N is not None]
     if penalties:
         d_KN += torch.stack(penalties)

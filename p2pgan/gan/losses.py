@@ -54,6 +54,22 @@ class Loss:
     fooling: Curve
     """The generator's, of its own images."""
     penalty: Callable[[Critic, Tensor, Tensor, Tensor], Tensor] | None = None
+    is_paired: bool = False
+    """Whether an image's logit counts less that of a partner of the other kind. `real` and `fake`
+    are then one loss, seen from its two images."""
+
+
+def zero_centred_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: Tensor) -> Tensor:
+    """`(R1 + R2) / 2`: mean `‖∂critic/∂x‖²` of the real and of the generated images, `(N,)`.
+
+    Source: Mescheder et al. 2018, eq. 9 and 10. `p2pgan.gan.zero_centred` is the fast way.
+    """
+    total_N = torch.zeros_like(share_NB[:, 0])
+    for images in (real, fake):
+        leaf = images.detach().requires_grad_()
+        (slope,) = torch.autograd.grad(critic(leaf).sum(), leaf, create_graph=True)
+        total_N = total_N + slope.flatten(2).square().sum(2).mean(1) / 2
+    return total_N
 
 
 def gradient_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: Tensor) -> Tensor:
@@ -129,6 +145,15 @@ LOSSES = {
             fake=Curve(torch.clone, torch.ones_like),
             fooling=_MINUS_LOGIT,
             penalty=gradient_penalty,
+        ),
+        # Pairing of Jolicoeur-Martineau 2019 with both penalties, as Huang et al. 2024 (R3GAN).
+        Loss(
+            name="relativistic",
+            real=_LOG_D,
+            fake=_LOG_1_MINUS_D,
+            fooling=_LOG_D,
+            penalty=zero_centred_penalty,
+            is_paired=True,
         ),
     )
 }

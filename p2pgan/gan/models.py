@@ -1,4 +1,4 @@
-"""The pairs of networks of the thesis, by name, with the settings each is usually trained with.
+"""The built-in pairs of networks, by name, with the settings each is usually trained with.
 
 Parameter counts that we can reproduce are tested; where a description leaves something open
 (strides, paddings, batch norm), the docstring says what we chose.
@@ -7,6 +7,8 @@ Parameter counts that we can reproduce are tested; where a description leaves so
 import itertools
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
 
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan.convolutions import Conv, Deconv
@@ -21,6 +23,7 @@ from p2pgan.gan.layers import (
     tanh,
 )
 from p2pgan.gan.networks import Network
+from p2pgan.gan.residual import Residual
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, is_own
 
@@ -315,6 +318,50 @@ def cnn_celeba() -> Model:
     )
 
 
+def _residual(name: str, channels: int, side: int, widths: tuple[int, ...]) -> Model:
+    """Residual networks without normalisation, made for the `relativistic` loss.
+
+    They keep no statistics of a node's images, which neighbors with other data would disturb.
+    After Huang et al. 2024, with strided convolutions in the place of resampling. The finest stage
+    has no block: it would cost as much as all others.
+
+    Args:
+        widths: filters of each stage, from the coarsest; each doubles the side.
+    """
+
+    def block(width: int) -> Residual:
+        inner = width // 2
+        return Residual((Conv(width, inner, 3, 1, 1), leaky_relu(), Conv(inner, width, 1)))
+
+    least, latent = side >> len(widths), 64 if side <= 32 else 128
+    features = widths[0] * least**2
+    up: list[Layer] = [Linear(latent, features), leaky_relu(), Reshape((widths[0], least, least))]
+    down: list[Layer] = [Reshape((features,)), Linear(features, 11)]
+    for coarse, fine in itertools.pairwise(widths):
+        up += [block(coarse), Deconv(coarse, fine, 4, 2, 1), leaky_relu()]
+        down = [Conv(fine, coarse, 4, 2, 1), leaky_relu(), block(coarse), *down]
+    return Model(
+        name=name,
+        latent=latent,
+        image_shape=(channels, side, side),
+        classes=10,
+        generator=Network((*up, Deconv(widths[-1], channels, 4, 2, 1), tanh())),
+        discriminator=Network((Conv(channels, widths[-1], 4, 2, 1), leaky_relu(), *down)),
+        batch_size=32 if side <= 32 else 16,
+        learning_rate=1e-3 if side <= 32 else 4e-4,
+    )
+
+
+RESIDUAL: Final = {
+    "res-28-gray": (1, 28, (64, 32)),
+    "res-32": (3, 32, (128, 64, 32)),
+    "res-64-gray": (1, 64, (192, 128, 64, 32)),
+    "res-64": (3, 64, (192, 128, 64, 32)),
+    "res-128-gray": (1, 128, (256, 192, 128, 64, 32)),
+    "res-128": (3, 128, (256, 192, 128, 64, 32)),
+}
+"""Channels, side and widths, from small to large."""
+
 MODELS: dict[str, Callable[[], Model]] = {
     "mlp-digits": mlp_digits,
     "mlp-mnist": mlp_mnist,
@@ -325,6 +372,7 @@ MODELS: dict[str, Callable[[], Model]] = {
     "cnn-cifar10": cnn_cifar10,
     "cnn-cifar10-small": cnn_cifar10_small,
     "cnn-celeba": cnn_celeba,
+    **{name: partial(_residual, name, *sizes) for name, sizes in RESIDUAL.items()},
 }
 
 OWN_MODELS = Registry[Model]("the networks", "--model FILE.py:FUNCTION")

@@ -20,6 +20,7 @@ from p2pgan.gan.modules.adapters import GeneratorAdapter
 from p2pgan.gan.modules.pair import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.networks import Network
+from p2pgan.gan.residual import Residual
 
 
 class Conditional(nn.Module):
@@ -33,6 +34,14 @@ class Conditional(nn.Module):
         wanted = torch.eye(self.classes, device=latents.device)[labels]
         images: Tensor = self.layers(torch.cat([latents, wanted], dim=1))
         return images
+
+
+class Skip(nn.Sequential):
+    """Adds what its layers make of an image to that image."""
+
+    def forward(self, image: Tensor) -> Tensor:
+        change: Tensor = super().forward(image)  # type: ignore[no-untyped-call]
+        return image + change
 
 
 @dataclass(frozen=True, eq=False)
@@ -81,6 +90,9 @@ class PlainGenerator:
             parts["torch"], parts["names"] = "import torch\n", "Tensor, nn"
             parts["definition"] = f"\n\n{inspect.getsource(Conditional)}\n"
             parts["made"] = f"Conditional(layers, {self.classes})"
+        if f"{Skip.__name__}(" in self.code:
+            parts["names"] = "Tensor, nn"
+            parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(Skip)}\n"
         return TEXT.format(**parts)
 
 
@@ -131,12 +143,18 @@ class Part(NamedTuple):
 
     kind: str
     arguments: tuple[float | tuple[int, ...], ...] = ()
+    branch: "tuple[Part, ...]" = ()
+    """If there is one, the layer is a `Skip` around it."""
 
     def __str__(self) -> str:
+        if self.branch:
+            return f"{self.kind}({', '.join(map(str, self.branch))})"
         return f"nn.{self.kind}({', '.join(map(repr, self.arguments))})"
 
     def build(self) -> nn.Module:
         """The layer, with initial weights of PyTorch's."""
+        if self.branch:
+            return Skip(*(part.build() for part in self.branch))
         module: nn.Module = getattr(nn, self.kind)(*self.arguments)
         return module
 
@@ -173,6 +191,9 @@ def _translated(layer: Layer, *, is_image: bool) -> Part:
             return Part("BatchNorm2d" if is_image else "BatchNorm1d", (layer.channels,))
         case Reshape():
             return Part("Unflatten", (1, layer.shape)) if len(layer.shape) > 1 else Part("Flatten")
+        case Residual():
+            branch = tuple(_translated(inner, is_image=is_image) for inner in layer.branch)
+            return Part(Skip.__name__, branch=branch)
         case Activation():
             return ACTIVATIONS[layer.name]
     raise NotImplementedError(f"{layer} in plain PyTorch")

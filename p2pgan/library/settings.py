@@ -13,8 +13,8 @@ class TrainSettings(TypedDict, total=False):
     """How each node trains between two exchanges."""
 
     loss: LossLike
-    """`minimax`, `nonsaturating`, `hinge`, `lsgan` or `wgan-gp`; with `--set` also your own,
-    `FILE.py:NAME`."""
+    """`minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp`, or `relativistic`, which pairs
+    images and has the penalties R1 and R2; with `--set` also your own, `FILE.py:NAME`."""
     discriminator_steps: int
     """L: discriminator steps before each generator step."""
     learning_rate_g: float | None
@@ -26,7 +26,7 @@ class TrainSettings(TypedDict, total=False):
     beta2: float
     """Adam's decay of the second moment."""
     gradient_penalty: float
-    """Weight of the gradient penalty of `wgan-gp`; other losses ignore it."""
+    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`; other losses ignore it."""
     init: Literal["he", "glorot"]
     """Initial weights: He et al. 2015 with the leaky-ReLU gain, or Glorot and Bengio 2010."""
     conditional: bool
@@ -42,6 +42,9 @@ class TrainSettings(TypedDict, total=False):
     proximal: float
     """Share of the way back to where they were after the last exchange that both networks are
     pulled in every iteration (FedProx): it keeps nodes near each other, and slows them down."""
+    augment: bool
+    """For small shards: the discriminator sees all images flipped, translated and shifted in
+    brightness, the more often the more it overfits (ADA). The generator's images stay plain."""
 
 
 class ExchangeSettings(TypedDict, total=False):

@@ -68,6 +68,13 @@ PARTIES: Final = (
 
 _JUDGED: Final = "`judges.rule={config.judges.rule}`"
 TOGETHER: Final = (
+    Refusal({"feedback", "split"}, "train.loss=relativistic",
+            "another loss with `{name}`, whose feedback is of generated images alone"),
+    Refusal({"feedback", "split"}, "train.augment",
+            "`false` with `{name}`, whose feedback is of plain images"),
+    Refusal(ALL, "train.augment & train.loss=lsgan|wgan-gp",
+            "`false` with a loss whose logits do not show overfitting by their sign",
+            "take `hinge`, `nonsaturating` or `relativistic`"),
     Refusal({"feedback"}, "train.conditional",
             "`false` with `{name}`: logits say nothing of classes", _EITHER),
     Refusal({"split"}, "train.conditional & judges.rule!=mean",
@@ -184,6 +191,8 @@ TRACKING: Final = (
 )
 
 PRIVACY: Final = (
+    Refusal(ALL, f"train.augment & {_PRIVATE}",
+            "`false` with `privacy`: its probability follows the images without noise", _EITHER),
     Refusal(ALL, f"final=agree & {_PRIVATE}",
             "`none` or `average`: a vote tells others of the images that it rests on",
             beside="privacy"),

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
+import msgspec
 import numpy as np
 import pytest
 import torch
@@ -138,7 +139,7 @@ class Textbook:
         for first in range(0, len(data), steps):
             for images, labels in data[first : first + steps]:
                 d_losses.append(self._step_d(images[0], labels[0]))
-            g_losses.append(self._step_g(images.shape[1]))
+            g_losses.append(self._step_g(images[0]))
         return sum(d_losses) / len(d_losses), sum(g_losses) / len(g_losses)
 
     def _step_d(self, images: Tensor, labels: Tensor) -> float:
@@ -151,18 +152,24 @@ class Textbook:
             loss = loss + functional.cross_entropy(fake[:, 1:], latents.labels_NB[0])
         if self.config.loss == "wgan-gp":
             loss = loss + self.config.gradient_penalty * self._penalty(images, fakes)
+        for batch in (images, fakes) if self.config.loss == "relativistic" else ():
+            leaf = batch.clone().requires_grad_()
+            (slopes,) = torch.autograd.grad(self.d(leaf)[:, 0].sum(), leaf, create_graph=True)
+            loss = loss + self.config.gradient_penalty / 2 * slopes.square().sum() / len(leaf)
         self.adam_d.zero_grad()
         torch.autograd.backward(loss)
         self.adam_d.step()
         return float(loss.detach())
 
-    def _step_g(self, batch: int) -> float:
-        latents = draw(self.latents, batch)
+    def _step_g(self, images: Tensor) -> float:
+        latents = draw(self.latents, len(images))
         fake = self.d(self.g(latents.z_NBZ[0]))
-        p = torch.sigmoid(fake[:, 0])  # float64: no need for softplus here
+        partner = self.d(images)[:, 0] if self.config.loss == "relativistic" else 0
+        p = torch.sigmoid(fake[:, 0] - partner)  # float64: no need for softplus here
         loss = {
             "minimax": torch.log(1 - p).mean(),
             "nonsaturating": -torch.log(p).mean(),
+            "relativistic": -torch.log(p).mean(),
             "hinge": -fake[:, 0].mean(),
             "lsgan": 0.5 * (fake[:, 0] - 1).square().mean(),
             "wgan-gp": -fake[:, 0].mean(),
@@ -179,6 +186,8 @@ class Textbook:
         match self.config.loss:
             case "hinge":
                 return (1 - real).clamp(min=0).mean() + (1 + fake).clamp(min=0).mean()
+            case "relativistic":
+                return -torch.sigmoid(real - fake).log().mean()
             case "lsgan":
                 return 0.5 * (functional.mse_loss(real, ones) + functional.mse_loss(fake, zeros))
             case "wgan-gp":
@@ -243,9 +252,12 @@ def test_learning_rates_and_decays_are_each_networks_own() -> None:
     check_against_textbook(DIGITS, config, nodes=2)
 
 
+KINDS = [name for name in MODELS if not name.startswith(("res-64", "res-128"))]
+"""The larger residual ones only have more of the same stages."""
+
 MODELS_AND_LOSSES = [
-    *((name, game, False) for name in MODELS for game in ("nonsaturating", "wgan-gp")),
-    *((name, "nonsaturating", True) for name in MODELS if model(name).classes),
+    *((name, game, False) for name in KINDS for game in ("nonsaturating", "wgan-gp")),
+    *((name, "nonsaturating", True) for name in KINDS if model(name).classes),
 ]
 
 
@@ -533,3 +545,13 @@ def test_the_discriminator_learns_to_tell_images_apart() -> None:
     last = cohort.train(10)
     assert (last.d < 0.5 * first.d).all()
     assert (last.g > first.g).all()
+
+
+def test_augmentation_changes_only_the_node_that_has_a_probability_which_it_remembers():
+    data, config = some_data(DIGITS, 2, 3), TrainConfig(augment=True)
+    plain = vectors_after(make_cohort(DIGITS, TrainConfig(), data, range(2)), 3)
+    cohort = make_cohort(DIGITS, config, data, range(2))
+    cohort.recall(1, msgspec.structs.replace(cohort.remember(1), augmented=0.7))
+    augmented = vectors_after(cohort, 3)
+    assert [torch.equal(augmented["G"][node], plain["G"][node]) for node in (0, 1)] == [True, False]
+    assert 0 < abs(cohort.remember(1).augmented - 0.7) < 0.01

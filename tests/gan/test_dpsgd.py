@@ -18,7 +18,11 @@ from p2pgan.gan.privacy import Terms
 NODES, DRAWN, BATCH = 2, 3, 4
 """A batch of four on average, in which three images were drawn at most."""
 
-UNCOUPLED = [name for name in MODELS if not model(name).discriminator.couples_samples]
+UNCOUPLED = [
+    name
+    for name in MODELS
+    if not model(name).discriminator.couples_samples and model(name).image_shape[1] <= 32
+]
 
 
 class Step:

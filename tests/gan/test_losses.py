@@ -63,11 +63,12 @@ logits = st.lists(st.floats(-8, 8), min_size=3, max_size=3)
 
 
 def test_every_loss_has_its_formula_here() -> None:
-    assert set(LOSSES) == set(DISCRIMINATOR) == set(GENERATOR)
+    """That of pairs is in `test_zero_centred`."""
+    assert set(LOSSES) - {"relativistic"} == set(DISCRIMINATOR) == set(GENERATOR)
     assert all(name == value.name for name, value in LOSSES.items())
 
 
-@pytest.mark.parametrize("name", LOSSES)
+@pytest.mark.parametrize("name", DISCRIMINATOR)
 @given(real=st.lists(logits, min_size=2, max_size=2), fake=st.lists(logits, min_size=2, max_size=2))
 def test_losses_are_their_formulas(
     name: str, real: list[list[float]], fake: list[list[float]]
@@ -208,8 +209,8 @@ def test_gradient_penalty_of_a_dead_critic_has_a_finite_slope() -> None:
     assert slope.isfinite().all()
 
 
-def test_only_wgan_gp_has_a_penalty() -> None:
-    assert [name for name, value in LOSSES.items() if value.penalty] == ["wgan-gp"]
+def test_two_losses_have_a_penalty() -> None:
+    assert [name for name, value in LOSSES.items() if value.penalty] == ["wgan-gp", "relativistic"]
 
 
 def test_an_unknown_loss_names_the_nearest() -> None:

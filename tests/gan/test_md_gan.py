@@ -159,7 +159,7 @@ def test_the_generators_gradient_is_that_of_the_whole(
     check_gradient(System(pair, seeds, conditional=conditional, dtype=dtype), k, dtype)
 
 
-@pytest.mark.parametrize("game", LOSSES)
+@pytest.mark.parametrize("game", [name for name in LOSSES if not LOSSES[name].is_paired])
 def test_the_gradient_is_right_for_every_loss(game: str) -> None:
     check_gradient(System(DIGITS, [1, 2, 3], game=game), 2, torch.float64)
 

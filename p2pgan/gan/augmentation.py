@@ -1,0 +1,93 @@
+"""Adaptive augmentation of all that a discriminator sees, real and generated (ADA).
+
+Each transformation is applied with a probability below 1. The augmented distribution then tells
+the plain one, so the generator has no reason to make flipped or shifted images. Every node raises
+its probability while its discriminator is too sure of its own training images, and lowers it
+otherwise. Source: Karras et al. 2020, *Training GANs with limited data*, sections 2 and 3.
+
+Shape letters: N nodes, B batch, C H W image, X pixels.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import torch
+from torch import Tensor
+
+TARGET: Final = 0.6
+"""Mean sign of the logits of real images that counts as no overfitting."""
+
+PROBABILITY_MAX: Final = 0.8
+"""Above this the source saw transformations leak into the generator."""
+
+RAMP_IMAGES: Final = 50_000
+"""Real images in which the probability can go from 0 to 1: a tenth of the source's, whose runs are
+far longer."""
+
+TRANSLATION: Final = 1 / 8
+"""Of an image's side, at most."""
+
+BRIGHTNESS: Final = 0.3
+"""Largest shift of all values, which lie in [-1, 1]."""
+
+
+@dataclass(frozen=True)
+class Distortion:
+    """One transformation of each image of a batch."""
+
+    source_NBX: Tensor
+    """The pixel that each pixel is taken from."""
+    shift_NB: Tensor
+
+    def __call__(self, images: Tensor) -> Tensor:
+        moved = images.flatten(3).gather(3, self._index(images))
+        return moved.add_(self.shift_NB[..., None, None]).view(images.shape)
+
+    def pull(self, gradient: Tensor) -> Tensor:
+        """The gradient of the plain images from that of the distorted ones."""
+        flat = gradient.flatten(3)
+        plain = flat.new_zeros(flat.shape).scatter_add_(3, self._index(gradient), flat)
+        return plain.view(gradient.shape)
+
+    def _index(self, images: Tensor) -> Tensor:
+        return self.source_NBX.unsqueeze(2).expand(-1, -1, images.shape[2], -1)
+
+
+class Augmenter:
+    """The probabilities of a block's nodes, which begin at 0."""
+
+    def __init__(self, nodes: int, device: torch.device) -> None:
+        self.probability_N = torch.zeros(nodes, device=device)
+        self.places: Sequence[int] = range(nodes)
+        """Of the nodes that are trained now."""
+
+    def draw(self, images: Tensor, uniforms: Iterator[Tensor]) -> Distortion:
+        """A flip, a translation with mirrored edges and a shift of brightness, each by chance.
+
+        Args:
+            images: `(N, B, C, H, W)`, for their shape.
+            uniforms: the nodes' own random numbers in [0, 1), `(N, B)`.
+        """
+        chance_N1 = self.probability_N[list(self.places), None]
+        flips, moves, shifts = (next(uniforms) < chance_N1 * share for share in (0.5, 1, 1))
+        height, width = images.shape[-2:]
+        rows, columns = (_moved(side, next(uniforms), moves) for side in (height, width))
+        columns = torch.where(flips.unsqueeze(-1), width - 1 - columns, columns)
+        source = (rows.unsqueeze(-1) * width + columns.unsqueeze(-2)).flatten(2)
+        return Distortion(source, BRIGHTNESS * (2 * next(uniforms) - 1) * shifts)
+
+    def adapt(self, logits_NB: Tensor) -> None:
+        """Takes what the discriminators have said of a batch of real images."""
+        excess_N = logits_NB.nan_to_num().sign().mean(1) - TARGET
+        step_N = excess_N.sign() * (logits_NB.shape[1] / RAMP_IMAGES)
+        self.probability_N[list(self.places)] += step_N.to(self.probability_N)
+        self.probability_N.clamp_(0, PROBABILITY_MAX)
+
+
+def _moved(side: int, uniform_NB: Tensor, moves_NB: Tensor) -> Tensor:
+    """Where each of so many pixels in a line is taken from, `(N, B, side)`."""
+    most = round(side * TRANSLATION)
+    offset_NB = ((uniform_NB * (2 * most + 1)).long() - most) * moves_NB
+    places = torch.arange(side, device=offset_NB.device) + offset_NB.unsqueeze(-1)
+    return side - 1 - (side - 1 - places.abs()).abs()

@@ -1,0 +1,83 @@
+"""The gradients of R1 and R2, written out for discriminators that are piecewise linear.
+
+The penalty of an image is `‖g‖² / 2`, where `g` is the gradient of its logit in the image. Around
+the image the network is linear, so the penalty's gradient in a layer's weights is the usual product
+of what comes from above and what comes from below: the gradient of the logit, and `g` pushed
+forwards through the layers without their biases. Both use the forward pass of the loss itself.
+
+Shape letters: N nodes, B batch, O outputs.
+"""
+
+from collections.abc import Sequence
+
+import torch
+from torch import Tensor
+
+from p2pgan.gan.convolutions import Conv
+from p2pgan.gan.layers import Activation, Layer, Linear, Reshape
+from p2pgan.gan.residual import Residual, around, dealt
+
+
+def is_piecewise_linear(layers: Sequence[Layer]) -> bool:
+    """Whether `Trace` knows all of them."""
+    return all(
+        isinstance(layer, Linear | Conv | Reshape)
+        or (isinstance(layer, Activation) and "relu" in layer.name)
+        or (isinstance(layer, Residual) and is_piecewise_linear(layer.branch))
+        for layer in layers
+    )
+
+
+class Trace:
+    """A forward pass that can be walked down, and then up again."""
+
+    def __init__(self, layers: Sequence[Layer], tensors: Sequence[Tensor], x: Tensor) -> None:
+        self._layers = list(dealt(layers, tensors))
+        self._branches: dict[int, Trace] = {}
+        self._from_above: dict[int, Tensor] = {}
+        self.tape = []
+        for number, (layer, own) in enumerate(self._layers):
+            if isinstance(layer, Residual):
+                branch = self._branches[number] = Trace(layer.branch, own, x)
+                x, pullback = branch.y.add_(x), around(branch.tape)
+            else:
+                x, pullback = layer.vjp(own, x)
+            self.tape.append(pullback)
+        self.y: Tensor = x
+
+    def penalty(self, weight: float) -> tuple[list[Tensor], Tensor]:
+        """`weight / 2` times the sum of `‖g‖²` over the batch: gradients, and the value `(N,)`."""
+        first_NBO = torch.zeros_like(self.y)
+        first_NBO[..., 0] = 1
+        slope, gradients = self._down(first_NBO), list[Tensor]()
+        self._up(weight * slope, gradients)
+        return gradients, weight / 2 * slope.square().flatten(1).sum(1)
+
+    def _down(self, gradient: Tensor) -> Tensor:
+        for number in reversed(range(len(self.tape))):
+            if number in self._branches:
+                gradient = self._branches[number]._down(gradient).add_(gradient)
+            else:
+                self._from_above[number] = gradient
+                gradient = self._pull(number, gradient)
+        return gradient
+
+    def _up(self, tangent: Tensor, gradients: list[Tensor]) -> Tensor:
+        for number, (layer, own) in enumerate(self._layers):
+            if number in self._branches:
+                tangent = self._branches[number]._up(tangent, gradients).add_(tangent)
+            elif own:
+                no_bias = torch.zeros_like(own[1])
+                tangent, pullback = layer.vjp([own[0], no_bias], tangent)
+                _, found = pullback(self._from_above.pop(number), inputs=False, parameters=True)
+                gradients += [found[0], no_bias]
+            elif isinstance(layer, Activation):  # its Jacobian is its own transpose
+                tangent = self._pull(number, tangent)
+            else:
+                tangent = layer.apply(own, tangent, training=True)
+        return tangent
+
+    def _pull(self, number: int, gradient: Tensor) -> Tensor:
+        pulled, _ = self.tape[number](gradient, inputs=True, parameters=False)
+        assert pulled is not None
+        return pulled
