@@ -20,6 +20,8 @@ line prints it and exits with status 1. `assert` is kept for mistakes of our own
 import difflib
 from collections.abc import Iterable
 
+from p2pgan.text.escaping import printable
+
 
 class P2PGanError(Exception):
     """Base of all errors that a user can cause and mend.
@@ -37,7 +39,7 @@ class P2PGanError(Exception):
 
     def __str__(self) -> str:
         line = f"expected {self.expected}, got {self.got} - at {self.at}"
-        return f"{line} (hint: {self.hint})" if self.hint else line
+        return printable(f"{line} (hint: {self.hint})" if self.hint else line)
 
     def __reduce__(self) -> tuple[object, ...]:
         """Pickling between our own processes keeps the keyword-only fields."""

@@ -18,7 +18,7 @@ import pytest
 ROOT = Path(__file__).parents[1]
 PACKAGE = "p2pgan"
 
-GROUND = {"__init__", "moved", "errors", "types", "seeds", "pixels", "files", "user_code"}
+GROUND = {"__init__", "moved", "errors", "types", "seeds", "pixels", "files", "text", "user_code"}
 PURE = {"protocol", "overlay", "data", "compression"}
 """They know nothing but the ground; siblings never import each other."""
 COMPUTED = {"gan", "mixing"}

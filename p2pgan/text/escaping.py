@@ -1,0 +1,65 @@
+"""Keeps text that peers or users chose from being obeyed by the program that shows it."""
+
+import os
+import re
+import shlex
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+_NUMBER: Final = re.compile(r"[+-]?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?")
+_FORMULA: Final = re.compile(r"(^|[;\t\n])(?=[ \"]*[-=+@\uff0d\uff1d\uff0b\uff20])")
+_MARKDOWN: Final = re.compile(r"[\\`*\[\]<>&~$#]|(?<![^\W_])_|_(?![^\W_])")
+
+
+def printable(text: str) -> str:
+    """The text with control characters escaped: peers choose some of it, terminals obey it."""
+    if text.isprintable():
+        return text
+    return "".join(
+        mark if mark.isprintable() else mark.encode("unicode_escape", "replace").decode()
+        for mark in text
+    )
+
+
+def csv_cell(value: object) -> object:
+    """A value for `csv.writer`; an apostrophe precedes what a spreadsheet would compute.
+
+    That includes text after a semicolon or a tab, where spreadsheets of many countries begin a
+    cell. A carriage return becomes a line feed, which every version of the writer quotes.
+    """
+    if not isinstance(value, str) or _NUMBER.fullmatch(value):
+        return value
+    return _FORMULA.sub(r"\1'", value.replace("\r\n", "\n").replace("\r", "\n"))
+
+
+def markdown_text(text: str) -> str:
+    """Text on one line that Markdown shows as it is: no link, HTML, emphasis or formula."""
+    return _MARKDOWN.sub(r"\\\g<0>", printable(text))
+
+
+def markdown_code(text: str) -> str:
+    """A code span that no backtick in the text ends."""
+    longest = max(map(len, re.findall("`+", text)), default=0)
+    fence, space = "`" * (longest + 1), " " if longest else ""
+    return f"{fence}{space}{printable(text)}{space}{fence}"
+
+
+def shell_word(word: str | os.PathLike[str]) -> str:
+    """A name or path as one argument of a command that is printed to be pasted."""
+    text = os.fspath(word)
+    is_like_option = not isinstance(word, str) and text.startswith("-")
+    return shlex.quote(f"./{text}" if is_like_option else text)
+
+
+def without_mathtext(figure: "Figure") -> None:
+    """Has a figure draw the dollar signs of its texts; its powers of ten stay formulas."""
+    from matplotlib.text import Text
+
+    for text in figure.findobj(Text):
+        is_power = re.fullmatch(
+            r"\$\\mathdefault\{([\d.]+\\times)?10\^\{-?\d+\}\}\$", text.get_text()
+        )
+        if "$" in text.get_text() and not is_power:
+            text.set_parse_math(False)

@@ -1,0 +1,12 @@
+"""Notes on how a file was understood: warnings of the logger `p2pgan`, on stderr by default."""
+
+import logging
+from functools import lru_cache
+
+from p2pgan.text.escaping import printable
+
+
+@lru_cache(maxsize=1024)
+def note(text: str, at: str) -> None:
+    """Says it once, however often the file is read."""
+    logging.getLogger("p2pgan").warning("note: %s - at %s", printable(text), printable(at))

@@ -1,0 +1,144 @@
+"""Rows and cells of a table in text, whatever separates its columns."""
+
+import csv
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from p2pgan.errors import P2PGanError
+
+_COMMENT: Final = re.compile(r'\s*(#(?!N/A|NV\b|[A-Z/0]+[!?])|%|//|```|"# )')
+"""The start of a comment or a code fence; `#N/A` and `#REF!` are cells of a spreadsheet."""
+
+_QUOTED: Final = re.compile(
+    r"""(?<![^\s,;|])("[^"]*"|'[^']*'|\u201c[^\u201d]*\u201d)(?![^\s,;|])"""
+)
+_WORD: Final = re.compile(rf"{_QUOTED.pattern}|#.*|\S+")
+_SPACED: Final = re.compile(
+    r"[^\s,;|]+ +[^\s,;|]+\s+[-+]?[0-9]+([-+.,eE\s]+[0-9]+)*|\w+\t\w+ [0-9]+\.[0-9]+"
+)
+"""Two words and then numbers, whose commas and tabs are not what separates columns."""
+
+_SAMPLE: Final = 1000
+"""Lines that decide on the separator."""
+
+
+class Row(NamedTuple):
+    """A row that is not empty, without the empty cells at its end."""
+
+    line: int
+    cells: list[str]
+
+
+class Table(NamedTuple):
+    """The rows of a file."""
+
+    rows: list[Row]
+    separator: str
+    """A space stands for any white space."""
+    at: str
+
+    def place(self, row: Row) -> str:
+        """File and line, for errors."""
+        return f"{self.at}: line {row.line}"
+
+    def shown(self, row: Row) -> str:
+        """The row, for errors."""
+        return f"`{self.separator.join(row.cells)[:80]}`"
+
+
+def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
+    """Splits lines at tabs, semicolons, commas, bars or spaces: at what most of them have.
+
+    Comments, empty rows and empty columns at the left are left out. Cells lose their quotes and the
+    spaces around them, and their accents are composed (NFC).
+
+    Raises:
+        error: if a quote is not closed.
+    """
+    lines = ["" if is_comment(line) else line for line in lines]
+    if lines and (told := re.fullmatch(r'"?sep=([,;|\t ])"?[,;\s]*', lines[0])):
+        separator, lines = told[1], ["", *lines[1:]]
+    else:
+        separator = _separator([line for line in lines if line.strip()][:_SAMPLE])
+    split = _words(lines) if separator == " " else _fields(lines, separator, at, error)
+    rows = []
+    for line, found in split:
+        cells = [_tidy(cell) for cell in found]
+        while cells and not cells[-1]:
+            cells.pop()
+        if any(cell.strip("-=:") for cell in cells):  # else it is empty, or a rule
+            rows.append(Row(line, cells))
+    if margin := min(
+        (next(i for i, cell in enumerate(row.cells) if cell) for row in rows), default=0
+    ):
+        rows = [Row(line, cells[margin:]) for line, cells in rows]
+    return Table(rows, separator, at)
+
+
+def is_comment(line: str) -> bool:
+    """Whether a whole line is one."""
+    return _COMMENT.match(line) is not None
+
+
+def column_name(cell: str) -> str:
+    """A cell of a header as a key: `Latency (s)` is `latency_s`."""
+    return re.sub(r"\W+", "_", cell.casefold()).strip("_")
+
+
+def _separator(lines: Sequence[str]) -> str:
+    bare = [
+        re.split(r"\s#\s", re.sub(r"\[[^][]*\]", "q", _QUOTED.sub("q", line)))[0].strip()
+        for line in lines
+    ]
+    votes: Counter[str] = Counter()
+    for line in bare:
+        is_spaced = _SPACED.fullmatch(line) or (" " in line and re.fullmatch(r"[-+0-9.\s]+", line))
+        marks = (
+            []
+            if is_spaced
+            else [mark for mark in "\t;,|" if mark in re.sub(r"([,;])\t", r"\1", line)]
+        )
+        votes.update(marks or [" "] * (len(line.split()) > 1))
+    best = max("\t;,| ", key=votes.__getitem__) if votes else " "
+    if best in "\t " and votes["\t"] and votes[" "]:  # typed by hand: tabs count if names need them
+        needs_tabs = any(
+            "\t" in line and re.search(r"[^\s\d] +\S", line) and not _SPACED.fullmatch(line)
+            for line in bare
+        )
+        return "\t" if needs_tabs else " "
+    return best
+
+
+def _words(lines: Sequence[str]) -> Iterator[Row]:
+    for number, line in enumerate(lines, 1):
+        words = (found[0] for found in _WORD.finditer(line))
+        yield Row(number, [word for word in words if word[0] != "#" or not is_comment(word)])
+
+
+def _fields(
+    lines: Sequence[str], separator: str, at: str, error: type[P2PGanError]
+) -> Iterator[Row]:
+    # A quote that is never closed swallows the empty line that is added here.
+    bare = (re.sub(r'\s#\s[^"]*$', "", line) + "\n" for line in (*lines, ""))
+    reader = csv.reader(bare, delimiter=separator, skipinitialspace=True)
+    number = 1
+    try:
+        for cells in reader:
+            if cells and reader.line_num > len(lines):
+                raise csv.Error("a quote that is not closed")
+            yield Row(number, cells)
+            number = reader.line_num + 1
+    except csv.Error as failure:
+        raise error(
+            expected="a row of a table", got=str(failure), at=f"{at}: line {number}"
+        ) from None
+
+
+def _tidy(cell: str) -> str:
+    cell = cell.strip()
+    if _QUOTED.fullmatch(cell):
+        cell = cell[1:-1].strip()
+    return unicodedata.normalize("NFC", cell).replace("\u00a0", " ")
