@@ -9,7 +9,7 @@ import typer
 
 from p2pgan.cli.options import check_free
 from p2pgan.errors import OverlayError
-from p2pgan.inspect.text import count_text
+from p2pgan.inspect.text import count_text, printable
 
 if TYPE_CHECKING:
     from p2pgan.overlay.graph import Overlay
@@ -141,8 +141,14 @@ def show(
         _echo_json(to_node_link(overlay))
         return
     _echo_overlay(overlay)
+    between = ", " if any(" " in node for node in overlay.nodes) else " "
     rows = (
-        (node, str(len(peers)), " ".join(peers), overlay.address(node) or "-")
+        (
+            _labelled(overlay, node),
+            str(len(peers)),
+            between.join(peers),
+            overlay.address(node) or "-",
+        )
         for node in overlay.nodes
         for peers in [overlay.neighbors(node)]
     )
@@ -203,12 +209,19 @@ def convert(
     format: FormatOption = None,
     as_json: JsonOption = False,
     force: ForceOption = False,
+    *,
+    undirected: Annotated[
+        bool, typer.Option("--undirected", help="Take an edge in one direction for both.")
+    ] = False,
 ) -> None:
     """Write an overlay file in another format.
 
     Example: p2pgan topology convert my-overlay.json my-overlay.gexf
     """
-    overlay = _resolve(source, None, 0)
+    from p2pgan.overlay.files import is_overlay_file, read
+
+    is_read = undirected and is_overlay_file(source)
+    overlay = read(source, undirected=True) if is_read else _resolve(source, None, 0)
     _write(overlay, out, format, force=force)
     _tell_written(overlay, out, as_json=as_json)
 
@@ -236,7 +249,7 @@ def _tell_written(overlay: "Overlay", out: Path, *, as_json: bool) -> None:
         nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()
         _echo_json({"path": str(out), "name": overlay.name, "nodes": nodes, "edges": edges})
     else:
-        typer.echo(f"{out}: {overlay.name}, {_size_text(overlay)}")
+        typer.echo(f"{out}: {printable(overlay.name)}, {_size_text(overlay)}")
 
 
 def _list(as_json: bool) -> None:
@@ -257,9 +270,16 @@ def _list(as_json: bool) -> None:
 
 
 def _echo_overlay(overlay: "Overlay") -> None:
-    typer.echo(f"{overlay.name}: {_size_text(overlay)}")
+    typer.echo(f"{printable(overlay.name)}: {_size_text(overlay)}")
     if overlay.description:
-        typer.echo(overlay.description)
+        typer.echo(printable(overlay.description))
+
+
+def _labelled(overlay: "Overlay", node: str) -> str:
+    """The id, and what an editor shows in its place."""
+    about = overlay.graph.nodes[node]
+    label = str(about.get("label") or about.get("name") or "").strip()
+    return node if label in ("", node) else f"{node} ({label})"
 
 
 def _size_text(overlay: "Overlay") -> str:
@@ -286,5 +306,5 @@ def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     table = Table(*columns, box=box.SIMPLE_HEAD, pad_edge=False)
     for row in rows:
         # Ids are the user's: no markup in them.
-        table.add_row(*(Text(cell, overflow="fold") for cell in row))
+        table.add_row(*(Text(printable(cell), overflow="fold") for cell in row))
     Console().print(table)

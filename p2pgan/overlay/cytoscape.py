@@ -1,6 +1,7 @@
-"""JSON of Cytoscape and Cytoscape.js: it is written, never read."""
+"""JSON of Cytoscape and Cytoscape.js; `json_dialects.py` reads it."""
 
 import json
+import re
 from typing import Any
 
 from p2pgan.overlay.graph import Overlay
@@ -14,11 +15,16 @@ def render(overlay: Overlay) -> bytes:
     is drawn. Attributes of edges named `id` stay behind: no two elements may share one.
     """
     tables = to_node_link(overlay)
+    prefix = "e"
+    while any(re.fullmatch(f"{prefix}[0-9]+", node) for node in overlay.nodes):
+        prefix += "e"
     document = {
         "data": tables["graph"],
         "elements": {
             "nodes": [_element(row) for row in tables["nodes"]],
-            "edges": [_element(row | {"id": f"e{i}"}) for i, row in enumerate(tables["edges"])],
+            "edges": [
+                _element(row | {"id": f"{prefix}{i}"}) for i, row in enumerate(tables["edges"])
+            ],
         },
     }
     return (json.dumps(document, ensure_ascii=False, allow_nan=False) + "\n").encode()

@@ -1,10 +1,12 @@
 """Graphviz DOT, for drawing only: it is written, never read."""
 
 import json
+import re
 from collections.abc import Mapping
 from typing import Any
 
 from p2pgan.overlay.graph import Overlay
+from p2pgan.text.escaping import printable
 
 
 def render(overlay: Overlay) -> bytes:
@@ -31,4 +33,6 @@ def _listed(attributes: Mapping[str, Any]) -> str:
 
 def _quoted(text: str) -> str:
     # In a quoted string of DOT only the quote itself needs escaping, and a last backslash.
+    # Graphviz draws an entity, such as `&lt;`, as the character that it stands for.
+    text = re.sub(r"&(?=#?\w+;)", "&amp;", "\n".join(map(printable, text.split("\n"))))
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'

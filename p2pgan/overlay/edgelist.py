@@ -7,17 +7,29 @@ in comment lines, which other readers pass over:
     # p2pgan nodes: a b
     # p2pgan node: a {'address': 'tcp://127.0.0.1:5550'}
     a b {'latency_ms': 20.0}
+
+Lists of other origins are tables (`edge_table.py`), adjacency lists or matrices (`adjacency.py`).
 """
 
 import ast
+import re
 import warnings
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 from p2pgan.errors import OverlayError
+from p2pgan.overlay import adjacency
+from p2pgan.overlay.edge_table import table_parts
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.parts import EdgePart, NodePart, Parts
+from p2pgan.overlay.parts import EdgePart, NodePart, Parts, composed
+from p2pgan.text.decoding import decode
+from p2pgan.text.table import is_comment, table_of
+
+_LITERAL = re.compile(r"""(?:[^"{#]|"[^"]*")*+(?<=[\s,;|])(?=\{)""")
+"""What precedes a dictionary of attributes."""
+
+_TUPLE = re.compile(r"\(([0-9]+(?:, [0-9]+)+)\)(?!\S)")
+"""A node of networkx's grids."""
 
 
 def render(overlay: Overlay) -> bytes:
@@ -56,17 +68,28 @@ def parse(data: bytes, at: str) -> Parts:
     Raises:
         OverlayError: if a line is no edge; it names the line.
     """
-    try:
-        text = data.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        raise OverlayError(
-            expected="text in UTF-8", got=f"another byte at offset {error.start}", at=at
-        ) from None
-    found = _Found()
+    found = _Found(at)
     # Not `splitlines`, which also splits at characters that may stand in an attribute.
-    for number, line in enumerate(text.replace("\r\n", "\n").split("\n"), start=1):
-        found.read(line.strip(), f"{at}: line {number}")
-    return Parts(found.graph, list(found.node_parts(at)), found.edges)
+    lines = decode(data, at, OverlayError).split("\n")
+    table = table_of([found.take(line, n) for n, line in enumerate(lines, 1)], at, OverlayError)
+    comments = "\n".join(found.comments).lower()
+    if re.search(r"(?m)^\W*adjacency list\W*$", comments) or adjacency.is_list(table):
+        rest = adjacency.list_parts(table)
+    else:
+        rest = adjacency.matrix_parts(table) or table_parts(table, comments, found.literals)
+    nodes = [NodePart(node, about, f"{at}: node `{node}`") for node, about in found.nodes.items()]
+    nodes += [node for node in rest.nodes if node.id not in found.nodes]
+    return Parts(found.graph, nodes, [*found.edges, *rest.edges], rest.directed)
+
+
+def parse_adjacency(data: bytes, at: str) -> Parts:
+    """The parts of a file that is known to be an adjacency list.
+
+    Raises:
+        OverlayError: if it is no text.
+    """
+    lines = decode(data, at, OverlayError).split("\n")
+    return adjacency.list_parts(table_of(lines, at, OverlayError))
 
 
 def _literal(attributes: dict[str, Any]) -> str:
@@ -76,39 +99,44 @@ def _literal(attributes: dict[str, Any]) -> str:
 
 @dataclass
 class _Found:
+    """What `render` and networkx write beyond a table."""
+
+    at: str
     graph: dict[str, Any] = field(default_factory=dict)
     nodes: dict[str, dict[str, Any]] = field(default_factory=dict)
     edges: list[EdgePart] = field(default_factory=list)
+    """Between nodes that a comment has declared, whose ids may hold quotes and separators."""
+    literals: dict[int, dict[str, Any]] = field(default_factory=dict)
+    """Attributes of other edges, by line."""
+    comments: list[str] = field(default_factory=list)
 
-    def read(self, line: str, at: str) -> None:
-        if line.startswith("#"):
-            self._read_comment(line, at)
-        elif line:
-            self._read_edge(line, at)
-
-    def node_parts(self, at: str) -> Iterator[NodePart]:
-        for node, attributes in self.nodes.items():
-            yield NodePart(node, attributes, f"{at}: node `{node}`")
+    def take(self, line: str, number: int) -> str:
+        """Reads its share of a line, and returns the rest."""
+        at, words = f"{self.at}: line {number}", line.split(None, 2)
+        if len(words) > 1 and all(composed(word) in self.nodes for word in words[:2]):
+            self.edges.append(EdgePart(words[0], words[1], _attributes("".join(words[2:]), at), at))
+            return ""
+        if is_comment(line):
+            self._read_comment(line.strip(), at)
+            return ""
+        if "{" in line and (before := _LITERAL.match(line)):
+            self.literals[number] = _attributes(line[before.end() :], at)
+            line = before[0]
+        return _TUPLE.sub(lambda node: node[1].replace(", ", "-"), line)
 
     def _read_comment(self, line: str, at: str) -> None:
-        kind, _, rest = line.removeprefix("#").strip().partition(":")
-        if kind == "p2pgan graph":
-            self.graph.update(_attributes(rest.strip(), at))
-        elif kind == "p2pgan nodes":
-            for node in rest.split():
-                self.nodes.setdefault(node, {})
-        elif kind == "p2pgan node":
-            node, _, attributes = rest.strip().partition(" ")
-            self.nodes.setdefault(node, {}).update(_attributes(attributes.strip(), at))
-
-    def _read_edge(self, line: str, at: str) -> None:
-        source, *others = line.split(None, 2)
-        if not others or others[0].startswith("#"):
-            raise OverlayError(expected="two node ids", got=f"`{line[:80]}`", at=at)
-        attributes = _attributes(others[1], at) if len(others) > 1 else {}
-        for node in (source, others[0]):
-            self.nodes.setdefault(node, {})
-        self.edges.append(EdgePart(source, others[0], attributes, at))
+        self.comments.append(line)
+        kind, _, rest = line.removeprefix("#").partition(":")
+        match kind.split():
+            case ["p2pgan", "graph"]:
+                self.graph.update(_attributes(rest.strip(), at))
+            case ["p2pgan", "nodes"]:
+                for node in rest.split():
+                    self.nodes.setdefault(composed(node), {})
+            case ["p2pgan", "node"]:
+                node, *attributes = rest.split(None, 1) or [""]
+                about = _attributes("".join(attributes), at)
+                self.nodes.setdefault(composed(node), {}).update(about)
 
 
 def _attributes(text: str, at: str) -> dict[str, Any]:

@@ -1,8 +1,11 @@
 """Overlays in files: which suffix is which format, reading, writing, and the ready ones."""
 
+import gzip
 import os
+import re
+import zlib
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +14,9 @@ from p2pgan.files import write_atomic
 from p2pgan.overlay import cytoscape, dot, edgelist, nodelink, xml
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.nodelink import to_node_link
-from p2pgan.overlay.parts import Parts, assemble
+from p2pgan.overlay.parts import NUMERIC, EdgePart, Parts, assemble, composed
+from p2pgan.text.decoding import unicode_encoding
+from p2pgan.text.numbers import Notation
 
 __all__ = [
     "FORMATS",
@@ -43,30 +48,94 @@ FORMATS: Mapping[str, Format] = {
     "gexf": Format((".gexf",), xml.render_gexf, xml.parse_gexf),
     "edges": Format((".edges", ".edgelist", ".txt"), edgelist.render, edgelist.parse),
     "dot": Format((".dot", ".gv"), dot.render, None),
-    "cytoscape": Format((".cyjs",), cytoscape.render, None),
+    "cytoscape": Format((".cyjs",), cytoscape.render, nodelink.parse),
 }
 """Every format by the name that `--format` takes."""
 
+_ONLY_READ: Mapping[str, Callable[[bytes, str], Parts]] = {
+    **dict.fromkeys((".csv", ".tsv", ".ncol", ".mtx"), edgelist.parse),
+    ".adjlist": edgelist.parse_adjacency,
+    ".graphmlz": xml.parse_graphml,
+    ".xml": xml.parse_graphml,
+}
 
-def read(path: str | os.PathLike[str]) -> Overlay:
-    """Reads an overlay, in the format of the file's suffix.
+_BEGINNINGS = {
+    r'\{\s*"': nodelink.parse,
+    r"(?=<).*<gexf\b": xml.parse_gexf,
+    r"(?=<).*<graphml\b": xml.parse_graphml,
+}
+"""They count for more than a suffix: Notepad and browsers append `.txt` and `.xml`."""
+
+
+def read(path: str | os.PathLike[str], *, undirected: bool = False) -> Overlay:
+    """Reads an overlay, in the format of the file's suffix; `.gz` may follow that.
 
     Its name is that in the file, else the file's stem.
 
+    Args:
+        path: the file.
+        undirected: whether an edge in one direction is taken for both.
     Raises:
         OverlayError: if the file is missing, too large, of an unknown or unreadable format,
             malformed, or no graph that can serve; it names the file and the place in it.
     """
     path = Path(path)
-    parse = _format_of(path).parse
+    plain = path.with_suffix("") if path.suffix.lower() == ".gz" else path
+    parse = _parser(plain.suffix.lower(), str(path))
+    data = _bytes(path)
+    head = data[:4096].decode(unicode_encoding(data), "replace").lstrip("\ufeff \t\r\n")
+    parse = next(
+        (one for start, one in _BEGINNINGS.items() if re.match(start, head, re.DOTALL)), parse
+    )
+    parts = parse(data, str(path))
+    if undirected:
+        parts = replace(parts, directed=False)
+    return _overlay(parts if _is_of_run(path) else _normalised(parts), plain.stem, str(path))
+
+
+def _parser(suffix: str, at: str) -> Callable[[bytes, str], Parts]:
+    parsers = {suffix: form.parse for suffix, form in _by_suffix().items()} | {**_ONLY_READ}
+    if suffix in (".xlsx", ".xls", ".ods", ".numbers"):
+        hint = "save the sheet as CSV"
+        raise OverlayError(expected="an overlay in text", got="a workbook", at=at, hint=hint)
+    if suffix not in parsers:
+        readable = [known for known, parse in parsers.items() if parse]
+        raise unknown_name(OverlayError, "a suffix of overlay files", suffix, readable, at)
+    parse = parsers[suffix]
     if parse is None:
         raise OverlayError(
             expected="a format that can be read",
-            got=f"`{path.suffix}`, which is only written",
-            at=str(path),
+            got=f"`{suffix}`, which is only written",
+            at=at,
             hint="keep the overlay as `.json`",
         )
-    return _overlay(parse(_bytes(path), str(path)), path.stem, str(path))
+    return parse
+
+
+def _is_of_run(path: Path) -> bool:
+    """Whether folders and logs beside the file spell the ids as it does."""
+    beside = (path.with_name(name) for name in ("run.toml", "events.jsonl"))
+    return path.name == "overlay.json" and any(map(Path.exists, beside))
+
+
+def _normalised(parts: Parts) -> Parts:
+    """With accents as keyboards type them, and numbers for those that were stored as text."""
+    nodes = [
+        replace(node, id=composed(node.id)) if isinstance(node.id, str) else node
+        for node in parts.nodes
+    ]
+    about = {k: composed(v) if isinstance(v, str) else v for k, v in parts.attributes.items()}
+    return replace(parts, nodes=nodes, edges=map(_with_numbers, parts.edges), attributes=about)
+
+
+def _with_numbers(edge: EdgePart) -> EdgePart:
+    numbers = {
+        name: number
+        for name, text in edge.attributes.items()
+        if name in NUMERIC and isinstance(text, str)
+        if (number := Notation((), " ").number(text.strip(), edge.at, OverlayError)) is not None
+    }
+    return replace(edge, attributes={**edge.attributes, **numbers}) if numbers else edge
 
 
 def write(overlay: Overlay, path: str | os.PathLike[str], format: str | None = None) -> None:
@@ -121,7 +190,9 @@ def ready() -> dict[str, Path]:
 def is_overlay_file(spec: str) -> bool:
     """Whether a text looks like the path of an overlay, be it there or not."""
     path = Path(spec)
-    return path.suffix.lower() in _by_suffix() or path.name != spec or path.is_file()
+    return (
+        path.suffix.lower() in {*_by_suffix(), *_ONLY_READ} or path.name != spec or path.is_file()
+    )
 
 
 def format_of(path: Path) -> str:
@@ -141,6 +212,11 @@ def _by_suffix() -> dict[str, Format]:
 def _format_of(path: Path) -> Format:
     known = _by_suffix()
     suffix = path.suffix.lower()
+    if suffix in _ONLY_READ:
+        got, hint = f"`{suffix}`, which is only read", "write `.json` or `.edges`"
+        raise OverlayError(
+            expected="a format that can be written", got=got, at=str(path), hint=hint
+        )
     if suffix not in known:
         raise unknown_name(OverlayError, "a suffix of overlay files", suffix, known, str(path))
     return known[suffix]
@@ -150,12 +226,17 @@ def _bytes(path: Path) -> bytes:
     try:
         size = path.stat().st_size
         data = path.read_bytes() if size <= FILE_BYTES_MAX else b""
+        if data.startswith(b"\x1f\x8b"):
+            with gzip.open(path) as file:
+                data = file.read(FILE_BYTES_MAX + 1)
+    except (EOFError, zlib.error) as error:
+        raise OverlayError(expected="a whole gzip file", got=str(error), at=str(path)) from None
     except OSError as error:
         raise _unusable(error, "a readable overlay file", path) from None
-    if size > FILE_BYTES_MAX:
+    if max(size, len(data)) > FILE_BYTES_MAX:
         raise OverlayError(
             expected=f"an overlay file of at most {FILE_BYTES_MAX} bytes",
-            got=f"{size} bytes",
+            got="more when it is unpacked" if data else f"{size} bytes",
             at=str(path),
         )
     return data

@@ -5,6 +5,8 @@ written.
 """
 
 import json
+import math
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -12,7 +14,9 @@ import networkx as nx
 
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.json_dialects import as_node_link
 from p2pgan.overlay.parts import EdgePart, NodePart, Parts, json_text
+from p2pgan.text.decoding import decode, syntax_hint
 
 _OF_NODES = frozenset({"id"})
 _OF_EDGES = frozenset({"source", "target", "key"})
@@ -51,20 +55,36 @@ def parts_of(tables: object, at: str) -> Parts:
 
 
 def parse(data: bytes, at: str) -> Parts:
-    """The parts of a node-link JSON file.
+    """The parts of a JSON file: node-link, or one of `json_dialects`.
 
     Raises:
         OverlayError: if it is no JSON, or as `parts_of`.
     """
+    text = decode(data, at, OverlayError)
     try:
-        tables = json.loads(data)
+        tables = json.loads(text, object_pairs_hook=_object)
     except json.JSONDecodeError as error:
         place = f"{at}: line {error.lineno}, column {error.colno}"
-        raise OverlayError(expected="node-link JSON", got=error.msg, at=place) from None
+        hint = syntax_hint(
+            text.split("\n")[error.lineno - 1][max(0, error.colno - 20) : error.colno + 5]
+        )
+        if text[: error.pos].rstrip().endswith(",") and text.startswith(("]", "}"), error.pos):
+            hint = "remove the comma after the last item"
+        raise OverlayError(expected="node-link JSON", got=error.msg, at=place, hint=hint) from None
     except (ValueError, RecursionError) as error:
         got = "values nested too deeply" if isinstance(error, RecursionError) else str(error)
         raise OverlayError(expected="node-link JSON", got=got, at=at) from None
-    return parts_of(tables, at)
+    return parts_of(as_node_link(tables), at)
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """An object without its `NaN`s, which pandas has for missing values."""
+    if len(dict(pairs)) < len(pairs):
+        ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
+        raise ValueError(f"the key `{key}` twice in one object")
+    return {
+        key: value for key, value in pairs if not (isinstance(value, float) and math.isnan(value))
+    }
 
 
 def render(overlay: Overlay) -> bytes:

@@ -6,6 +6,7 @@ holds the one list of rules, so that every format refuses the same things in the
 
 import json
 import re
+import unicodedata
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from numbers import Real
@@ -15,11 +16,15 @@ import networkx as nx
 
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.overlay.addresses import check_address, check_public_key
+from p2pgan.text.notes import note
 
 Attributes = Mapping[str, Any]
 
 ID_LENGTH_MAX = 64
 """Characters of a node id: it names a directory of the run and travels in every message."""
+
+NUMERIC = frozenset({"weight", "latency_s", "latency_ms", "bandwidth_mbps"})
+"""Attributes of edges that are numbers, also where a file has them as text."""
 
 _OWN: Mapping[str, tuple[str, Callable[[object, str], str]]] = {
     "address": ("an address", check_address),
@@ -28,6 +33,11 @@ _OWN: Mapping[str, tuple[str, Callable[[object, str], str]]] = {
 """Attributes that no two nodes share, and what checks them."""
 
 _ID_REFUSED = re.compile(r"^\.|^\s|\s$|[/\\]")
+
+_OF_ONE_DIRECTION = frozenset(
+    {"id", "label", "name", "shared name", "shared_name", "SUID", "color", "selected"}
+)
+"""How editors name and draw an edge; its two directions need not agree on that."""
 
 
 @dataclass(frozen=True)
@@ -57,6 +67,13 @@ class Parts:
     nodes: Iterable[NodePart]
     edges: Iterable[EdgePart]
     directed: bool = False
+    ignores_directions: bool = False
+    """Whether an edge in one direction is taken for both, with a note."""
+
+
+def composed(text: str) -> str:
+    """Accents as one character with their letter (NFC); macOS stores them apart."""
+    return unicodedata.normalize("NFC", text)
 
 
 def take_apart(graph: nx.Graph, at: str) -> Parts:
@@ -93,7 +110,7 @@ def assemble(parts: Parts, at: str) -> nx.Graph:
         raise OverlayError(expected="at least one node", got="an empty graph", at=at)
     arcs = _add_edges(graph, parts.edges)
     if parts.directed:
-        _check_symmetric(arcs)
+        _check_symmetric(arcs, is_lenient=parts.ignores_directions)
     return nx.freeze(graph)
 
 
@@ -126,8 +143,11 @@ def _add_nodes(graph: nx.Graph, nodes: Iterable[NodePart]) -> None:
 def _add_edges(graph: nx.Graph, edges: Iterable[EdgePart]) -> dict[tuple[str, str], str]:
     """Adds the edges; returns the place of each as it was written, from source to target."""
     arcs: dict[tuple[str, str], str] = {}
+    ids = {composed(node): node for node in graph}
     for part in edges:
-        source, target = (_known_end(graph, end, part.at) for end in (part.source, part.target))
+        source, target = (
+            _known_end(graph, ids, end, part.at) for end in (part.source, part.target)
+        )
         if source == target:
             raise OverlayError(
                 expected="an edge between two nodes",
@@ -135,7 +155,7 @@ def _add_edges(graph: nx.Graph, edges: Iterable[EdgePart]) -> dict[tuple[str, st
                 at=part.at,
             )
         attributes = _checked_attributes(part.attributes, part.at, ("source", "target"))
-        if graph.has_edge(source, target) and graph.edges[source, target] != attributes:
+        if graph.has_edge(source, target) and _differ(graph.edges[source, target], attributes):
             first = arcs.get((source, target)) or arcs[target, source]
             raise OverlayError(
                 expected=f"the attributes of this edge as at {first}: "
@@ -149,22 +169,31 @@ def _add_edges(graph: nx.Graph, edges: Iterable[EdgePart]) -> dict[tuple[str, st
     return arcs
 
 
-def _check_symmetric(arcs: Mapping[tuple[str, str], str]) -> None:
+def _check_symmetric(arcs: Mapping[tuple[str, str], str], *, is_lenient: bool) -> None:
     for (source, target), at in arcs.items():
         if (target, source) not in arcs:
+            if is_lenient:
+                note("directions of edges are ignored: neighbors talk both ways", at)
+                return
             raise OverlayError(
                 expected="an undirected graph, or each edge in both directions",
                 got=f"a directed edge `{source}` -> `{target}` without its reverse",
                 at=at,
-                hint="save the graph as undirected",
+                hint="`p2pgan topology convert IN OUT.json --undirected` ignores directions",
             )
 
 
-def _known_end(graph: nx.Graph, end: object, at: str) -> str:
+def _differ(one: Attributes, other: Attributes) -> bool:
+    return any(one.get(name) != other.get(name) for name in {*one, *other} - _OF_ONE_DIRECTION)
+
+
+def _known_end(graph: nx.Graph, ids: Mapping[str, str], end: object, at: str) -> str:
     node = _checked_id(end, at)
-    if node not in graph:
+    if node in graph:
+        return node
+    if composed(node) not in ids:
         raise unknown_name(OverlayError, "a node of the overlay", node, graph.nodes, at)
-    return node
+    return ids[composed(node)]
 
 
 def is_id(text: str) -> bool:

@@ -20,6 +20,7 @@ from p2pgan.files import write_atomic
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import Positions, positions, shape_of_edges, square_around
+from p2pgan.text.escaping import without_mathtext
 
 SUFFIXES = (".png", ".svg", ".pdf")
 
@@ -48,6 +49,7 @@ def draw(overlay: Overlay, path: str | os.PathLike[str]) -> None:
     figure = Figure(figsize=(_INCHES, _INCHES), dpi=_DPI, layout="constrained")
     FigureCanvasAgg(figure)
     _paint(overlay, figure)
+    without_mathtext(figure)
     # The ids of an SVG's elements and the date in it would differ from one call to the next.
     svg = path.suffix.lower() == ".svg"
     file = io.BytesIO()

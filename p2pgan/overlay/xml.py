@@ -26,6 +26,8 @@ import networkx as nx
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.parts import EdgePart, NodePart, Parts, json_text, take_apart
+from p2pgan.overlay.xml_dialects import Directions, tidy_gexf, tidy_graphml
+from p2pgan.text.decoding import decode, syntax_hint
 
 _NOT_XML = re.compile("[^\t\n\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 _DEFAULTS = ("node_default", "edge_default")
@@ -36,6 +38,7 @@ _GEXF_OWN = frozenset(
 
 _MALFORMED = (
     nx.NetworkXException,
+    ET.ParseError,
     KeyError,
     ValueError,
     TypeError,
@@ -52,8 +55,9 @@ def parse_graphml(data: bytes, at: str) -> Parts:
         OverlayError: if it is no GraphML that an overlay can be made of.
     """
     root = _document(data, at)
-    graph = _by_networkx(nx.read_graphml, data, "GraphML", at)
-    return _parts(graph, _ids(root, at), at)
+    directions = tidy_graphml(root, at)
+    graph = _by_networkx(nx.read_graphml, root, "GraphML", at)
+    return _parts(graph, _ids(root, at), directions, at)
 
 
 def parse_gexf(data: bytes, at: str) -> Parts:
@@ -63,7 +67,8 @@ def parse_gexf(data: bytes, at: str) -> Parts:
         OverlayError: if it is no GEXF that an overlay can be made of.
     """
     root = _document(data, at)
-    graph = _by_networkx(nx.read_gexf, data, "GEXF", at)
+    directions = tidy_gexf(root, at)
+    graph = _by_networkx(nx.read_gexf, root, "GEXF", at)
     graph.graph.pop("mode", None)
     for node, attributes in graph.nodes.items():
         if attributes.get("label") in (None, node):
@@ -71,7 +76,7 @@ def parse_gexf(data: bytes, at: str) -> Parts:
     description = root.find("./{*}meta/{*}description")
     if description is not None and description.text:
         graph.graph["description"] = description.text
-    return _parts(graph, _ids(root, at), at)
+    return _parts(graph, _ids(root, at), directions, at)
 
 
 def render_graphml(overlay: Overlay) -> bytes:
@@ -142,9 +147,13 @@ class _Builder(ET.TreeBuilder):
 
 
 def _document(data: bytes, at: str) -> ET.Element:
+    # Editors that save in another encoding leave the declaration as it is.
+    named = re.match(rb"""\s*<\?xml[^>]*encoding=["']([\w.-]+)""", data)
+    text = decode(data, at, OverlayError, declared=named[1].decode() if named else "")
+    text = re.sub(r"\A\s*<\?xml\s[^>]*>", lambda found: re.sub(".", " ", found[0]), text)
     parser = ET.XMLParser(target=_Builder(at))
     try:
-        parser.feed(data)
+        parser.feed(text)
         root: ET.Element = parser.close()
     except ET.ParseError as error:
         line, column = error.position
@@ -152,19 +161,18 @@ def _document(data: bytes, at: str) -> ET.Element:
             expected="XML",
             got=str(error).partition(":")[0],
             at=f"{at}: line {line}, column {column + 1}",
+            hint=syntax_hint(text.split("\n")[line - 1][column : column + 3]),
         ) from None
-    except (ValueError, LookupError) as error:  # an encoding that the parser does not have
-        raise OverlayError(expected="XML", got=str(error), at=at) from None
     return root
 
 
-def _by_networkx(read: Any, data: bytes, form: str, at: str) -> nx.Graph:
+def _by_networkx(read: Any, root: ET.Element, form: str, at: str) -> nx.Graph:
     try:
         with warnings.catch_warnings():  # of things that an overlay does not need
             warnings.simplefilter("ignore", UserWarning)
-            return read(io.BytesIO(data))
+            return read(io.BytesIO(ET.tostring(root)))
     except _MALFORMED as error:
-        got = f"{type(error).__name__}: {error}" if isinstance(error, KeyError) else str(error)
+        got = f"the unknown value {error}" if isinstance(error, KeyError) else str(error)
         raise OverlayError(expected=f"a graph in {form}", got=got or "none", at=at) from None
 
 
@@ -182,9 +190,14 @@ def _id(node: ET.Element, at: str) -> str:
     return node.attrib["id"]
 
 
-def _parts(graph: nx.Graph, declared: Iterable[NodePart], at: str) -> Parts:
+def _parts(graph: nx.Graph, declared: Iterable[NodePart], directions: Directions, at: str) -> Parts:
     defaults = {scope: graph.graph.pop(scope, {}) for scope in _DEFAULTS}
     found = take_apart(graph, at)
+    back = [
+        EdgePart(part.target, part.source, part.attributes, part.at)
+        for part in found.edges
+        if (part.source, part.target) in directions.mutual
+    ]
     return Parts(
         attributes=found.attributes,
         nodes=[
@@ -195,9 +208,10 @@ def _parts(graph: nx.Graph, declared: Iterable[NodePart], at: str) -> Parts:
             EdgePart(
                 part.source, part.target, _own(defaults["edge_default"], part.attributes), part.at
             )
-            for part in found.edges
+            for part in (*found.edges, *back)
         ],
         directed=found.directed,
+        ignores_directions=directions.are_incidental,
     )
 
 

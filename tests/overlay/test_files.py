@@ -1,4 +1,5 @@
 import contextlib
+import gzip
 import json
 import os
 from pathlib import Path
@@ -266,3 +267,33 @@ def test_two_clusters_know_their_links() -> None:
 )
 def test_paths_are_told_from_names(spec: str, is_file: bool) -> None:
     assert files.is_overlay_file(spec) == is_file
+
+
+@pytest.mark.parametrize("format", [name for name, form in FORMATS.items() if form.parse])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+def test_a_file_that_notepad_saved_again_is_the_same(edges_in, format, encoding):
+    text = render(Overlay("o", nx.Graph([("Zoë", "e0", {"weight": 0.5})])), format).decode()
+    data = text.replace("\n", "\r\n").encode(encoding)
+    assert edges_in(data, ".txt") == edges_in(gzip.compress(data), ".txt.gz") == "Zoë-e0:0.5"
+
+
+def test_the_limit_holds_for_what_is_unpacked(edges_in, monkeypatch):
+    monkeypatch.setattr(files, "FILE_BYTES_MAX", 100)
+    with pytest.raises(OverlayError, match="more when it is unpacked"):
+        edges_in(gzip.compress(b"a b\n" * 100), ".txt.gz")
+
+
+def test_accents_are_composed_unless_a_run_has_named_folders_by_them(tmp_path):
+    path = tmp_path / "overlay.json"
+    write(Overlay("o", nx.Graph([("e\u0301", "b")])), path)
+    assert read(path).nodes == ("\u00e9", "b")
+    (tmp_path / "run.toml").touch()
+    assert read(path).nodes == ("e\u0301", "b")
+
+
+def test_directions_are_ignored_on_request(tmp_path):
+    path = tmp_path / "arrows.graphml"
+    nx.write_graphml(nx.DiGraph([("a", "b")]), path)
+    with pytest.raises(OverlayError, match="--undirected"):
+        read(path)
+    assert read(path, undirected=True).neighbors("b") == ("a",)

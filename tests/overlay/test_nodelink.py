@@ -105,7 +105,7 @@ def test_errors_name_the_place(tables: Any, place: str, expected: str) -> None:
         (b'{"nodes": [', "x.json: line 1, column 12", "Expecting value"),
         (b"", "x.json: line 1, column 1", "Expecting value"),
         (b'{"nodes":\n [}', "x.json: line 2, column 3", "Expecting value"),
-        (b'{"a": "\xff"}', "x.json", "codec can't decode"),
+        (b'{"a": "\xff"}', "x.json: line 1", "another encoding"),
         (b"[" * 200_000, "x.json", "nested too deeply"),
         (b'{"nodes": [' + b"9" * 5000 + b"]}", "x.json", "digits"),
     ],
@@ -117,7 +117,7 @@ def test_what_is_no_json_names_the_line(data: bytes, place: str, got: str) -> No
     assert got in caught.value.got
 
 
-def test_not_a_number_is_refused_where_it_stands() -> None:
-    data = b'{"nodes": [{"id": "a"}, {"id": "b", "x": NaN}], "edges": []}'
-    with pytest.raises(OverlayError, match=r"`x` = `nan`.*x.json: \$.nodes\[1\]"):
+def test_infinity_is_refused_where_it_stands() -> None:
+    data = b'{"nodes": [{"id": "a"}, {"id": "b", "x": Infinity}], "edges": []}'
+    with pytest.raises(OverlayError, match=r"`x` = `inf`.*x.json: \$.nodes\[1\]"):
         assemble(parse(data, "x.json"), "x.json")

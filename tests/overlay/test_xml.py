@@ -223,8 +223,6 @@ def test_entities_are_refused_unexpanded(parse: Parse, encoding: str) -> None:
         ("", "no element found", "x.xml: line 1, column 1"),
         ("<a>\n<b></a>", "mismatched tag", "x.xml: line 2, column 6"),
         ("nodes: 3", "syntax error", "x.xml: line 1, column 1"),
-        ('<?xml version="1.0" encoding="nonsense"?><a/>', "unknown encoding", "x.xml"),
-        ('<?xml version="1.0" encoding="utf-7"?><a/>', "multi-byte", "x.xml"),
     ],
 )
 @pytest.mark.parametrize("parse", [parse_graphml, parse_gexf])
@@ -286,3 +284,11 @@ def test_other_xml_is_refused(parse: Parse) -> None:
     error = refused(parse, "<html><body/></html>")
     assert error.expected.startswith("a graph in G")
     assert error.at == "x.xml"
+
+
+def test_the_declared_encoding_counts_where_the_file_is_no_unicode() -> None:
+    text = '<?xml version="1.0" encoding="Shift_JIS"?>' + graphml('<node id="東京"/>')
+    for encoding in ("shift_jis", "utf-8"):
+        assert list(read(parse_graphml, text.encode(encoding))) == ["東京"]
+    unknown = text.replace("Shift_JIS", "nonsense").encode("shift_jis")
+    assert "another encoding" in refused(parse_graphml, unknown).got

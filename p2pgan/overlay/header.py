@@ -1,0 +1,138 @@
+"""What stands above the edges of a table: titles, and a header that names the columns.
+
+A row is a title or a header only if it names no node of the other rows. One that may as well be an
+edge is an error.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+import networkx as nx
+
+from p2pgan.errors import OverlayError
+from p2pgan.text.notes import note
+from p2pgan.text.numbers import readings
+from p2pgan.text.table import Row, Table, column_name
+
+ENDS: Final = ("source", "target")
+
+_AFFIX: Final = "(_|node|id|name|site|host)*"
+_END_NAMES: Final = (
+    re.compile(f"{_AFFIX}(source|src|from|origin|sender|von|quelle){_AFFIX}"),
+    re.compile(f"{_AFFIX}(target|tgt|dst|dest|destination|to|receiver|nach|ziel|cible){_AFFIX}"),
+)
+_PAIRED: Final = re.compile(r"(node|vertex|peer|site|host|id|v|column)_?[1a] \1_?[2b]|u v")
+"""Names of two columns that nodes have as well."""
+
+_HEAD_MAX: Final = 20
+"""Rows among which titles and the header are looked for."""
+
+
+def split_header(table: Table) -> tuple[list[str], list[Row]]:
+    """The names of the columns, `ENDS` among them, or none; and the rows of edges.
+
+    Raises:
+        OverlayError: for a row that may be a header or an edge, and for a column that comes twice.
+    """
+    rows = table.rows
+    counts = Counter(cell for cells in {tuple(row.cells) for row in rows} for cell in {*cells})
+    for index, row in enumerate(rows[:_HEAD_MAX]):
+        if names := _known_names(row, counts):
+            # Sorting moves edges above the header, and joining files repeats it.
+            above = [one for one in rows[:index] if _is_edge(one, names, counts)]
+            for title in (one for one in rows[:index] if one not in above):
+                note(f"{table.shown(title)} is taken for a title", table.place(title))
+            below = [one for one in rows[index:] if one.cells != row.cells]
+            return _checked(names, row, table), above + below
+    for _ in range(_HEAD_MAX):
+        if len(rows) < 2 or not _is_title(rows[0], rows[-1], counts):
+            break
+        note(f"{table.shown(rows[0])} is taken for a title", table.place(rows[0]))
+        rows = rows[1:]
+    if len(rows) > 1 and all(
+        counts[cell] == 1 and not readings(cell) for cell in rows[0].cells[:2]
+    ):
+        first, *rest = rows
+        if _is_header(first, rest):
+            note(f"{table.shown(first)} is taken for a header", table.place(first))
+            names = [*ENDS, *map(column_name, first.cells[2:])]
+            return _checked(names, first, table) if first.cells[2:] else [], rest
+        _check_is_edge(rows, table)
+    return [], rows
+
+
+def is_connected(rows: Sequence[Row]) -> bool:
+    """Whether the first two cells of the rows are the edges of one piece."""
+    graph = nx.Graph()
+    graph.add_edges_from(row.cells[:2] for row in rows if len(row.cells) > 1)
+    return bool(graph) and bool(nx.is_connected(graph))
+
+
+def _known_names(row: Row, counts: Counter[str]) -> list[str]:
+    names = [column_name(cell) for cell in row.cells]
+    for end, pattern in zip(ENDS, _END_NAMES, strict=True):
+        alike = [i for i, name in enumerate(names) if pattern.fullmatch(name)]
+        if not alike:
+            return []
+        place = names.index(end) if end in names else alike[0]
+        if counts[row.cells[place]] > 1:
+            return []
+        names[place] = end
+    return names
+
+
+def _is_edge(row: Row, names: Sequence[str], counts: Counter[str]) -> bool:
+    ends = [cell for name, cell in zip(names, row.cells, strict=False) if name in ENDS and cell]
+    return len(ends) == 2 and len(row.cells) <= len(names) and any(counts[end] > 1 for end in ends)
+
+
+def _checked(names: list[str], row: Row, table: Table) -> list[str]:
+    for name, count in Counter(names).items():
+        if name and count > 1:
+            raise OverlayError(
+                expected="each column once", got=f"`{name}` twice", at=table.place(row)
+            )
+    return names
+
+
+def _is_title(row: Row, last: Row, counts: Counter[str]) -> bool:
+    cells = row.cells
+    words = {*cells, *re.split(r"[\s,;|]+", " ".join(cells))} - {""}
+    if any(counts[word] > (word in cells) for word in words) or readings(cells[0]):
+        return False
+    is_sentence = len(cells) > max(2, len(last.cells)) and not readings(cells[2])
+    return len(last.cells) > 1 and (len(cells) == 1 or cells[0].endswith(":") or is_sentence)
+
+
+def _is_header(first: Row, rest: Sequence[Row]) -> bool:
+    """Whether it has a word above a column of numbers, or the names of a pair of columns."""
+    if len(first.cells) < 2 or not all(first.cells[:2]):
+        return False
+    for place, cell in enumerate(first.cells):
+        below = (row.cells[place] if place < len(row.cells) else "" for row in rest)
+        if cell and not readings(cell) and all(map(readings, below)):
+            return True
+    pair = " ".join(map(column_name, first.cells[:2]))
+    return _PAIRED.fullmatch(pair) is not None and not _is_named_alike(first, rest)
+
+
+def _is_named_alike(first: Row, rest: Sequence[Row]) -> bool:
+    """Whether its names differ from others in their last letter or their number alone."""
+    stems = {re.sub(r"\d+$|.$", "", cell) for row in rest[:_HEAD_MAX] for cell in row.cells[:2]}
+    return all(re.sub(r"\d+$|.$", "", cell) in stems for cell in first.cells[:2])
+
+
+def _check_is_edge(rows: Sequence[Row], table: Table) -> None:
+    """Refuses a first row that stands apart while most rows hang together."""
+    first, *rest = rows
+    counts = Counter(cell for row in rest for cell in row.cells[:2])
+    linked = sum(any(counts[cell] > 1 for cell in row.cells[:2]) for row in rest)
+    if 2 * linked > len(rest) and not _is_named_alike(first, rest):
+        raise OverlayError(
+            expected="an edge, or a header with `source` and `target`",
+            got=f"{table.shown(first)}, which may be a title, a header or an isolated edge",
+            at=table.place(first),
+            hint=f"begin it with `#`; for an edge, put `{table.separator.join(ENDS)}` above it",
+        )

@@ -1,0 +1,54 @@
+import pytest
+
+from p2pgan.errors import OverlayError
+
+
+@pytest.mark.parametrize(
+    ("text", "edges"),
+    [
+        ("oslo, rome\nrome, bern", "bern-rome oslo-rome"),
+        ("sep=;\r\na;b;0,5\r\n;;\r\nb;c;1.200\r\n", "a-b:0.5 b-c:1200"),
+        ("a b 0,5\nb c 1,5", "a-b:0.5 b-c:1.5"),
+        ("a b\t0.5\nb c\t2", "a-b:0.5 b-c:2"),
+        ("a\t\tb\nb c", "a-b b-c"),
+        ("Oslo\tWard 1\nBern\tWard 2", "Bern-Ward 2 Oslo-Ward 1"),
+        ("Ward 1,Ward 2\nWard 2,Ward #3", "Ward #3-Ward 2 Ward 1-Ward 2"),
+        ("\"Le Mans\" 'La Paz'\n'La Paz' L'Aquila", "L'Aquila-La Paz La Paz-Le Mans"),
+        ("a,b,{'weight': 2, 'x': 1}\nb,c,{}", "a-b:2 b-c"),
+        ("a -- b\nb -> c", "a-b b-c"),
+        ("% asym posweighted\n1 2\t3 99\n2 3\t1 98", "1-2:3 2-3:1"),
+        ("%%MatrixMarket matrix coordinate pattern symmetric\n3 3 2\n2 1\n3 2", "1-2 2-3"),
+        ("0 1 1\n1 2 1\n2 0 1", "0-1:1 0-2:1 1-2:1"),
+        ("1,2.0\n2,3.0e+00", "1-2 2-3"),
+        ("(0, 0) (0, 1) {}", "0-0-0-1"),
+        ("Zoe\u0308 a\nb Zo\u00eb", "Zoë-a Zoë-b"),
+        ("# p2pgan nodes: %a, 'b' c\n%a, 'b'\nc, d", "%a,-'b' c-d"),
+    ],
+)
+def test_edges_as_they_are_written(edges_in, text, edges):
+    assert edges_in(text) == edges
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("7 8\n8 9 6\n9 6", "a weight or a neighbor"),
+        ("a b\nb c d", "adjacency list"),
+        ("a,b\nb c\nc,d", "two node ids"),
+        ("a b\nb, c\nc d", "a node id"),
+        ("a,b,1\nTotal,,1", "totals"),
+        ("a,b\n#REF!,b", "#REF!"),
+        ("a,b,1\nb,c,1,5", "at most 3 columns"),
+        ("a;b;2\nb;c;2.000", "2 or 2000"),
+        ("1;2\n2;3.000", "3 or 3000"),
+    ],
+)
+def test_what_is_ambiguous_names_its_line(edges_in, text, cause):
+    with pytest.raises(OverlayError, match=cause) as caught:
+        edges_in(text)
+    assert caught.value.at.endswith("line 2")
+
+
+def test_two_spellings_are_noted(graph_in, caplog):
+    assert len(graph_in("Oslo bern\nbern oslo")) == 3
+    assert "`Oslo` and `oslo`" in caplog.text

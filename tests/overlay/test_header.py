@@ -1,0 +1,50 @@
+import pytest
+
+from p2pgan.errors import OverlayError
+
+
+@pytest.mark.parametrize("separator", ",;\t ")
+@pytest.mark.parametrize(
+    "head",
+    [
+        "From~To",
+        "FromNodeId~ToNodeId",
+        "node1~node2",
+        "u~v",
+        "Links of our ward\n",
+        "Made:~today\n~\nSOURCE~TARGET",
+        "src~dst\noslo~rome\nsrc~dst",
+    ],
+)
+def test_titles_and_headers_are_no_nodes(edges_in, head, separator):
+    text = f"{head}\noslo~rome\nrome~bern\n".replace("~", separator)
+    assert edges_in(text, ".csv") == "bern-rome oslo-rome"
+
+
+def test_columns_are_found_by_name(graph_in):
+    graph = graph_in(",Latency (s),Target,Line,Source\n0,0.5,b,leased,a\n1,NA,c,,b", ".csv")
+    assert [*graph.edges(data=True)] == [
+        ("a", "b", {"latency_s": 0.5, "line": "leased"}),
+        ("b", "c", {}),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "edges"),
+    [
+        ("source target\ntarget x", "source-target target-x"),
+        ("node1 node2\nnode3 node4\nnode4 node5", "node1-node2 node3-node4 node4-node5"),
+        ("left right\n1 2\n2 3", "1-2 2-3"),
+        ("ward,partner,weight\noslo,rome,2", "oslo-rome:2"),
+        ("a,b\nb,c\nsource,target\nz,c", "a-b b-c c-z"),
+    ],
+)
+def test_the_other_rows_tell_a_header_from_an_edge(edges_in, text, edges):
+    assert edges_in(text) == edges
+
+
+def test_a_first_row_that_stands_apart_is_questioned(edges_in):
+    text = "ward partner\noslo rome\nrome bern"
+    with pytest.raises(OverlayError, match=r"may be a title, a header.*line 1"):
+        edges_in(text)
+    assert edges_in(f"source target\n{text}") == "bern-rome oslo-rome partner-ward"
