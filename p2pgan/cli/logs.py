@@ -18,7 +18,7 @@ app = typer.Typer(help="Inspect the log of a run.", no_args_is_help=True)
 
 Run = Annotated[
     Path,
-    typer.Argument(metavar="RUN", help="A run directory, or a single `events.jsonl`."),
+    typer.Argument(metavar="RUN", help="A run directory, its zip or tar, or a single log."),
 ]
 AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON document instead of text.")]
 

@@ -3,13 +3,21 @@
 `events.jsonl` is the part that is written now. One that has grown too large becomes
 `events.0001.jsonl`, the next `events.0002.jsonl` and so on, and is compressed later, which makes
 `events.0001.jsonl.gz` of it. While both are there, both are whole.
+
+Users compress parts as well, also `events.jsonl` itself (`unpacking.py`).
 """
 
+import codecs
 import os
 import re
 import zlib
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
+
+import msgspec
+
+from p2pgan.record.unpacking import HEAD_BYTES, SUFFIXES, blocks_of, is_plain
 
 PACKED: Final = ".gz"
 """What the name of a compressed part ends with."""
@@ -17,8 +25,11 @@ PACKED: Final = ".gz"
 CHUNK_BYTES: Final = 65_536
 """Read at once: some hundred records."""
 
-PACKED_CHUNK_BYTES: Final = 8_192
-"""The same of a compressed part, which holds about ten times as much."""
+PACKED_CHUNK_BYTES: Final = 65_536
+"""The same of what a compressed part holds."""
+
+LINE_BYTES_MAX: Final = 64 * 1024 * 1024
+"""No record is nearly as long; a small compressed file can hold a line of any length."""
 
 GZIP: Final = 16 + zlib.MAX_WBITS
 """Asks zlib for the format of gzip."""
@@ -47,16 +58,28 @@ def old_parts(log: Path) -> dict[int, Path]:
     begin, end = log.stem + ".", log.suffix
     found: dict[int, Path] = {}
     for name in sorted(names, key=len, reverse=True):  # compressed ones first
-        if name.startswith(begin) and name.endswith((end, end + PACKED)):
-            number = name[len(begin) :].removesuffix(PACKED).removesuffix(end)
-            if re.fullmatch("[0-9]{4,}", number) and (path := log.with_name(name)).is_file():
+        if name.startswith(begin) and name.endswith((end, *(end + one for one in SUFFIXES))):
+            number = name[len(begin) :].partition(".")[0]
+            is_part = name.removeprefix(begin + number + end) in ("", *SUFFIXES)
+            if (
+                is_part
+                and re.fullmatch("[0-9]{4,}", number)
+                and (path := log.with_name(name)).is_file()
+            ):
                 found[int(number)] = path
     return dict(sorted(found.items())) if found else found
 
 
+def latest_part(log: Path) -> Path:
+    """The log itself, or what a compressor has left in its place."""
+    if log.exists():
+        return log
+    return next(filter(Path.exists, (log.with_name(log.name + one) for one in SUFFIXES)), log)
+
+
 def is_there(log: Path) -> bool:
     """Whether there is a log, be it of old parts alone, whose writer died before it began anew."""
-    return log.exists() or bool(old_parts(log))
+    return latest_part(log).exists() or bool(old_parts(log))
 
 
 class Chunk(NamedTuple):
@@ -67,7 +90,7 @@ class Chunk(NamedTuple):
     first: int
     """Number of the first line in its part, from 1."""
     number: int
-    """How many they are."""
+    """Of line ends."""
 
 
 class Lines:
@@ -86,7 +109,7 @@ class Lines:
         self._done = after
         """Number of the latest old part that was read to its end. The next one that is there is the
         one that is being read, or else that is the log itself."""
-        self._unpacked: _Unpacked | None = None
+        self._unpacked: Iterator[bytes] | None = None
         self._lines = 0
         """Lines of the part that were told."""
         self.offset = 0
@@ -96,11 +119,11 @@ class Lines:
     def take(self) -> Chunk | None:
         """Some more lines; `None`: there are no more for now.
 
-        A last line that was cut short is left out, as long as it is.
+        A last line that was cut short is left out, as long as it is. One that lacks only its line
+        end is given without it.
 
         Raises:
-            OSError: if a part cannot be read.
-            zlib.error: if a compressed one is broken.
+            OSError: if a part cannot be read, or a compressed one is broken.
         """
         while True:
             number, path = self._next_part()
@@ -113,6 +136,8 @@ class Lines:
             if number is None and self._next_part()[0] is not None:
                 continue  # it was moved meanwhile, and this may have been the one after it
             if lines:
+                if codecs.BOM_UTF8 in lines:  # as many spaces, so that offsets hold
+                    lines = re.sub(rb'\xef\xbb\xbf(?=\{"\w|\r?\n)', b"   ", lines)
                 chunk = Chunk(lines, path, self._lines + 1, lines.count(b"\n"))
                 self._lines += chunk.number
                 self.offset += len(lines)
@@ -124,52 +149,42 @@ class Lines:
     def _next_part(self) -> tuple[int | None, Path]:
         """Number and place of the part that is being read; `None`: it is the log itself."""
         later = ((n, path) for n, path in old_parts(self.log).items() if n > self._done)
-        return next(later, (None, self.log))
+        return next(later, (None, latest_part(self.log)))
 
     def _read(self, path: Path) -> bytes:
-        if path.suffix == PACKED:
-            self._unpacked = self._unpacked or _Unpacked(path, self.offset)
-            return self._unpacked.take()
-        with path.open("rb", buffering=0) as file:
-            file.seek(self.offset)
-            data = file.read(CHUNK_BYTES)
-            while b"\n" not in data and (more := file.read(CHUNK_BYTES)):
-                data += more
-        return _whole(data)
+        if self._unpacked is None:
+            with path.open("rb", buffering=0) as file:
+                if is_plain(file.read(8 if self.offset else HEAD_BYTES)):
+                    file.seek(self.offset)
+                    return next(_whole(iter(lambda: file.read(CHUNK_BYTES), b"")), b"")
+            self._unpacked = _whole(blocks_of(path, PACKED_CHUNK_BYTES), self.offset)
+        try:
+            return next(self._unpacked, b"")
+        except OSError:
+            self._unpacked = None  # the next look begins anew, and does not take this for the end
+            raise
 
 
-class _Unpacked:
-    """Whole lines of a compressed part.
-
-    Args:
-        path: the part.
-        told: bytes of it, not compressed, that are passed over.
-    """
-
-    def __init__(self, path: Path, told: int) -> None:
-        self._path, self._told = path, told
-        self._stream = zlib.decompressobj(GZIP)
-        self._offset = 0
-        self._rest = b""
-
-    def take(self) -> bytes:
-        """Some more; empty: that was all."""
-        while True:
-            with self._path.open("rb") as file:
-                file.seek(self._offset)
-                data = file.read(PACKED_CHUNK_BYTES)
-            if not data:
-                return b""
-            self._offset += len(data)
-            data = self._stream.decompress(data)
-            passed_over = min(self._told, len(data))
-            self._told -= passed_over
-            data = self._rest + data[passed_over:]
-            lines = _whole(data)
-            self._rest = data[len(lines) :]
-            if lines:
-                return lines
+def _whole(blocks: Iterator[bytes], told: int = 0) -> Iterator[bytes]:
+    """Whole lines, after `told` bytes; at the end also whole JSON without a line end."""
+    rest = bytearray()
+    for block in blocks:
+        lines, end, begun = block[told:].rpartition(b"\n")
+        told = max(0, told - len(block))
+        if end:
+            yield b"".join((rest, lines, end))
+            rest.clear()
+        rest += begun
+        if len(rest) > LINE_BYTES_MAX:
+            raise OSError(f"a line of more than {LINE_BYTES_MAX} bytes")
+    if _is_complete(rest):
+        yield bytes(rest)
 
 
-def _whole(data: bytes) -> bytes:
-    return data[: data.rfind(b"\n") + 1]
+def _is_complete(line: bytearray) -> bool:
+    """No beginning of a JSON object is one itself."""
+    try:
+        msgspec.json.decode(line.decode("utf-8-sig", "replace").rstrip("\x1a"), type=dict | list)
+    except (msgspec.DecodeError, RecursionError):
+        return False
+    return True

@@ -2,11 +2,12 @@
 
 import errno
 import os
-import zlib
+import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final, TypeAlias, Union
+from unicodedata import normalize
 
 import msgspec
 
@@ -14,6 +15,8 @@ from p2pgan.errors import RecordError
 from p2pgan.record.order import Gulps, Order, in_time
 from p2pgan.record.parts import Chunk, Lines, is_there, old_parts
 from p2pgan.record.schema import KINDS, LINES, SCHEMA, AnyBody, Envelope, Record, Unknown
+from p2pgan.text import decoding
+from p2pgan.text.notes import note
 
 __all__ = ["Follower", "in_time", "merged", "read", "skimmed", "skimmed_gulps", "skimmed_on"]
 
@@ -36,6 +39,10 @@ Decode: TypeAlias = Callable[[bytes], list[Record]]
 GULP: Final = 512
 """Records that are given at once."""
 
+_BLANK: Final = b" \t\r\n\x1a"
+_SEAM: Final = re.compile(rb'(?<=\})\s*(?=\{"\w)')
+"""Where a file without a last line end was joined with the next."""
+
 
 def read(path: Path) -> Iterator[Record]:
     """The records of one log with all its parts, in the order in which they were written.
@@ -44,7 +51,7 @@ def read(path: Path) -> Iterator[Record]:
 
     Raises:
         RecordError: while iterating, if there is no such log, it cannot be read, or a line in it is
-            not a record of a version that we know.
+            not a record of a version that we know, or is of another run than those before it.
     """
     return merged([path])
 
@@ -88,6 +95,7 @@ class Follower:
 
     def __init__(self, path: Path) -> None:
         self._lines = Lines(path)
+        self._run = _OneRun(set())
 
     @property
     def offset(self) -> int:
@@ -110,28 +118,70 @@ class Follower:
 
     def gulps(self) -> Gulps:
         """As `poll`, some hundred at a time, for a log that may be long already."""
-        return _gulps(self._lines, _apart)
+        return _gulps(self._lines, _apart, self._run)
+
+
+class _OneRun:
+    """Checks that a log is of one run, and has each record once.
+
+    Args:
+        names: of the runs of all logs that are read together; this one's is added.
+    """
+
+    def __init__(self, names: set[str]) -> None:
+        self._names = names
+        self._name: str | None = None
+        self._seq: dict[str, int] = {}
+
+    def check(self, records: Iterable[Record], path: Path, first: int) -> None:
+        """Takes the records of the lines from number `first` on."""
+        latest = self._seq
+        for number, record in enumerate(records, first):
+            if record.run != self._name:
+                self._check_name(record.run, f"{path}: line {number}")
+            if record.seq <= latest.get(record.node, -1):
+                raise RecordError(
+                    expected="the records of one run, each once and in order",
+                    got=f"`seq` {record.seq} after {latest[record.node]}: a second run "
+                    f"`{record.run}`, or a part out of its place",
+                    at=f"{path}: line {number}",
+                    hint="split the file before this line",
+                )
+            latest[record.node] = record.seq
+
+    def _check_name(self, name: str, at: str) -> None:
+        if self._name is not None and normalize("NFC", name) != normalize("NFC", self._name):
+            raise RecordError(
+                expected="the records of one run",
+                got=f"run `{name}` after run `{self._name}`",
+                at=at,
+                hint="split the file before this line; `p2pgan logs diff` compares two runs",
+            )
+        if self._name is None and self._names and name not in self._names:
+            note(f"logs of the runs `{min(self._names)}` and `{name}` are read as one", at)
+        self._name = name
+        self._names.add(name)
 
 
 def _merged(paths: Iterable[Path], decode: Decode) -> Gulps:
-    logs = {path: _present(path, decode) for path in paths}
+    names: set[str] = set()
+    logs = {path: _present(path, decode, _OneRun(names)) for path in paths}
     return next(iter(logs.values())) if len(logs) == 1 else iter(Order().merge(logs))
 
 
-def _present(path: Path, decode: Decode) -> Gulps:
+def _present(path: Path, decode: Decode, run: _OneRun) -> Gulps:
     if not is_there(path):
         raise _unreadable(path, os.strerror(errno.ENOENT))
-    yield from _gulps(Lines(path), decode)
+    yield from _gulps(Lines(path), decode, run)
 
 
-def _gulps(lines: Lines, decode: Decode) -> Gulps:
+def _gulps(lines: Lines, decode: Decode, run: _OneRun | None = None) -> Gulps:
     try:
         while (chunk := lines.take()) is not None:
-            yield _decoded(chunk, decode)
+            if chunk.lines.strip(_BLANK):  # an empty gulp is the end of a log
+                yield _decoded(chunk, decode, run)
     except OSError as error:
         raise _unreadable(lines.log, error.strerror or str(error)) from None
-    except zlib.error as error:
-        raise _unreadable(lines.log, str(error)) from None
 
 
 def _unreadable(path: Path, what: str) -> RecordError:
@@ -143,7 +193,7 @@ def _unreadable(path: Path, what: str) -> RecordError:
     )
 
 
-def _decoded(chunk: Chunk, decode: Decode) -> Iterable[Record]:
+def _decoded(chunk: Chunk, decode: Decode, run: _OneRun | None) -> Iterable[Record]:
     """All lines at once, if nothing is wrong or unknown; else line by line."""
     try:
         records = decode(chunk.lines)
@@ -151,9 +201,27 @@ def _decoded(chunk: Chunk, decode: Decode) -> Iterable[Record]:
         records = []
     versions = {record.schema for record in records}
     if len(records) == chunk.number and all(map(_is_known, versions)):
+        if run is not None:
+            run.check(records, chunk.path, chunk.first)
         return records
-    lines = chunk.lines.split(b"\n")[:-1]
-    return (_record(line, chunk.path, number) for number, line in enumerate(lines, chunk.first))
+    return _line_by_line(chunk, run)
+
+
+def _line_by_line(chunk: Chunk, run: _OneRun | None) -> Iterator[Record]:
+    for number, line in enumerate(chunk.lines.split(b"\n"), chunk.first):
+        for data in filter(None, _SEAM.split(line.strip(_BLANK))):
+            record = _record(_in_utf8(data, chunk.path), chunk.path, number)
+            if run is not None:
+                run.check([record], chunk.path, number)
+            yield record
+
+
+def _in_utf8(line: bytes, path: Path) -> bytes:
+    """Of a log that was saved in Windows-1252; what is no text is refused as a record."""
+    try:
+        return line if line.isascii() else decoding.decode(line, str(path), RecordError).encode()
+    except RecordError:
+        return line
 
 
 def _apart(lines: bytes) -> list[Record]:
@@ -207,9 +275,11 @@ def _refusal(line: bytes, at: str, what: str) -> RecordError:
             at=at,
             hint="read it with the version of p2pgan that wrote it",
         )
+    is_reshaped = line.strip() == b"{" or line.lstrip().startswith(b"[")
     what, _, place = what.partition(" - at ")
     return RecordError(
         expected="a record, one JSON object a line",
         got=what if what.startswith("JSON") else what[:1].lower() + what[1:],
         at=f"{at}, {place}" if place else at,
+        hint="`jq -c '[.] | flatten[]' FILE` puts each record on a line" if is_reshaped else "",
     )

@@ -21,10 +21,11 @@ import msgspec
 from p2pgan.config.toml import RUN_TABLE, read_tables
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
-from p2pgan.record import reader
+from p2pgan.record import bundles, reader
 from p2pgan.record.order import Gulps
 from p2pgan.record.parts import is_there
 from p2pgan.record.schema import Record, encode
+from p2pgan.text.decoding import decode
 
 _ID_BYTES_MAX = 128
 """Well below the 255 bytes that file systems allow a name."""
@@ -69,10 +70,15 @@ class RunDirectory:
             RecordError: if it has no `run.toml`.
         """
         if not (path / "run.toml").is_file():
+            is_packed = (path.is_file() and bundles.is_archive(path)) or (
+                path / "run.toml.gz"
+            ).is_file()
+            other = "a file" if path.is_file() else "no such folder"
             raise RecordError(
                 expected="a run directory, with a `run.toml`",
-                got="a folder without it" if path.is_dir() else "no such folder",
+                got="a folder without it" if path.is_dir() else other,
                 at=str(path),
+                hint="it is compressed: unpack it first" if is_packed else "",
             )
         return cls(path)
 
@@ -151,14 +157,15 @@ class RunDirectory:
             RecordError: if it is missing or no JSON object.
         """
         try:
-            return msgspec.json.decode(self.summary.read_bytes(), type=dict[str, Any])
+            text = decode(self.summary.read_bytes(), str(self.summary), RecordError)
+            return msgspec.json.decode(text, type=dict[str, Any])
         except OSError as error:
             raise RecordError(
                 expected="the summary of a finished run",
                 got=error.strerror or str(error),
                 at=str(self.summary),
             ) from None
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except msgspec.DecodeError as error:
             raise RecordError(
                 expected="a JSON object", got=str(error), at=str(self.summary)
             ) from None
@@ -173,12 +180,14 @@ Log = RunDirectory | Path
 
 
 def open_log(path: Path) -> Log:
-    """The run directory or the single log at a path.
+    """The run directory or the single log at a path, or in an archive there.
 
     Raises:
         RecordError: if there is neither.
     """
-    return path if path.is_file() else RunDirectory.open(path)
+    if path.is_file() and bundles.is_archive(path):
+        path = bundles.unpacked(path)
+    return bundles.in_order(path) if path.is_file() else RunDirectory.open(path)
 
 
 def event_files(log: Log) -> list[Path]:

@@ -18,9 +18,10 @@ from typing import Final, NamedTuple, Self
 from p2pgan.config.daemon import LogConfig
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
-from p2pgan.record.parts import GZIP, PACKED, Lines, old_part, old_parts, packed
+from p2pgan.record.parts import GZIP, Lines, latest_part, old_part, old_parts, packed
 from p2pgan.record.reader import skimmed, skimmed_on
 from p2pgan.record.schema import LESSER, SCHEMA, Body, Envelope, RecordsDropped, encode, kind_of
+from p2pgan.record.unpacking import HEAD_BYTES, is_plain
 
 # --------------------------------------------------------------------------------------------------
 # Writing behind: a thread that waits for the disk, so that nobody else has to for long.
@@ -188,6 +189,8 @@ class LogFile:
         """Where the next line begins."""
         self._is_torn = False
         """Whether half a line may follow the last whole one."""
+        self._line_end = b""
+        """What the last record of a continued log lacks."""
         self._next_seq: dict[str, int] = {}
         self._unseen: list[Path] = []
         """Old parts in which no `seq` was looked for yet, the newest last."""
@@ -213,6 +216,7 @@ class LogFile:
             OSError: if the disk refuses.
             RecordError: if the file is something else than a log.
         """
+        self._retire_converted()
         file = self._make()
         try:
             self._continue(file)
@@ -221,6 +225,18 @@ class LogFile:
             raise
         self._file = file
         return file
+
+    def _retire_converted(self) -> None:
+        """Makes an old part of a log that was compressed or recoded: it takes no more lines."""
+        latest = latest_part(self._path)
+        if not latest.is_file():
+            return
+        with latest.open("rb") as file:
+            head = file.read(HEAD_BYTES)
+        if not is_plain(head):
+            next(skimmed([latest]), None)  # raises if it is no log
+            part = old_part(self._path, max(old_parts(self._path), default=0) + 1)
+            latest.rename(part.with_name(part.name + latest.name.removeprefix(self._path.name)))
 
     def _make(self) -> io.FileIO:
         self._path.parent.mkdir(parents=True, exist_ok=True)
@@ -237,6 +253,7 @@ class LogFile:
         if self._is_torn:
             self._cut(file)
         self._is_torn = True
+        lines = self._line_end + lines
         rest = memoryview(lines)
         try:
             while rest:
@@ -245,7 +262,7 @@ class LogFile:
             with suppress(OSError):
                 self._cut(file)
             raise
-        self._is_torn = False
+        self._is_torn, self._line_end = False, b""
         self._end += len(lines)
         if 0 < self.part_bytes <= self._end:
             self._begin_part(file)
@@ -284,6 +301,9 @@ class LogFile:
         for record in chain.from_iterable(skimmed_on(lines)):
             self._next_seq[record.node] = record.seq + 1
         self._end, self._is_torn = lines.offset, True
+        with self._path.open("rb") as log:
+            log.seek(max(0, self._end - 1))
+            self._line_end = b"\n" if self._end and log.read(1) != b"\n" else b""
         with suppress(OSError):
             self._cut(file)
 
@@ -322,7 +342,9 @@ class Packer:
         tried: set[Path] = set()
         while self._is_wanted:
             old = old_parts(self._log).values()  # by now there may be one more
-            part = next((one for one in old if one.suffix != PACKED and one not in tried), None)
+            part = next(
+                (one for one in old if one.suffix == self._log.suffix and one not in tried), None
+            )
             if part is None:
                 return
             tried.add(part)

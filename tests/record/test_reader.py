@@ -46,16 +46,14 @@ def test_a_last_line_torn_anywhere_is_left_out(log: Path) -> None:
     data = log.read_bytes()
     start = data[:-1].rfind(b"\n") + 1
     whole = list(read(log))
-    for end in range(start, len(data)):
+    for end in range(start, len(data) - 1):
         log.write_bytes(data[:end])
         assert list(read(log)) == whole[:2], end
     log.write_bytes(data)
     assert list(read(log)) == whole
 
 
-@pytest.mark.parametrize(
-    "broken", [b"", b"{", b"[]", b"{}", b'{"schema":"1.0"}', b"\xff\xfe", b"1"]
-)
+@pytest.mark.parametrize("broken", [b"{", b"[]", b"{}", b'{"schema":"1.0"}', b"\xff\xfe", b"1"])
 def test_a_broken_line_before_the_end_is_named(log: Path, broken: bytes) -> None:
     lines = log.read_bytes().split(b"\n")
     log.write_bytes(b"\n".join([lines[0], broken, *lines[2:]]))

@@ -1,0 +1,143 @@
+"""A run in one file: an archive of its directory, or the logs of its daemons one after the other.
+
+Each is read from a temporary copy in the usual form, which lasts as long as the process.
+"""
+
+import atexit
+import re
+import shutil
+import tarfile
+import tempfile
+import zipfile
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from functools import partial
+from pathlib import Path, PurePosixPath
+from typing import Any, Final
+
+from p2pgan.errors import RecordError
+from p2pgan.record import reader
+from p2pgan.record.schema import Record, encode
+from p2pgan.record.unpacking import BROKEN, members_of
+
+UNPACKED_BYTES_MAX: Final = 4 * 1024**3
+MEMBERS_MAX: Final = 200_000
+
+_INSPECTED: Final = re.compile(r"run\.toml|(overlay|summary)\.json|[^.].*\.(jsonl(\.\w+)?|png)")
+"""The files that are unpacked: neither keys nor networks."""
+
+_Member = tuple[str, int, Callable[[], Any]]
+"""Name, size in bytes, and what opens it."""
+
+
+def is_archive(path: Path) -> bool:
+    """Whether a file is named as one of zip or tar."""
+    return re.search(r"\.(zip|tgz|tar(\.(gz|bz2|xz))?)$", path.name.lower()) is not None
+
+
+def unpacked(archive: Path) -> Path:
+    """The run directory in an archive, or else its only log.
+
+    Raises:
+        RecordError: if it is broken or too large, or holds no run or several.
+    """
+    folder = _scratch() / archive.name
+    try:
+        if archive.suffix.lower() == ".zip":
+            with zipfile.ZipFile(archive) as zipped:
+                _unpack(
+                    (
+                        (m.filename, m.file_size, partial(zipped.open, m))
+                        for m in members_of(zipped)
+                    ),
+                    folder,
+                )
+        else:
+            with tarfile.open(archive) as tar:
+                _unpack(
+                    ((m.name * m.isfile(), m.size, partial(tar.extractfile, m)) for m in tar),
+                    folder,
+                )
+    except (OSError, EOFError, tarfile.TarError, *BROKEN) as error:
+        got = str(error).partition(":\n")[0]
+        raise RecordError(
+            expected="an archive that can be read", got=got, at=str(archive)
+        ) from None
+    runs = {path.parent for path in folder.rglob("run.toml")}
+    found = sorted(
+        [run for run in runs if runs.isdisjoint(run.parents)] or folder.rglob("*.jsonl*")
+    )
+    if len(found) != 1:
+        raise RecordError(
+            expected="one run directory or one log in the archive",
+            got=", ".join(f"`{path.relative_to(folder)}`" for path in found[:5]) or "none",
+            at=str(archive),
+            hint="unpack it, and name one",
+        )
+    return found[0]
+
+
+def _unpack(members: Iterable[_Member], folder: Path) -> None:
+    wanted, total_bytes = [], 0
+    for count, (name, size_bytes, opened) in enumerate(members, 1):
+        total_bytes += size_bytes
+        if total_bytes > UNPACKED_BYTES_MAX or count > MEMBERS_MAX:
+            raise OSError(
+                f"more than {UNPACKED_BYTES_MAX} bytes or {MEMBERS_MAX} files: unpack it first"
+            )
+        inside = PurePosixPath(name.replace("\\", "/").lstrip("/"))
+        if _INSPECTED.fullmatch(inside.name):
+            path = folder.joinpath(*inside.parts)
+            if ".." in inside.parts or not path.is_relative_to(folder):
+                raise OSError(f"`{name}`, which leads out of it")
+            wanted.append((path, opened))
+    for path, opened in wanted:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with opened() as source, path.open("wb") as target:
+            shutil.copyfileobj(source, target)
+
+
+def in_order(log: Path) -> Path:
+    """The log itself; or, if those of several daemons were joined in it, a copy merged by time.
+
+    Raises:
+        RecordError: if it cannot be read, or there is no room for the copy.
+    """
+    if not _is_joined(log):
+        return log
+    try:
+        folder = _scratch()
+        files: dict[str, Path] = {}
+        for gulp in reader.skimmed_gulps([log]):
+            by_node = defaultdict(list)
+            for record in gulp:
+                by_node[record.node].append(record)
+            for node, records in by_node.items():
+                _append(files.setdefault(node, folder / str(len(files))), records)
+        _append(folder / "events.jsonl", reader.skimmed(files.values()))
+    except OSError as error:
+        expected = "room for a copy among the temporary files"
+        raise RecordError(expected=expected, got=str(error), at=str(log)) from None
+    return folder / "events.jsonl"
+
+
+def _is_joined(log: Path) -> bool:
+    """Whether two nodes begin a log in it. A simulator begins its log in the name of no node."""
+    nodes = set()
+    for record in reader.skimmed([log]):
+        if not record.node:
+            return False
+        if record.kind == "run_started":
+            nodes.add(record.node)
+    return len(nodes) > 1
+
+
+def _append(path: Path, records: Iterable[Record]) -> None:
+    with path.open("ab") as file:
+        file.writelines(encode(record.to_dict()) + b"\n" for record in records)
+
+
+def _scratch() -> Path:
+    folder = tempfile.mkdtemp(prefix="p2pgan-")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return Path(folder)
