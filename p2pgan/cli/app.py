@@ -15,12 +15,14 @@ from p2pgan import __version__
 from p2pgan.cli import compare, dashboard, data, export, logs, node, results, simulate, topology, up
 from p2pgan.cli import machine as doctor
 from p2pgan.cli import machine as keys
+from p2pgan.cli.whole_numbers import CheckedGroup
 from p2pgan.errors import CheckFailed, P2PGanError
 
 EXIT_FAILED = 1
 
 app = typer.Typer(
     name="p2pgan",
+    cls=CheckedGroup,
     no_args_is_help=True,
     context_settings={"help_option_names": ["-h", "--help"]},
     pretty_exceptions_enable=False,

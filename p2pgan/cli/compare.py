@@ -3,18 +3,21 @@
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan.cli.options import Sources, toml_value, with_sources
+from p2pgan.cli.options import Sources, with_sources
 from p2pgan.cli.recipes import RecipeArgument, recipe_named
 from p2pgan.config.run import RunConfig
+from p2pgan.config.spelling import typed_value
 from p2pgan.errors import ConfigError
 from p2pgan.library.grids import DEFAULTS as DEFAULTS
 from p2pgan.library.grids import SEEDS_MAX as SEEDS_MAX
 from p2pgan.library.grids import GivenAxes, base_of, grid_from
+from p2pgan.text.numbers import GROUPED, ambiguous
 
 if TYPE_CHECKING:
     from p2pgan.comparison.directory import ComparisonDirectory
@@ -152,13 +155,16 @@ def _varied(text: str) -> tuple[str, tuple[Any, ...]]:
     if not equals or not key.strip():
         raise ConfigError(expected="KEY=VALUE,VALUE,…", got=f"`{text}`", at="--vary")
     parts = _parts(values.removesuffix(";"), ";" if ";" in values else ",", f"--vary {key}")
-    return key.strip(), tuple(toml_value(part) for part in parts)
+    return key.strip(), tuple(typed_value(key.strip(), part, f"--vary {key}") for part in parts)
 
 
 def _parts(text: str, separator: str, at: str) -> list[str]:
     parts = [part.strip() for part in text.split(separator)]
     if not all(parts):
         raise ConfigError(expected=f"values with `{separator}` between", got=f"`{text}`", at=at)
+    for pair in map(separator.join, pairwise(parts)):
+        if GROUPED.fullmatch(pair) and ",0" in pair:  # no value of a list is spelled `000`
+            raise ambiguous(ConfigError, pair, at)
     return parts
 
 

@@ -9,6 +9,7 @@ that names the key, the forms or the range, and the whole text.
 """
 
 import math
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -265,6 +266,8 @@ class _Given:
         found = [value for value in map(number, self.values) if value is not None]
         complete = len(found) == len(self.values) == len(names)
         what = "a number" if len(names) == 1 else f"{len(names)} numbers"
+        is_grouped = re.search(r"[0-9],0[0-9]{2}\b", self.rest) is not None
+        self.check(not is_grouped, "numbers without separators of thousands")
         self.check(complete, f"`{self.form}:{','.join(names)}` with {what}")
         return found
 

@@ -11,7 +11,10 @@ import msgspec
 import tomli_w
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.spelling import check_number, fitted
 from p2pgan.errors import ConfigError, nearest
+from p2pgan.text.decoding import decode, syntax_hint
+from p2pgan.text.numbers import GROUPED
 from p2pgan.user_code import OWN, identity, is_own
 
 RUN_TABLE = "run"
@@ -55,7 +58,7 @@ def config_from(tables: Mapping[str, Any], *, at: str) -> RunConfig:
         ConfigError: for an unknown key or a value of the wrong type or range.
     """
     try:
-        return msgspec.convert(tables, RunConfig, strict=False)
+        return msgspec.convert(fitted(tables), RunConfig, strict=False)
     except ConfigError as error:
         raise ConfigError(
             expected=error.expected, got=error.got, at=f"{at}: {error.at}", hint=error.hint
@@ -149,7 +152,7 @@ def keys() -> list[str]:
 def _explained(error: msgspec.ValidationError, tables: Mapping[str, Any], at: str) -> ConfigError:
     """What msgspec found wrong, with the key in our own notation and the value that was there."""
     what, _, path = str(error).partition(" - at ")
-    place = path.strip("`").removeprefix("$").removeprefix(".")
+    place = path.strip("`").removeprefix("$").removeprefix(".").partition("[")[0]
     unknown = re.fullmatch(r"Object contains unknown field `(.*)`", what)
     if unknown:
         key = f"{place}.{unknown[1]}".removeprefix(".")
@@ -192,25 +195,41 @@ def read_tables(path: Path) -> dict[str, Any]:
         ConfigError: if the file cannot be read or is not TOML.
     """
     try:
-        return tables_of(path.read_text(encoding="utf-8"), str(path))
+        return tables_of(decode(path.read_bytes(), str(path), ConfigError), str(path))
     except OSError as error:
         raise ConfigError(
             expected="a readable TOML file", got=error.strerror or str(error), at=str(path)
         ) from None
-    except UnicodeDecodeError as error:
-        raise ConfigError(expected="TOML", got=str(error), at=str(path)) from None
 
 
 def tables_of(text: str, at: str) -> dict[str, Any]:
     """The tables of a TOML text.
 
     Raises:
-        ConfigError: if it is not TOML.
+        ConfigError: if it is not TOML, or has `1.000` for a whole number.
     """
     try:
-        return tomllib.loads(text)
+        tables = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        raise ConfigError(expected="TOML", got=str(error), at=at) from None
+        found = re.search(r"at line ([0-9]+)", str(error))
+        line = text.split("\n")[int(found[1]) - 1 if found else -1].strip()[:80]
+        got = f"{error} in `{line}`" if line else str(error)
+        raise ConfigError(expected="TOML", got=got, at=at, hint=syntax_hint(line)) from None
+    if re.search(r"[0-9]\.[0-9]{3}\b", text):
+        _check_spellings(text, at)
+    return tables
+
+
+def _check_spellings(text: str, at: str) -> None:
+    """Looks at floats as they are written, also in the grid of a recipe: `1.000` parses as 1."""
+    for path, value in flat(tomllib.loads(text, parse_float=str)).items():
+        key = re.sub(r"^recipe\.grid\.(vary|variants\.[^.]+)\.", "", path)
+        for spelled in value if isinstance(value, list) else [value]:
+            if isinstance(spelled, str) and GROUPED.fullmatch(spelled):
+                name = re.escape(key.rpartition(".")[2])
+                found = re.search(rf"(?m)^[^#\n]*\b{name}\b.*{re.escape(spelled)}", text)
+                line = text.count("\n", 0, found.start()) + 1 if found else 0
+                check_number(key, spelled, f"{at}: line {line}: {key}" if line else f"{at}: {key}")
 
 
 def read_settings(path: Path) -> dict[str, Any]:

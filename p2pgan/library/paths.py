@@ -30,7 +30,7 @@ def temporary(name: str) -> Path:
 
 def data_dir() -> Path:
     """Where data sets lie: `P2PGAN_DATA_DIR`, else the platform's cache folder of the user."""
-    chosen = os.environ.get("P2PGAN_DATA_DIR")
+    chosen = os.environ.get("P2PGAN_DATA_DIR", "").rstrip("\r\n")
     if chosen:
         return Path(chosen).expanduser()
     from platformdirs import user_cache_path

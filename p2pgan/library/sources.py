@@ -6,13 +6,14 @@ arguments in Python.
 
 import functools
 import sys
-import tomllib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.spelling import toml_value as toml_value
+from p2pgan.config.spelling import typed_value, variable_value
 from p2pgan.config.toml import config_from, flat, merge, nested, read_settings
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError, unknown_name
@@ -128,7 +129,7 @@ def _environment_tables(environment: Mapping[str, str]) -> dict[str, Any]:
     for name, text in sorted(environment.items()):
         if name.startswith(ENVIRONMENT_PREFIX) and name not in NOT_CONFIGURATION:
             key = name.removeprefix(ENVIRONMENT_PREFIX).lower().replace("__", ".")
-            tables = merge(tables, nested(key, text))
+            tables = merge(tables, nested(key, variable_value(key, text)))
     return tables
 
 
@@ -139,16 +140,9 @@ def _assigned_tables(assignments: Sequence[str]) -> dict[str, Any]:
         key, equals, text = assignment.partition("=")
         if not equals or not key.strip():
             raise ConfigError(expected="KEY=VALUE", got=f"`{assignment}`", at="--set")
-        tables = merge(tables, nested(key.strip(), toml_value(text.strip())))
+        key = key.strip()
+        tables = merge(tables, nested(key, typed_value(key, text, f"--set: {key}")))
     return tables
-
-
-def toml_value(text: str) -> Any:
-    """A value as TOML has it; whatever is none is taken as text."""
-    try:
-        return tomllib.loads(f"value = {text}")["value"]
-    except tomllib.TOMLDecodeError:
-        return text
 
 
 def check_clock(config: RunConfig, clock: str) -> None:

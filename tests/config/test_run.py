@@ -160,7 +160,7 @@ def test_the_edge_of_the_range_is_in_it(key: str, value: float | str) -> None:
         ("train.beta1", "x", "a number"),
         ("train.learning_rate_g", "x", "a number"),
         ("train.conditional", "ja", "`true` or `false`"),
-        ("algorithm", 3, "text"),
+        ("algorithm", 3.5, "text"),
         ("train", "x", "a table"),
         ("train.init", "hee", "one of `he`, `glorot`"),
         ("device", "gpu", "one of `auto`, `cpu`, `cuda`"),
@@ -301,7 +301,7 @@ def test_a_missing_file(tmp_path: Path) -> None:
         read_tables(tmp_path / "none.toml")
 
 
-@pytest.mark.parametrize("content", [b"nodes = [", b"\xff\xfe", b"a = 1\na = 2\n"])
+@pytest.mark.parametrize("content", [b"nodes = [", b"\xff\xfea\0", b"a = 1\na = 2\n"])
 def test_a_file_that_is_no_toml(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "bad.toml"
     path.write_bytes(content)

@@ -1,0 +1,103 @@
+"""Values as they are typed into files, options and variables, read by the type of their key."""
+
+import re
+import tomllib
+from collections.abc import Mapping
+from functools import cache
+from types import NoneType, UnionType
+from typing import Any, Literal, get_args, get_origin
+
+import msgspec
+
+from p2pgan.config.run import RunConfig
+from p2pgan.errors import ConfigError
+from p2pgan.text.notes import note
+from p2pgan.text.numbers import GROUPED, ambiguous, readings
+
+
+def toml_value(text: str) -> Any:
+    """A value as TOML has it; whatever is none is taken as text."""
+    try:
+        return tomllib.loads(f"value = {text}")["value"]
+    except tomllib.TOMLDecodeError:
+        return text
+
+
+def typed_value(key: str, text: str, at: str) -> Any:
+    """The value in `KEY=VALUE`: TOML, but a key of text takes `2024.10` as it is spelled.
+
+    Raises:
+        ConfigError: as `check_number`.
+    """
+    text = text.strip()
+    check_number(key, text, at)
+    value = toml_value(text)
+    return text if _types().get(key) == {str} and not isinstance(value, str) else value
+
+
+def variable_value(key: str, text: str) -> Any:
+    """The value of a variable, without the line end and the quotes that a `.env` file may leave."""
+    text = re.sub(r"""^(["'])(.*)\1$""", r"\2", text.strip())
+    return toml_value(text) if text.startswith("[") and _types().get(key) == {tuple} else text
+
+
+def check_number(key: str, text: str, at: str) -> None:
+    """Refuses `1.000` for a whole number, and `1,000` and `0,5` for any.
+
+    Raises:
+        ConfigError: with the values that may be meant.
+    """
+    types, found = _types().get(key, set()), readings(text)
+    if not types & {int, float} or not found:
+        return
+    if GROUPED.fullmatch(text):
+        if float not in types or "." not in found or "." not in text:
+            raise ambiguous(ConfigError, text, at)
+        if text.endswith("00") and key.endswith(("_s", "_mb", "_mbps")):
+            note(f"`{text}` is read as {found['.']:g}, not as {found[',']}", key)
+    elif "," in text:
+        hint = f"did you mean {min(found.values()):.15g}?"
+        raise ConfigError(
+            expected="a number with a decimal point", got=f"`{text}`", at=at, hint=hint
+        )
+
+
+def fitted(tables: Mapping[str, Any], table: str = "") -> dict[str, Any]:
+    """Nested settings with whole numbers as text where text is due, such as a port or a node's id,
+    and `a,b` as a list where one is due.
+
+    Raises:
+        ConfigError: as `check_number`.
+    """
+    return {name: _fitted(f"{table}{name}", value) for name, value in tables.items()}
+
+
+def _fitted(key: str, value: Any) -> Any:
+    if isinstance(value, Mapping):
+        return fitted(value, f"{key}.")
+    types = _types().get(key)
+    if isinstance(value, str):
+        check_number(key, value, key)
+    if types == {tuple}:
+        if type(value) in (str, int) and not re.search(r"[][\"]", str(value)):
+            return [item.strip() for item in str(value).split(",") if item.strip()]
+        return [*map(_as_text, value)] if isinstance(value, list | tuple) else value
+    return _as_text(value) if types == {str} else value
+
+
+def _as_text(value: Any) -> Any:
+    return str(value) if type(value) is int else value
+
+
+@cache
+def _types(struct: Any = RunConfig, table: str = "") -> dict[str, set[Any]]:
+    """What each key takes, `None` apart."""
+    found: dict[str, set[Any]] = {}
+    for field in msgspec.structs.fields(struct):
+        kind, key = field.type, table + field.name
+        if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
+            found |= _types(kind, f"{key}.")
+        elif get_origin(kind) is not Literal:
+            kinds = get_args(kind) if isinstance(kind, UnionType) else (kind,)
+            found[key] = {get_origin(one) or one for one in kinds} - {NoneType}
+    return found
