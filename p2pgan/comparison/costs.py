@@ -15,6 +15,7 @@ from p2pgan.comparison.curves import Curve, Curves, Point
 from p2pgan.comparison.read import Comparison, Group, fits
 from p2pgan.comparison.tables import markdown_table, varied_texts
 from p2pgan.inspect.text import bytes_text, number_text
+from p2pgan.text.escaping import markdown_text
 
 FACTORS = (2.0, 1.3)
 """Times the FID of the centralised GAN."""
@@ -86,7 +87,12 @@ def costs_text(comparison: Comparison, curves: Curves) -> str:
     for factor in FACTORS:
         header += [f"bytes per node until {factor:g} times", "iterations"]
     rows = [
-        [group.name, str(group.nodes), *varied_texts(group.vary, keys), *_cells(costs)]
+        [
+            markdown_text(group.name),
+            str(group.nodes),
+            *varied_texts(group.vary, keys),
+            *_cells(costs),
+        ]
         for group, _, costs in rated
     ]
     goals = " or ".join(dict.fromkeys(number_text(goal) for _, goal, _ in rated))

@@ -22,6 +22,7 @@ from p2pgan.comparison.panels import (
     on_samples,
 )
 from p2pgan.inspect.pictures import DPI
+from p2pgan.text.escaping import without_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -182,6 +183,7 @@ def _spread(figure: "Figure", axes: "Axes", names: Sequence["Annotation"]) -> No
     from matplotlib.text import Text
     from matplotlib.transforms import Bbox
 
+    without_mathtext(figure)
     figure.draw_without_rendering()  # only then is it known where they are
     panel = axes.get_window_extent()
     radius = POINT_SIZE / 2 * figure.dpi / POINTS_PER_INCH

@@ -17,6 +17,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, value_of
 from p2pgan.inspect.text import bytes_text, count_text, number_text
 from p2pgan.record.rundir import to_json
+from p2pgan.text.escaping import csv_cell, markdown_code, markdown_text, printable
 
 ALWAYS = (
     *("recognition.mean", "recognition.least", "recognition.forgotten"),
@@ -60,7 +61,8 @@ def to_csv(comparison: Comparison) -> str:
         varied = [cell.vary.get(key, "") for key in keys]
         found = [row.figures.get(path) for path in figures]
         values = ["" if value is None else _plain(value) for value in found]
-        writer.writerow([cell.run, cell.name, cell.nodes, cell.seed, *varied, row.state, *values])
+        texts = [cell.run, cell.name, cell.nodes, cell.seed, *varied, row.state, *values]
+        writer.writerow(csv_cell(str(text)) for text in texts)
     return file.getvalue()
 
 
@@ -150,7 +152,7 @@ def _parts(comparison: Comparison, costs: str) -> Iterator[str]:
 def _grid_words(comparison: Comparison) -> str:
     vary = comparison.manifest.vary
     axes = [
-        ", ".join(comparison.axis("name")),
+        markdown_text(", ".join(comparison.axis("name"))),
         f"nodes {', '.join(map(str, comparison.axis('nodes')))}",
         f"seeds {', '.join(map(str, comparison.axis('seed')))}",
         *(f"`{key}` {', '.join(map(_value, comparison.values(key)))}" for key in vary),
@@ -162,7 +164,8 @@ def _grid_words(comparison: Comparison) -> str:
     for name in comparison.axis("name"):
         if name in variants:
             settings = flat(variants[name]).items()
-            lines.append(f"{name}: {', '.join(f'`{key}` {_value(v)}' for key, v in settings)}")
+            changed = ", ".join(f"`{key}` {_value(value)}" for key, value in settings)
+            lines.append(f"{markdown_text(name)}: {changed}")
     if comparison.mixed:
         lines.append(f"**Runs of different code**: {'; '.join(comparison.mixed)}")
     return "\n".join(f"- {line}" for line in (_shared_words(comparison), *lines) if line)
@@ -181,12 +184,16 @@ def _shared_words(comparison: Comparison) -> str:
         return found[0].get(key) if len(values) == 1 and key not in vary else None
 
     told = [
-        " on ".join(filter(None, (_put("`{}`", shared("model")), shared("dataset")))),
+        " on ".join(
+            filter(
+                None, (_put("{}", shared("model"), markdown_code), _put("{}", shared("dataset")))
+            )
+        ),
         shared("partition"),
-        "" if "overlay" in vary else _put("overlay `{}`", base.get("overlay")),
+        "" if "overlay" in vary else _put("overlay {}", base.get("overlay"), markdown_code),
         "" if "iterations" in vary else count_text(base.get("iterations", 0), "iteration"),
         _put("an exchange every {}", shared("exchange_every")),
-        _put("scored by `{}`", shared("scorer")),
+        _put("scored by {}", shared("scorer"), markdown_code),
     ]
     usual = RunConfig()
     for key in keys():
@@ -203,8 +210,8 @@ def _plain_value(value: Any) -> Any:
     return list(value) if isinstance(value, tuple) else value
 
 
-def _put(words: str, value: Any) -> str:
-    return "" if value is None else words.format(value)
+def _put(words: str, value: Any, escape: Callable[[str], str] = markdown_text) -> str:
+    return "" if value is None else words.format(escape(str(value)))
 
 
 def _reading_words(comparison: Comparison) -> str:
@@ -247,7 +254,7 @@ def _pivots(comparison: Comparison) -> Iterator[str]:
             found = {group.nodes: group for group in groups if group.name == name}
             if found:
                 cells = [_counted(found[n], figure) if n in found else "" for n in sizes]
-                rows.append([name, *cells])
+                rows.append([markdown_text(name), *cells])
         yield f"## FID at the end{_on_samples(comparison)}{_where(combination)}"
         yield markdown_table(header, rows)
 
@@ -267,7 +274,7 @@ def _full_table(comparison: Comparison) -> str:
     for group in comparison.groups:
         varied = varied_texts(group.vary, keys)
         told = [_text(group, path) for path in figures]
-        rows.append([group.name, str(group.nodes), *varied, _runs(group), *told])
+        rows.append([markdown_text(group.name), str(group.nodes), *varied, _runs(group), *told])
     rows += [
         [real, "", *([""] * len(keys)), "", *(_of_real(comparison, path) for path in figures)]
         for real in _real_images(comparison)
@@ -322,7 +329,7 @@ def _last_step(comparison: Comparison) -> Iterator[str]:
         ]
         varied = varied_texts(group.vary, keys)
         agreed = [_text(group, "final.rounds"), _text(group, "final.agreed")]
-        rows.append([group.name, str(group.nodes), *varied, *agreed, *told])
+        rows.append([markdown_text(group.name), str(group.nodes), *varied, *agreed, *told])
     if not rows:
         return
     header = ["algorithm", "nodes", *(f"`{key}`" for key in keys), "rounds", "nodes that agree"]
@@ -340,7 +347,7 @@ def _side_by_side(comparison: Comparison, key: str) -> Iterator[str]:
     header = ["algorithm", "nodes", *(f"`{name}`" for name in others)]
     for figure in (*figures, "traffic.bytes_per_node"):
         rows = [
-            [group.name, str(group.nodes), *varied_texts(group.vary, others), *cells]
+            [markdown_text(group.name), str(group.nodes), *varied_texts(group.vary, others), *cells]
             for group, cells in _rows_by(comparison, key, figure)
         ]
         yield f"{TITLES[figure]}:"
@@ -419,7 +426,7 @@ def _runs(group: Group) -> str:
 
 
 def _value(value: Any) -> str:
-    return f"{value:g}" if isinstance(value, float) else str(value)
+    return f"{value:g}" if isinstance(value, float) else markdown_text(str(value))
 
 
 def _plain(value: float) -> str:
@@ -433,4 +440,4 @@ def markdown_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def _escaped(text: str) -> str:
-    return text.replace("|", "\\|")
+    return printable(text).replace("|", "\\|")

@@ -12,6 +12,7 @@ from matplotlib.image import imread
 
 from p2pgan.inspect.pictures import DPI, draw_curves, tiles
 from p2pgan.inspect.summary import RunSummary
+from p2pgan.text.escaping import without_mathtext
 
 
 class NotebookFigure(Figure):
@@ -39,6 +40,7 @@ def run_figure(summary: RunSummary, images: Mapping[str, npt.NDArray[Any]]) -> F
         axes.set_title("Generated images, by node", loc="left", fontsize=11)
         axes.tick_params(length=0)
         axes.spines[:].set_visible(False)
+    without_mathtext(figure)
     return figure
 
 

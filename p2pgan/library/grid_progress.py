@@ -85,7 +85,9 @@ class GridProgress:
             self._bar = None
 
     def _say(self, line: str) -> None:
-        self._console.print(printable(line), soft_wrap=True, highlight=False, markup=False)
+        self._console.print(
+            printable(line), soft_wrap=True, highlight=False, markup=False, emoji=False
+        )
 
 
 def _node_iterations(planned: Planned) -> int:

@@ -31,9 +31,9 @@ class Bar(Progress):
 
     def __init__(self, console: Console, description: str) -> None:
         super().__init__(
-            TextColumn("{task.description}"),
+            TextColumn("{task.description}", markup=False),
             BarColumn(bar_width=None),  # as wide as the rest leaves
-            TextColumn("{task.fields[figures]}"),
+            TextColumn("{task.fields[figures]}", markup=False),
             console=console,
             expand=True,
             disable=console.quiet or console.is_jupyter or not console.is_terminal,
@@ -161,7 +161,7 @@ def virtual_progress(
 
 def print_line(console: Console, line: str) -> None:
     """Plainly: names and paths are neither taken for markup nor wrapped."""
-    console.print(printable(line), soft_wrap=True, highlight=False, markup=False)
+    console.print(printable(line), soft_wrap=True, highlight=False, markup=False, emoji=False)
 
 
 def split_line(costs: Mapping[str, float]) -> str:

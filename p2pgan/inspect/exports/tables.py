@@ -18,6 +18,7 @@ import msgspec.inspect as types
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import KINDS, Envelope, Record, Unknown, encode
+from p2pgan.text.escaping import csv_cell
 
 COMMON = tuple(name for name in Envelope.__struct_fields__ if name not in ("schema", "kind"))
 """Columns of all tables."""
@@ -162,4 +163,7 @@ def _known(log: Log) -> Iterator[Record]:
 def _cell(value: object) -> object:
     if isinstance(value, datetime):
         return value.isoformat(timespec="microseconds")
-    return encode(value).decode() if isinstance(value, bool | list | dict) else value
+    if isinstance(value, bool | list | dict):
+        # The same JSON, without the semicolons at which some spreadsheets begin a cell.
+        return encode(value).decode().replace(";", "\\u003b")
+    return csv_cell(value)
