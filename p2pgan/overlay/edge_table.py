@@ -50,6 +50,8 @@ def table_parts(table: Table, comments: str, literals: Mapping[int, Attributes])
             ]
         if not (is_konect or has_sizes or re.search(r"\bweight|p2pgan nodes:", comments)):
             _check_no_neighbors(rows, table)
+            _check_no_numbered_names(rows, table)
+    _check_no_total(rows, table)
     places: dict[str, str] = {}
     edges = list(_edges(table._replace(rows=rows), names, literals))
     for edge in edges:
@@ -90,6 +92,22 @@ def _check_no_neighbors(rows: Sequence[Row], table: Table) -> None:
             at=table.place(long[0]),
             hint=_LAYOUTS,
         )
+
+
+def _check_no_numbered_names(rows: Sequence[Row], table: Table) -> None:
+    """Refuses `Oslo Ward 1`, `Bern Ward 2` and so on, whose wards would be one node."""
+    if table.separator != " " or len(rows) < 2 or len(rows[0].cells) != 3:
+        return
+    name = rows[0].cells[1]
+    if name.isalpha() and all(row.cells[1:] == [name, str(n)] for n, row in enumerate(rows, 1)):
+        got = f"{table.shown(rows[0])}, where `1` may be a weight or part of a name"
+        raise OverlayError(expected="two node ids", got=got, at=table.place(rows[0]), hint=_LAYOUTS)
+
+
+def _check_no_total(rows: Sequence[Row], table: Table) -> None:
+    if len(rows) > 1 and re.fullmatch(r"(?i)(total|sum):? [0-9.,]+", " ".join(rows[-1].cells[:2])):
+        got, hint = table.shown(rows[-1]), "begin a row of totals with `#`"
+        raise OverlayError(expected="an edge", got=got, at=table.place(rows[-1]), hint=hint)
 
 
 def _edges(

@@ -36,10 +36,11 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
     Raises:
         OverlayError: for a row that may be a header or an edge, and for a column that comes twice.
     """
-    rows = table.rows
+    rows = _without_index(table.rows)
     counts = Counter(cell for cells in {tuple(row.cells) for row in rows} for cell in {*cells})
     for index, row in enumerate(rows[:_HEAD_MAX]):
-        if names := _known_names(row, counts):
+        names = _known_names(row, counts)
+        if names and not (table.separator == " " and _is_sentence(names, rows[-1])):
             # Sorting moves edges above the header, and joining files repeats it.
             above = [one for one in rows[:index] if _is_edge(one, names, counts)]
             for title in (one for one in rows[:index] if one not in above):
@@ -51,16 +52,42 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
             break
         note(f"{table.shown(rows[0])} is taken for a title", table.place(rows[0]))
         rows = rows[1:]
-    if len(rows) > 1 and all(
-        counts[cell] == 1 and not readings(cell) for cell in rows[0].cells[:2]
-    ):
+    ends = rows[0].cells[:2] if len(rows) > 1 else []
+    if ends and not readings(ends[0]) and all(counts[end] == 1 for end in ends):
         first, *rest = rows
+        if re.fullmatch("(id|node|name) (label|name|address)", " ".join(ends).lower()):
+            got = f"one of nodes: {table.shown(first)}"
+            raise OverlayError(expected="a table of edges", got=got, at=table.place(first))
         if _is_header(first, rest):
             note(f"{table.shown(first)} is taken for a header", table.place(first))
             names = [*ENDS, *map(column_name, first.cells[2:])]
             return _checked(names, first, table) if first.cells[2:] else [], rest
         _check_is_edge(rows, table)
+    elif len(rows) > 2:
+        _check_no_sizes(rows, table)
     return [], rows
+
+
+def _without_index(rows: list[Row]) -> list[Row]:
+    """pandas and R count the rows in a first column, whose header is empty or left out."""
+    if len(rows) < 3:
+        return rows
+    (line, head), *rest = rows
+    start = int(rest[0].cells[0] == "1")
+    if not all(row.cells[0] == str(n) and len(row.cells) > 2 for n, row in enumerate(rest, start)):
+        return rows
+    if head[:3] in (["", "0", "1"], ["", "V1", "V2"]):
+        head = [*ENDS, *(["weight"] if len(head) == 4 else head[3:])]
+    elif not head[0]:
+        head = head[1:]
+    elif len(head) != 2 or any(map(readings, (*head, *(row.cells[2] for row in rest)))):
+        return rows
+    return [Row(line, head), *(Row(row.line, row.cells[1:]) for row in rest)]
+
+
+def _is_sentence(names: Sequence[str], last: Row) -> bool:
+    """Such as `Links from Oslo to Rome`."""
+    return abs(names.index("source") - names.index("target")) > 1 and len(names) > len(last.cells)
 
 
 def is_connected(rows: Sequence[Row]) -> bool:
@@ -108,7 +135,7 @@ def _is_title(row: Row, last: Row, counts: Counter[str]) -> bool:
 
 def _is_header(first: Row, rest: Sequence[Row]) -> bool:
     """Whether it has a word above a column of numbers, or the names of a pair of columns."""
-    if len(first.cells) < 2 or not all(first.cells[:2]):
+    if len(first.cells) < 2 or not all(first.cells[:2]) or readings(first.cells[1]):
         return False
     for place, cell in enumerate(first.cells):
         below = (row.cells[place] if place < len(row.cells) else "" for row in rest)
@@ -134,5 +161,27 @@ def _check_is_edge(rows: Sequence[Row], table: Table) -> None:
             expected="an edge, or a header with `source` and `target`",
             got=f"{table.shown(first)}, which may be a title, a header or an isolated edge",
             at=table.place(first),
-            hint=f"begin it with `#`; for an edge, put `{table.separator.join(ENDS)}` above it",
+            hint=_settling(table),
         )
+
+
+def _check_no_sizes(rows: Sequence[Row], table: Table) -> None:
+    """Questions a first row that holds the numbers of the nodes and edges below it."""
+    first, *rest = rows
+    nodes = {cell for row in rest for cell in row.cells[:2]}
+    if first.cells == [str(len(nodes)), str(len(rest))] and _may_be_sizes(first, rest):
+        raise OverlayError(
+            expected="an edge",
+            got=f"{table.shown(first)}, which may be the numbers of nodes and edges",
+            at=table.place(first),
+            hint=_settling(table),
+        )
+
+
+def _may_be_sizes(first: Row, rest: Sequence[Row]) -> bool:
+    """Lists that descend, such as `3 2`, `2 1`, `1 0`, begin so by chance."""
+    return is_connected(rest) and rest[0].cells[0] != first.cells[1]
+
+
+def _settling(table: Table) -> str:
+    return f"begin it with `#`; for an edge, put `{table.separator.join(ENDS)}` above it"

@@ -13,7 +13,7 @@ _COMMENT: Final = re.compile(r'\s*(#(?!N/A|NV\b|[A-Z/0]+[!?])|%|//|```|"# )')
 """The start of a comment or a code fence; `#N/A` and `#REF!` are cells of a spreadsheet."""
 
 _QUOTED: Final = re.compile(
-    r"""(?<![^\s,;|])("[^"]*"|'[^']*'|\u201c[^\u201d]*\u201d)(?![^\s,;|])"""
+    r"""(?<![^\s,;|])("[^"]*"|'[^']*'|\u201c[^\u201c\u201d]*\u201d)(?![^\s,;|])"""
 )
 _WORD: Final = re.compile(rf"{_QUOTED.pattern}|#.*|\S+")
 _SPACED: Final = re.compile(
@@ -122,7 +122,7 @@ def _fields(
     lines: Sequence[str], separator: str, at: str, error: type[P2PGanError]
 ) -> Iterator[Row]:
     # A quote that is never closed swallows the empty line that is added here.
-    bare = (re.sub(r'\s#\s[^"]*$', "", line) + "\n" for line in (*lines, ""))
+    bare = (_without_remark(line, separator) + "\n" for line in (*lines, ""))
     reader = csv.reader(bare, delimiter=separator, skipinitialspace=True)
     number = 1
     try:
@@ -135,6 +135,14 @@ def _fields(
         raise error(
             expected="a row of a table", got=str(failure), at=f"{at}: line {number}"
         ) from None
+
+
+def _without_remark(line: str, separator: str) -> str:
+    """Cuts off a comment behind the last quote; `Ward #3` and `#REF!` are cells."""
+    quoted, quote, rest = line.rpartition('"')
+    rest = re.split(r"\s#\s", rest, maxsplit=1)[0]
+    cells, mark, last = rest.rpartition(separator)
+    return quoted + quote + cells + mark + re.split(r"(?<=\S) +#[a-z]", last, maxsplit=1)[0]
 
 
 def _tidy(cell: str) -> str:

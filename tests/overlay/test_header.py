@@ -34,6 +34,10 @@ def test_columns_are_found_by_name(graph_in):
     [
         ("source target\ntarget x", "source-target target-x"),
         ("node1 node2\nnode3 node4\nnode4 node5", "node1-node2 node3-node4 node4-node5"),
+        (",0,1\n0,a,b\n1,b,c", "a-b b-c"),
+        ('"from" "to"\n"1" "a" "b"\n"2" "b" "c"', "a-b b-c"),
+        ("Links from here to there\na b\nb c", "a-b b-c"),
+        ("3 2\n2 1\n1 0", "0-1 1-2 2-3"),
         ("left right\n1 2\n2 3", "1-2 2-3"),
         ("ward,partner,weight\noslo,rome,2", "oslo-rome:2"),
         ("a,b\nb,c\nsource,target\nz,c", "a-b b-c c-z"),
@@ -48,3 +52,17 @@ def test_a_first_row_that_stands_apart_is_questioned(edges_in):
     with pytest.raises(OverlayError, match=r"may be a title, a header.*line 1"):
         edges_in(text)
     assert edges_in(f"source target\n{text}") == "bern-rome oslo-rome partner-ward"
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("3 2\n0 1\n1 2", "numbers of nodes and edges"),
+        ("Links 2031\noslo rome\nrome bern", "a title"),
+        ("Id,Label\n1,Oslo", "one of nodes"),
+        ("Oslo Ward 1\nBern Ward 2", "part of a name"),
+    ],
+)
+def test_other_first_rows_that_may_be_no_edge(edges_in, text, cause):
+    with pytest.raises(OverlayError, match=f"{cause}.*line 1"):
+        edges_in(text)
