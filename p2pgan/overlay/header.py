@@ -137,7 +137,9 @@ def _is_header(first: Row, rest: Sequence[Row]) -> bool:
     """Whether it has a word above a column of numbers, or the names of a pair of columns."""
     if len(first.cells) < 2 or not all(first.cells[:2]) or readings(first.cells[1]):
         return False
-    for place, cell in enumerate(first.cells):
+    if all(readings(cell) for row in rest for cell in row.cells[:2]):
+        return True
+    for place, cell in enumerate(first.cells[2:], 2):
         below = (row.cells[place] if place < len(row.cells) else "" for row in rest)
         if cell and not readings(cell) and all(map(readings, below)):
             return True

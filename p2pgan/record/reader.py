@@ -122,7 +122,7 @@ class Follower:
 
 
 class _OneRun:
-    """Checks that a log is of one run, and has each record once.
+    """Checks that a log is of one run, and does not begin again.
 
     Args:
         names: of the runs of all logs that are read together; this one's is added.
@@ -139,7 +139,10 @@ class _OneRun:
         for number, record in enumerate(records, first):
             if record.run != self._name:
                 self._check_name(record.run, f"{path}: line {number}")
-            if record.seq <= latest.get(record.node, -1):
+            step = record.seq - latest.get(record.node, -1)
+            if step == 0:
+                note("two records of a node have the same `seq`, and both count", str(path))
+            elif step < 0 and record.node in latest:
                 raise RecordError(
                     expected="the records of one run, each once and in order",
                     got=f"`seq` {record.seq} after {latest[record.node]}: a second run "

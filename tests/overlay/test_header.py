@@ -34,7 +34,7 @@ def test_columns_are_found_by_name(graph_in):
     [
         ("source target\ntarget x", "source-target target-x"),
         ("node1 node2\nnode3 node4\nnode4 node5", "node1-node2 node3-node4 node4-node5"),
-        (",0,1\n0,a,b\n1,b,c", "a-b b-c"),
+        (",0,1\n0,a,b\n1,b,c\n2,c,d", "a-b b-c c-d"),
         ('"from" "to"\n"1" "a" "b"\n"2" "b" "c"', "a-b b-c"),
         ("Links from here to there\na b\nb c", "a-b b-c"),
         ("3 2\n2 1\n1 0", "0-1 1-2 2-3"),

@@ -90,3 +90,9 @@ def test_logs_of_two_runs_side_by_side_are_noted(log, caplog):
     log.with_name("b").write_bytes(log.read_bytes().replace(b"trial", b"other"))
     list(merged([log, log.with_name("b")]))
     assert "`trial` and `other`" in caplog.text
+
+
+def test_a_doubled_line_is_noted(log, caplog):
+    log.write_bytes(log.read_bytes() + log.read_bytes().splitlines()[-1])
+    assert len(list(read(log))) == 4
+    assert "the same `seq`" in caplog.text
