@@ -18,9 +18,11 @@ import msgspec
 from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, keys, merge, nested, value_of
+from p2pgan.config.values import check
 from p2pgan.errors import ConfigError, nearest, unknown_name
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
 from p2pgan.mixing.families import PERIODS
+from p2pgan.text.numbers import readings
 from p2pgan.user_code import is_own
 
 AXES = {"algorithm": "--algorithms", "nodes": "--nodes", "seed": "--seeds"}
@@ -276,12 +278,14 @@ def _check_values(key: str, values: Sequence[Any]) -> None:
     at = f"--vary {key}"
     if not values:
         raise ConfigError(expected="at least one value", got="none", at=at)
+    has_parameters = any(":" in str(value) for value in values)
     for value in values:
+        # A number among texts may be the end of one, as in `ring,watts-strogatz:4,0.1`.
+        is_torn = has_parameters and bool(readings(str(value)))
         try:
-            config_from(nested(key, value), at=at)
+            taken = value_of(config_from(nested(key, value), at=at), key)
+            check(not (is_torn and isinstance(taken, str)), key, "text", value)
         except ConfigError as error:
-            # A number among texts may be the end of one, as in `ring,watts-strogatz:4,0.1`.
-            is_torn = not isinstance(value, str) and any(isinstance(v, str) for v in values)
             hint = "put semicolons between values that hold commas" if is_torn else error.hint
             raise ConfigError(expected=error.expected, got=error.got, at=at, hint=hint) from None
 
