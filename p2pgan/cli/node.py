@@ -117,7 +117,7 @@ def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption
         columns.append("link")
         if not any(row.get("judged") for row in rows):  # 80 columns have no room for both
             columns.remove("judged")
-    _print(answers, columns, as_json=json, rows=rows)
+    _print(answers, tuple(columns), as_json=json, rows=rows)
 
 
 @app.command()

@@ -21,6 +21,7 @@ from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.library.wish import Role, Wish
 from p2pgan.node import roles
+from p2pgan.overlay.parts import composed
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
@@ -266,6 +267,7 @@ def _node_id(id: str | None, role: Role, nodes: Sequence[str]) -> str:
             at="--id",
             hint="`--role coordinator` needs none, nor does `--keys` with a single key pair in it",
         )
+    named = named if named in nodes else composed(named)
     if named not in nodes:
         raise unknown_name(ConfigError, "a node of the overlay", named, nodes, "--id")
     is_hub = named == COORDINATOR

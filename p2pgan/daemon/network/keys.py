@@ -8,6 +8,7 @@ nothing else does: keys are handed out by people and never travel between nodes.
 """
 
 import os
+import re
 import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
@@ -16,17 +17,20 @@ from pathlib import Path
 from typing import Final
 
 import zmq
-from zmq.auth import create_certificates, load_certificate
+from zmq.auth import create_certificates
 from zmq.utils import z85
 
 from p2pgan.daemon.network.names import is_loopback, look_up
 from p2pgan.errors import ConfigError
 from p2pgan.overlay.addresses import is_public_key
 from p2pgan.overlay.parts import ID_LENGTH_MAX, is_id
+from p2pgan.text.decoding import decode
 
 AUTHORIZED: Final = "authorized_keys"
 SECRET: Final = ".key_secret"
 PUBLIC: Final = ".key"
+
+_KEY_LINE: Final = re.compile(r"""^[ \t]*(public|secret)-key[ \t]*=[ \t'"]*([^\s'"]*)""", re.M)
 
 Stamp = tuple[int, int, int]
 """When a file was written, its size and its number: what is another whenever its content is."""
@@ -289,16 +293,17 @@ def _stamps(folder: Path) -> dict[str, Stamp]:
 
 
 def _read(path: Path) -> KeyPair | None:
-    """What a certificate says; `None`: it is none.
+    """What a certificate says, however an editor has saved it; `None`: it is none.
 
     Raises:
         OSError: if it cannot be read.
     """
     try:
-        public, secret = load_certificate(path)
-        pair = KeyPair(public.decode(), (secret or b"").decode())
-    except (ValueError, IndexError):
+        text = decode(path.read_bytes(), str(path), ConfigError)
+    except ConfigError:
         return None
+    found = dict(_KEY_LINE.findall(text))
+    pair = KeyPair(found.get("public", ""), found.get("secret", ""))
     if not is_public_key(pair.public) or not is_public_key(pair.secret or pair.public):
         return None
     if pair.secret and zmq.curve_public(pair.secret.encode()).decode() != pair.public:

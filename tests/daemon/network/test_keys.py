@@ -235,3 +235,11 @@ def test_a_folder_that_somebody_names_is_not_changed(folder: Path, tmp_path: Pat
     provide("none", run, "ABC")
     assert folder_of("none", run) is None
     assert not run.exists()
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_key_that_windows_has_saved_again_is_the_same(tmp_path, encoding):
+    create(tmp_path, "a")
+    theirs, path = create(tmp_path, "b"), tmp_path / "authorized_keys" / "b.key"
+    path.write_text(path.read_text(), encoding=encoding, newline="\r\n")
+    assert Keyring(tmp_path, "a").key_of("b") == theirs.public
