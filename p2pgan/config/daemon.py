@@ -22,7 +22,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     final_wait_s: float = 60.0
     """Seconds that a node which has made its iterations waits for others of whom nothing is seen,
     before it starts the last step without them. Who is connected and still trains is waited for;
-    0: nobody is."""
+    0: nobody is. A relay that is done goes on relaying for as long."""
     final_round_s: float = 0.5
     """Seconds between two rounds of the last step, which no training keeps apart."""
     chunk_bytes: int = 262_144

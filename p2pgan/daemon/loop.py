@@ -145,6 +145,18 @@ class NodeLoop:
             self._tell()
         return self._host.ended
 
+    def relay_on(self, most_s: float, say: Callable[[str], None]) -> None:
+        """After the machine's end, carries the circuits of others until they close, the time is
+        over or the owner wishes anything."""
+        if not self._transport.relayed[0]:
+            return
+        say(f"done; relaying for neighbors that still train, for {most_s:g} s at most")
+        self._timers.clear()
+        until_s = self._clock() + most_s
+        while self._transport.relayed[0] and not self._wishes and self._clock() < until_s:
+            self._poll()
+            self._tell()
+
     def _look_at_trainer(self) -> None:
         """Tells the machine when the training begins to hang, and when it goes on."""
         is_stalled = self._trainer.is_stalled()
@@ -179,8 +191,17 @@ class NodeLoop:
             watcher(self._told)
 
     def _write(self, record: Record) -> None:
+        if self._is_of_former_process(record):
+            return
         self._observed.note(record, self._clock())
         self._record(record)
+
+    def _is_of_former_process(self, record: Record) -> bool:
+        """Whether the machine refuses a restarted peer's last call, which has ended."""
+        fields = record.fields
+        if record.kind != "peer_refused" or fields["by"] != "us":
+            return False
+        return fields["reason"] == "identity_taken" and self._transport.has_hung_up(fields["peer"])
 
     def _poll(self) -> list[ev.Event]:
         due = [at_s - self._clock() for at_s in self._timers.values()]

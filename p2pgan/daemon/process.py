@@ -70,6 +70,9 @@ EXIT_ALONE: Final = 3
 MEETINGS: Final = ("peer_joined", "vector_received")
 """Records that show a neighbor to have been there."""
 
+CONTACTS: Final = 8
+"""Members that a newcomer calls beside its neighbors, at most."""
+
 ABORTED: Final = "aborted"
 """Why a node stopped that was told so twice."""
 
@@ -117,6 +120,8 @@ class NodePlan:
     """Where newcomers are told that this node listens, if not there."""
     newcomer: Newcomer | None = None
     """What it was told of the run, if it comes later."""
+    contact: str = ""
+    """The address at which a newcomer has asked."""
     is_insecure: bool = False
     """Whether it may listen without keys where other machines can call it."""
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -217,6 +222,8 @@ def _run_alone(
             say(_ready_line(plan, transport))
             with steering(loop):
                 ended = loop.run(os.getpid())
+                if ended.reason == "finished":
+                    loop.relay_on(plan.config.daemon.final_wait_s, say)
     finally:
         _close(trainer, transport, ended)
     if tape.problem:
@@ -308,8 +315,9 @@ def _company(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> Compan
     shared = to_toml(without_places(experiment.config))
     address = plan.advertised or _new_address(plan, overlay)
     new = plan.newcomer
+    anchors = neighbors_of(experiment, overlay, plan.node)
     if new is None:
-        return Company(base=overlay, config=shared, address=address)
+        return Company(base=overlay, config=shared, address=address, anchors=anchors)
     return Company(
         base=new.base,
         config=shared,
@@ -317,7 +325,16 @@ def _company(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> Compan
         address=address,
         since=new.since,
         is_new=not plan.resume,
+        anchors=(*anchors, *_contacts(plan, new)),
     )
+
+
+def _contacts(plan: NodePlan, new: Newcomer) -> list[str]:
+    """The member that a newcomer has asked, which can be called if its neighbors cannot; the oldest
+    few, if that member goes by another address."""
+    alive = [row for row in new.charter.members if row.state == "alive" and row.node != plan.node]
+    asked = [row for row in alive if row.address == plan.contact]
+    return [row.node for row in asked or sorted(alive, key=lambda row: row.since)[:CONTACTS]]
 
 
 def _seat(plan: NodePlan, experiment: Experiment, directory: RunDirectory, say: Say) -> Seat:

@@ -204,6 +204,7 @@ def _joining(sources: Sources, member: str, wish: Wish, say: Say) -> tuple[NodeP
         address=wish.address,
         advertised=wish.advertised,
         newcomer=new,
+        contact=member,
         is_insecure=wish.insecure,
         environment=dict(sources.environment),
         resume=wish.resume,

@@ -413,7 +413,7 @@ class DaemonSettings(TypedDict, total=False):
     final_wait_s: float
     """Seconds that a node which has made its iterations waits for others of whom nothing is seen,
     before it starts the last step without them. Who is connected and still trains is waited for;
-    0: nobody is."""
+    0: nobody is. A relay that is done goes on relaying for as long."""
     final_round_s: float
     """Seconds between two rounds of the last step, which no training keeps apart."""
     chunk_bytes: int

@@ -43,6 +43,8 @@ class Company:
     """As in `Member`, of ourselves."""
     is_new: bool = False
     """Whether we have just come, and have nothing to go on from."""
+    anchors: tuple[str, ...] = ()
+    """As in `Around`."""
 
 
 class Views:
@@ -119,7 +121,13 @@ def around_of(design: Design, seat: Seat, company: Company, timing: Timing, view
         knows=_known_to(seat),
     )
     told = {"charter": _charter_of(seat, company)} if company.config and settings.admits else {}
-    return Around(membership=settings, overlay_of=views.of, is_new=company.is_new, **told)
+    return Around(
+        membership=settings,
+        overlay_of=views.of,
+        is_new=company.is_new,
+        anchors=company.anchors,
+        **told,
+    )
 
 
 def arrivals_of(design: Design, seat: Seat, company: Company | None) -> Arrivals | str:

@@ -293,6 +293,7 @@ def _company(birth: Birth) -> Company | None:
         address=known.address,
         since=known.since,
         is_new=known.is_new,
+        anchors=known.anchors,
     )
 
 

@@ -170,6 +170,7 @@ class Known(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     since: int
     is_new: bool
+    anchors: tuple[str, ...] = ()
 
 
 class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
@@ -208,6 +209,7 @@ class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="bir
                 address=company.address,
                 since=company.since,
                 is_new=company.is_new,
+                anchors=company.anchors,
             )
         return cls(
             made_by={name: str(version) for name, version in versions().items()},

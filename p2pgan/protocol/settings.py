@@ -110,6 +110,9 @@ class Around:
     """What is told of the run to whoever asks (`protocol.charter`); empty: nobody is told."""
     is_new: bool = False
     """Whether we have just come to a run that is under way, and have nothing to go on from."""
+    anchors: tuple[str, ...] = ()
+    """Members that we keep calling, also while they are gone or no neighbors: a node behind a
+    firewall is reached through its own calls alone."""
 
 
 MAX_CLOCK_JUMP: Final = 2**32

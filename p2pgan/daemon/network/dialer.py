@@ -166,6 +166,16 @@ class Dialer:
         if there is None or there.stream_fd is None:
             self._call_later(peer, 0.0)
 
+    def try_elsewhere(self, peer: str) -> bool:
+        """Another node has answered: gives up the first address, unless it is the only one."""
+        target = self.targets[peer]
+        target.problem = "another node answers there"
+        if len(target.addresses) == 1:
+            return False
+        self.targets[peer] = Target(target.addresses[1:])
+        self._call_later(peer, 0.0)
+        return True
+
     def rekey(self, peers: Collection[str]) -> Iterator[ev.LinkDown]:
         """Calls anew those whose keys have changed."""
         for peer in sorted(self.targets.keys() & peers):
@@ -300,7 +310,13 @@ class Dialer:
             self._call_next(peer)
             return
         address = target.untried.pop(0)
-        connection = call(self._context, peer, address, keys, tells_retries=not target.is_plain)
+        try:
+            connection = call(self._context, peer, address, keys, tells_retries=not target.is_plain)
+        except TransportError:
+            if target.is_plain:
+                raise
+            self._call_next(peer)
+            return
         self._touched[peer] = None
         fds = descriptor(connection.dealer), descriptor(connection.monitor)
         for fd in fds:

@@ -113,7 +113,7 @@ class Transport:
         self._routing = Routing(station or Station("", 0), self._dialer, self.tallies, clock)
         self._switch, self._events = self._routing.switch, self._routing.events
         self._handshakes = Handshakes(self._switch, self._dialer.write, self._write)
-        self._routes: dict[int, bytes | None] = {}
+        self._routes: dict[int, set[bytes]] = {}
         """Connections of callers by descriptor, with their routes once they have said hello."""
         self._ended: dict[bytes, float] = {}
         """Routes whose connections have ended, and when."""
@@ -166,6 +166,11 @@ class Transport:
         """Circuits of others that we carry now, and bytes that we have passed on."""
         return self._switch.relayed, self._switch.relayed_bytes
 
+    def has_hung_up(self, peer: str) -> bool:
+        """Whether it is known that no connection or circuit of a peer's leads here."""
+        has_circuit = any(end.peer == peer for end in self._routing.callers.values())
+        return self._has_circuits and not has_circuit and not self._handshakes.is_calling(peer)
+
     def ways(self) -> dict[str, LinkChanged]:
         """How messages get to each peer that we are to call, and how its own get here."""
         circuits = {end.peer: end for end in self._routing.callers.values()}
@@ -181,7 +186,7 @@ class Transport:
                 reason = "; ".join(filter(None, causes))
             elif inward != "direct":
                 reason = f"its calls do not arrive at {self.address}"
-                if inward == "none" and peer not in self._handshakes.outward:
+                if inward == "none" and peer in self._handshakes.outdated:
                     reason += f"; {TOO_OLD}"
             relay = next((end.relay for end in ends if end and end.relay), None)
             found[peer] = LinkChanged(
@@ -244,10 +249,10 @@ class Transport:
             told = recv_monitor_message(self._arrivals)
             if self._authenticator is not None:
                 self._authenticator.forget(told["value"])
-            if route := self._routes.pop(told["value"], None):
+            for route in self._routes.pop(told["value"], ()):
                 self._ended[route] = self._clock()
             if told["event"] == zmq.EVENT_ACCEPTED:
-                self._routes[told["value"]] = None
+                self._routes[told["value"]] = set()
                 self._intake.opened(told["value"])
             else:
                 self._intake.closed(told["value"])
@@ -282,13 +287,15 @@ class Transport:
         if self._is_carried(self._handshakes.outward.get(name), heard.parts, heard):
             return
         event, path = answered(name, heard.parts, self.tallies), self._routing.paths[name]
-        if path.detour is not None:
+        if path.detour is not None or name not in self._dialer.sockets:
             return  # of a connection that the link has left
         if self._has_circuits and isinstance(event, ev.Answered):
             self._handshakes.answered(name, event.message)
             if isinstance(event.message, Welcome | Refuse) and event.message.node != name:
+                if self._dialer.try_elsewhere(name):
+                    self._changed(ev.LinkDown(peer=name))
+                    return
                 path.is_astray = True
-                self._dialer.targets[name].problem = "another node answers there"
         self._events.append(event)
 
     def _changed(self, change: ev.LinkUp | ev.LinkDown) -> None:
@@ -315,13 +322,12 @@ class Transport:
             self._note_route(heard.descriptor, route)
 
     def _note_route(self, descriptor: int | None, route: bytes) -> None:
-        """A caller has said hello, and may be gone by now."""
-        ended: bytes | None = route
+        """A caller has said hello. It may be gone by now, and its descriptor another's: then the
+        answer finds that out."""
         if descriptor is not None and descriptor in self._routes:
-            before, self._routes[descriptor] = self._routes[descriptor], route
-            ended = None if before == route else before
-        if ended:
-            self._ended[ended] = self._clock()
+            self._routes[descriptor].add(route)
+        else:
+            self._ended[route] = self._clock()
 
     def _is_carried(self, trunk: Trunk | None, frames: Frames, heard: Heard) -> bool:
         """Whether a message was a circuit's; a broken one is malformed like any other."""
@@ -387,7 +393,9 @@ class Transport:
     def _write(self, route: bytes, frames: Frames) -> bool:
         try:
             self._router.send_multipart([route, *frames], zmq.NOBLOCK)
-        except zmq.ZMQError:  # slow, or gone: EHOSTUNREACH
+        except zmq.ZMQError as error:  # slow, or gone
+            if error.errno == zmq.EHOSTUNREACH:
+                self._ended.setdefault(route, self._clock())
             return False
         return True
 

@@ -5,7 +5,7 @@ A part of the machine. The overlay is a function of the members that are there
 has to decide. A connection is made where an edge appears. Where one goes, the peer is chosen no
 more; our connection to it is closed as soon as nothing of ours is on its way there, and what still
 comes from there is taken for a while (`links.DETACHED_S`). A connection to a member that is dead
-stays: its next sign of life may come over it, as when a partition heals.
+stays: its next sign of life may come over it, as when a partition heals. So does one to an anchor.
 """
 
 import math
@@ -85,6 +85,13 @@ class Attachment:
     def start(self, address: str) -> None:
         """We are up, and listen there; others may have to reach us elsewhere."""
         self.membership.start(self.membership.own.address or address)
+        for peer in self._around.anchors:
+            row = self.membership.row(peer)
+            if peer not in self._neighborhood.links and row is not None and row.address:
+                self._meet(peer)
+                self._neighborhood.attach(peer, False)
+                self._dial(row)
+                self._loose.add(peer)
 
     def begin(self) -> None:
         """We wait no longer for those that have not started; before long they are missed."""
@@ -182,7 +189,7 @@ class Attachment:
     def tidy(self) -> None:
         """Closes connections that the overlay needs no more, unless something is on its way there;
         a peer that leaves closes them itself, once it has heard all that it waits for."""
-        for peer in sorted(self._loose):
+        for peer in sorted(self._loose and self._loose.difference(self._around.anchors)):
             row, link = self.membership.row(peer), self._neighborhood.links[peer]
             state = row.state if row is not None else "alive"
             is_over = link.outward is Outward.DOWN if state == "left" else state != "dead"

@@ -1,5 +1,7 @@
 """Links follow members: who comes is joined, who goes is mended around, who is back is let in."""
 
+from dataclasses import replace
+
 import msgspec
 import pytest
 
@@ -290,3 +292,17 @@ def test_who_is_no_neighbor_is_heard_for_a_while_only(ring: Company) -> None:
     assert "C" in ring.neighbors("A")
     route = ring.connections["C", "A"].route
     assert answer(ring, route, 10_000).accepted
+
+
+def test_anchors_are_called_though_they_are_no_neighbors_or_have_left():
+    company = Company(RING)
+    around = replace(company.members["A"].settings.around, anchors=("B", "C"))
+    company.add("A", ["B", "E"], around=around, iterations=200)
+    company.start()
+    company.run(5.0)
+    assert company.neighbors("A") == {"B", "E"}
+    assert ("A", {"peer": "C"}) in company.logged("peer_joined")
+    company.tell("B", ev.StopRequested())
+    company.run(3.0)
+    assert ("A", "B") in company.connections
+    assert ("C", "B") not in company.connections

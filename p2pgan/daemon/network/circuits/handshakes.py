@@ -41,6 +41,8 @@ class Handshakes:
         self._switch, self._to_peer, self._to_caller = switch, to_peer, to_caller
         self.outward: dict[str, Trunk] = {}
         """Our own connections, by peer."""
+        self.outdated: set[str] = set()
+        """Peers that have welcomed our connection, and know no circuits."""
         self._callers: dict[bytes, Caller] = {}
         self._welcomed: dict[str, bytes] = {}
         """The route of each peer whose call was accepted."""
@@ -54,16 +56,23 @@ class Handshakes:
         """The connection of a peer that was welcomed, while it stands."""
         return self._callers[self._welcomed[peer]] if peer in self._welcomed else None
 
+    def is_calling(self, peer: str) -> bool:
+        """Whether a connection stands that has said hello in that name, welcome or not."""
+        return any(caller.peer == peer for caller in self._callers.values())
+
     def answered(self, peer: str, message: Message) -> None:
         """Something has come back over our own connection."""
         if _dismisses(message):
             self.lost(peer)
+        if isinstance(message, Welcome) and not message.circuits:
+            self.outdated.add(peer)
         is_trunk = isinstance(message, Welcome) and message.circuits and message.node == peer
         if is_trunk and peer not in self.outward:
             self.outward[peer] = self._switch.add(peer, partial(self._to_peer, peer))
 
     def lost(self, peer: str) -> None:
         """Our own connection has ended."""
+        self.outdated.discard(peer)
         if peer in self.outward:
             self._switch.remove(self.outward.pop(peer))
 

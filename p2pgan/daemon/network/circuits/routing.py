@@ -26,8 +26,11 @@ HURRY_AFTER_S: Final = 0.5
 REVERSE_AFTER_S: Final = 2.0
 """Time for a call of ours to a peer that is up: a lookup, TCP and ZeroMQ's handshake."""
 
-RELAY_AFTER_S: Final = 6.0
-"""More than the longest pause between two calls; also between two searches for a relay."""
+RELAY_AFTER_S: Final = 2.0
+"""Until the first search for a relay, after the link's end or a new trunk."""
+
+SEARCH_S: Final = 6.0
+"""Between two searches; a sixth of it as long as either is that recent."""
 
 RELAYS_ASKED: Final = 16
 """In one search; the next search goes on with other members."""
@@ -178,9 +181,12 @@ class Routing:
             if peer in self.switch.trunks:
                 self._is_searching = True
                 self._reverse(peer, path, self.switch.trunks[peer][-1], now)
-            elif path.circuit is None and now >= path.search_s:
-                self._is_searching = True
-                due.append((path.search_s, peer))
+            elif path.circuit is None:
+                if now < self.switch.added_s + RELAY_AFTER_S:
+                    path.search_s = min(path.search_s, self.switch.added_s + RELAY_AFTER_S)
+                self._is_searching |= path.search_s < now + 1
+                if now >= path.search_s:
+                    due.append((path.search_s, peer))
         for _, peer in sorted(due)[:CALLS_AT_ONCE]:
             self._ask_relay(peer, self.paths[peer], now)
 
@@ -199,7 +205,9 @@ class Routing:
         path.circuit = self.switch.open(peer, relays[path.asked % len(relays)][-1])
         path.asked += 1
         is_last = path.asked % min(len(relays), RELAYS_ASKED) == 0
-        path.search_s = now + RELAY_AFTER_S if is_last else now
+        is_recent = now < max(path.down_s, self.switch.added_s) + SEARCH_S
+        pause_s = SEARCH_S / 6 if is_recent else SEARCH_S
+        path.search_s = now + pause_s if is_last else now
 
     # -- what the switch tells ---------------------------------------------------------------------
 
@@ -207,6 +215,8 @@ class Routing:
         """As in `Ends`."""
         if not end.is_caller:
             self.callers[end.route] = end
+            if end.peer in self.paths:  # it is up, and there is a way
+                self.paths[end.peer].search_s = self._clock()
             return
         path = self.paths[end.peer]
         if end.relay is None or path.is_connected:
@@ -232,7 +242,9 @@ class Routing:
         path = self.paths.get(end.peer)
         if path is None or path.circuit is not end:
             return
-        path.circuit, path.outbox, path.down_s = None, Outbox(), self._clock()
+        path.circuit, path.outbox = None, Outbox()
+        if end.is_open or end.relay is None:
+            path.down_s = self._clock()
         if end.relay is not None and code in RELAY_PROBLEMS:
             path.problem = RELAY_PROBLEMS[code].format(end.relay)
         if end.is_open:

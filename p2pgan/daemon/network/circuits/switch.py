@@ -39,7 +39,7 @@ CIRCUITS_MAX: Final = 4096
 HANDSHAKES_MAX: Final = 16
 """Relayed calls that are taken from one trunk in a second; each costs milliseconds."""
 
-SETTLED_S: Final = 2.0
+SETTLED_S: Final = 1.5
 """Age of a trunk before calls are relayed to it: a node that has just come up is about to call its
 neighbors itself."""
 
@@ -142,6 +142,8 @@ class Switch:
         self._own = None if keys is None else KeyPair(keys.secret)
         self.trunks: dict[str, list[Trunk]] = {}
         """By peer: our connection there, the peer's here, or both."""
+        self.added_s = -math.inf
+        """When the latest trunk has come."""
         self._full: dict[Trunk, None] = {}
         self.relayed = 0
         """Circuits of others that we carry now."""
@@ -150,7 +152,8 @@ class Switch:
 
     def add(self, peer: str, write: Callable[[Frames], bool]) -> Trunk:
         """A connection carries circuits from now on."""
-        trunk = Trunk(peer, write, self._clock())
+        self.added_s = self._clock()
+        trunk = Trunk(peer, write, self.added_s)
         self.trunks.setdefault(peer, []).append(trunk)
         return trunk
 

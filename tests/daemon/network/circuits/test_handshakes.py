@@ -61,7 +61,7 @@ class Nodes:
 
 @pytest.fixture(params=["keys", "none"])
 def nodes(request, tmp_path, monkeypatch):
-    for name in ("LOOK_S", "HURRY_AFTER_S", "REVERSE_AFTER_S", "RELAY_AFTER_S"):
+    for name in ("LOOK_S", "HURRY_AFTER_S", "REVERSE_AFTER_S", "RELAY_AFTER_S", "SEARCH_S"):
         monkeypatch.setattr(routing, name, getattr(routing, name) / 20)
     monkeypatch.setattr(switch, "SETTLED_S", 0.0)
     for name in "abr":
@@ -122,7 +122,9 @@ def test_a_peer_without_circuits_is_named_as_the_cause(nodes, until):
     assert a.ways()["b"].reason == f"{nodes.closed_port}: no answer; {TOO_OLD}"
 
 
-def test_a_false_rumor_of_an_address_does_not_lose_a_peer(nodes, until):
-    a = nodes.add("a", b=nodes.add("b").address)
-    a.dial("b", nodes.closed_port)
-    until(lambda: nodes.ways("ab") == ("direct", "none"))
+@pytest.mark.parametrize("rumor", range(3))
+def test_a_false_rumor_of_an_address_does_not_lose_a_peer(nodes, until, rumor):
+    a = nodes.add("a", b=nodes.closed_port)
+    a._listed["b"] = nodes.add("b").address
+    a.dial("b", (nodes.closed_port, nodes.add("r").address, "ipc://" + "x" * 200)[rumor])
+    until(lambda: nodes.ways("ab") == ("direct", "none") and "ab" in nodes.routes)
