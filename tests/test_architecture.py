@@ -50,6 +50,7 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
     "networkx": ("overlay/",),
     "safetensors": ("gan/",),
     "huggingface_hub": ("gan/scoring/hub.py",),
+    "pydicom": ("data/dicom.py",),
     "PIL": ("data/",),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),

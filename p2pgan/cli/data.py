@@ -86,6 +86,7 @@ def partition(
     """
     from p2pgan.data import partition as cuts
     from p2pgan.data.datasets import SITES, kind_of, load
+    from p2pgan.data.folder import Reading
     from p2pgan.data.picture import check_suffix, draw_shards
     from p2pgan.seeds import EVERYONE, stream
 
@@ -95,7 +96,8 @@ def partition(
     if kind_of(dataset) == SITES:
         names, data, shards = _of_sites(dataset)
     else:
-        data = load(dataset, data_dir(), seed=seed)
+        reading = Reading(say=lambda line: typer.echo(line, err=True))
+        data = load(dataset, data_dir(), image_shape=(1, 32, 32), seed=seed, reading=reading)
         shards = cuts.partition(spec, data.labels, nodes, stream(seed, EVERYONE, "partition"))
         names = [str(node) for node in range(nodes)]
     if data.note:

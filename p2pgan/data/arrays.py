@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.data.formats import ImagesU8
-from p2pgan.data.image_file import WHITES
+from p2pgan.data.greys import WHITES
 from p2pgan.data.tree import TESTS, TRAINING
 from p2pgan.errors import DataError
 
@@ -137,7 +137,15 @@ def _arrays(path: Path) -> dict[str, npt.NDArray[Any]]:
                         array = np.lib.format.read_array(member, allow_pickle=False)
                     found[name.removesuffix(".npy")] = array
         return found
-    except (OSError, EOFError, ValueError, RuntimeError, zlib.error, zipfile.BadZipFile) as error:
+    except (
+        OSError,
+        MemoryError,
+        EOFError,
+        ValueError,
+        RuntimeError,
+        zlib.error,
+        zipfile.BadZipFile,
+    ) as error:
         reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
         raise DataError(
             expected="a file of arrays that NumPy reads without running code",

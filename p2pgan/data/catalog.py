@@ -55,11 +55,33 @@ CONTENTS = {
 FOLDERS = {"mnist": MNIST_FOLDER, "cifar10": CIFAR_FOLDER}
 """Each downloadable data set's folder in the data directory."""
 
-OTHER_FOLDERS = {"mnist": ("MNIST/raw",), "cifar10": ()}
-"""Where else its files may be in the data directory: torchvision puts them there."""
+OTHER_FOLDERS = {
+    "mnist": ("raw", "datasets", "mnist-dataset", "mnist-in-csv", "mnist_data"),
+    "cifar10": (
+        *("cifar-10-batches-py", "cifar-10-batches-py-target", "cifar-10-binary"),
+        *("cifar-10-python", "cifar10-python", "cifar10", "cifar-10", "datasets"),
+    ),
+}
+"""What torchvision, Keras, Kaggle and unpacking call the folders above its files."""
 
-PICKLED = {"cifar10": "cifar-10-batches-py"}
-"""Folders with the same images as pickled objects, which torchvision fetches."""
+ARCHIVES = {
+    "mnist": ("mnist.zip", "mnist.tar.gz", "mnist-dataset.zip", "mnist-in-csv.zip"),
+    "cifar10": (
+        *("cifar-10-binary.tar.gz", "cifar-10-python.tar.gz", "cifar-10-batches-py.tar.gz"),
+        *("cifar-10-binary.tar", "cifar-10-python.tar", "cifar10-python.zip", "cifar10.zip"),
+    ),
+}
+"""Archives with its files."""
+
+MNIST_NPZ = "mnist.npz"
+MNIST_TRAIN_CSV = ("mnist_train.csv", "fashion-mnist_train.csv")
+MNIST_TEST_CSV = ("mnist_test.csv", "fashion-mnist_test.csv")
+
+FILE_NAMES = {
+    "mnist": (*CONTENTS["mnist"], MNIST_NPZ, *MNIST_TRAIN_CSV, *MNIST_TEST_CSV),
+    "cifar10": (*CONTENTS["cifar10"], *(stem.removesuffix(".bin") for stem in CONTENTS["cifar10"])),
+}
+"""Of its files in every format that is read."""
 
 
 @dataclass(frozen=True)

@@ -13,11 +13,13 @@ from pathlib import Path
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.folder import read_folder
+from p2pgan.data.archive import archive_of
+from p2pgan.data.folder import AS_IT_IS, Reading, read_folder
 from p2pgan.data.formats import ImagesU8, Labels
+from p2pgan.data.layouts import elsewhere, files_at, folder_of
+from p2pgan.data.layouts import find_file as find_file
 from p2pgan.data.published import MissingDataError as MissingDataError
-from p2pgan.data.published import find_file as find_file
-from p2pgan.data.published import folder_of, note_of, read_published
+from p2pgan.data.published import note_of, read_published
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.pixels import scaled as scaled
 from p2pgan.pixels import to_float as to_float
@@ -60,6 +62,8 @@ class Dataset:
     """Number of classes; labels lie in `0 … classes - 1`."""
     note: str = ""
     """What a reader of results should know, such as that only some of the files were there."""
+    class_names: tuple[str, ...] = ()
+    """Of a folder's classes, by label."""
 
     @property
     def image_shape(self) -> tuple[int, int, int]:
@@ -89,6 +93,7 @@ def load(
     *,
     image_shape: tuple[int, int, int] = FOLDER_SHAPE,
     seed: int = 0,
+    reading: Reading = AS_IT_IS,
 ) -> Dataset:
     """A data set, read from its publishers' files and checked, or from a folder of images.
 
@@ -98,13 +103,14 @@ def load(
             that is not in the working directory; `digits` does not need it.
         image_shape: what a folder's images are made; the others have a shape of their own.
         seed: decides which of a folder's images are for tests; the others have a cut of their own.
+        reading: how a folder is read.
     Raises:
         DataError: for an unknown name or a damaged file.
         MissingDataError: if a file is not there.
     """
     kind = kind_of(name)
     if kind == FOLDER:
-        return _folder(name.partition(":")[2], data_dir, image_shape, seed)
+        return _folder(name.partition(":")[2], data_dir, image_shape, seed, reading)
     if kind not in _LOADERS:
         raise DataError(
             expected="one data set, which can be cut into shards",
@@ -179,8 +185,16 @@ def _is_digits_table(table: npt.NDArray[np.float64]) -> bool:
 
 def _published(name: str, data_dir: Path) -> Dataset:
     """MNIST or CIFAR-10, with the publishers' own cut."""
-    folder = folder_of(name, data_dir)
-    training, tests = (read_published(name, folder, is_test=each) for each in (False, True))
+    with files_at(folder_of(name, data_dir)) as files:
+        if not files.has(name) and (other := elsewhere(name, data_dir)):
+            raise MissingDataError(
+                expected=f"the data set `{name}`",
+                got=f"no files, but some of its format in `{other}`",
+                at=str(files.place),
+                hint="move them here, or read them as another data set: `--dataset folder:PATH`; "
+                f"`p2pgan data download {name}` fetches it",
+            )
+        training, tests = (read_published(name, files, is_test=each) for each in (False, True))
     return Dataset(
         name=name,
         images=training.images,
@@ -192,11 +206,13 @@ def _published(name: str, data_dir: Path) -> Dataset:
     )
 
 
-def _folder(path: str, data_dir: Path, shape: tuple[int, int, int], seed: int) -> Dataset:
+def _folder(
+    path: str, data_dir: Path, shape: tuple[int, int, int], seed: int, reading: Reading
+) -> Dataset:
     place = _place(path, data_dir)
-    if not place.exists():
+    if not place.exists() and not archive_of(place):
         raise MissingDataError(expected="a folder of images", got="no such folder", at=str(place))
-    found = read_folder(place, shape, stream(seed, EVERYONE, "test-images"))
+    found = read_folder(place, shape, stream(seed, EVERYONE, "test-images"), reading)
     cut = found.test_images
     note = found.note
     if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
@@ -210,13 +226,14 @@ def _folder(path: str, data_dir: Path, shape: tuple[int, int, int], seed: int) -
         test_labels=found.labels[:cut],
         classes=found.classes,
         note=note,
+        class_names=found.names,
     )
 
 
 def _place(path: str, data_dir: Path) -> Path:
     """The folder in the working directory, or else in that of the data sets."""
     here = Path(path).expanduser()
-    return here if here.exists() else data_dir / here
+    return here if here.exists() or archive_of(here) else data_dir / here
 
 
 _LOADERS: dict[str, Callable[[Path], Dataset]] = {

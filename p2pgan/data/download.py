@@ -20,7 +20,8 @@ from typing import IO, Any, Literal, Protocol
 from p2pgan.data.catalog import CIFAR_BATCH_BYTES, CIFAR_FOLDER, CONTENTS, FOLDERS, REMOTES, Remote
 from p2pgan.data.datasets import DATASETS, load
 from p2pgan.data.formats import read_plain
-from p2pgan.data.published import MissingDataError, find_file, folder_of
+from p2pgan.data.layouts import Files, elsewhere, find_file, folder_of
+from p2pgan.data.published import MissingDataError
 from p2pgan.errors import DataError, unknown_name
 
 # --------------------------------------------------------------------------------------------------
@@ -63,7 +64,8 @@ def verify(name: str, data_dir: Path) -> State:
         dataset = load(name, data_dir)
     except MissingDataError as error:
         hint = f"`p2pgan data download {name}` fetches it"
-        note = str(error) if _files(name, data_dir) else hint
+        has_some = Path(place).is_file() or Files(Path(place)).has(name)
+        note = str(error) if has_some or elsewhere(name, data_dir) else hint
         return State(name, "missing", place, 0, 0, (), note)
     except DataError as error:
         if name not in FOLDERS:
@@ -94,11 +96,6 @@ def _is_original_in(folder: Path, name: str, stem: str) -> bool:
     except DataError:
         return False
     return hashlib.sha256(plain).hexdigest() == CONTENTS[name][stem]
-
-
-def _files(name: str, data_dir: Path) -> list[str]:
-    """Names of the files that are there."""
-    return [stem for stem in CONTENTS[name] if find_file(folder_of(name, data_dir), stem)]
 
 
 Progress = Callable[[str, int, int], None]

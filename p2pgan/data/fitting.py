@@ -6,9 +6,13 @@ Threads do it: decoding and resizing leave Python's lock, and they need nothing 
 import math
 import os
 import time
-from collections.abc import Callable, Generator, Sequence
+from collections import Counter
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -16,15 +20,21 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image
 
+from p2pgan.data import dicom
+from p2pgan.data.archive import Archive, archive_of
 from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.formats import ImagesU8
+from p2pgan.data.greys import evened
 from p2pgan.data.image_cache import Cache, FileEntry, PageEntry, digest_of, write_cache
-from p2pgan.data.image_file import evened, fit, read_image
+from p2pgan.data.image_file import fit, read_image
 from p2pgan.data.tree import Found, Tree
 from p2pgan.errors import DataError
 
 Say = Callable[[str], None]
 """Prints a line on the terminal of whoever owns the images; it may name files."""
+
+DARK: Final = 64
+"""Images without a brighter spot are told of: their files may have other values than they say."""
 
 PROGRESS_S: Final = 10.0
 """Between two lines that tell how far it is."""
@@ -54,8 +64,41 @@ class Fitted:
     """Of each one's pixels."""
     damaged: Sequence[DataError]
     """Why files are left out that cannot be read."""
-    white: int
-    """The value that has become 255 in greys of more than 8 bits; 0 if there are none."""
+    whites: Sequence[int] = ()
+    """The value that has become 255 in each one; 0 for one of 8 bits."""
+    passed_over: Counter[str] = field(default_factory=Counter)
+    """Files that turned out to have nothing to train on, by kind."""
+
+    @property
+    def remarks(self) -> list[str]:
+        """How values were understood, so that a misreading shows."""
+        lines = []
+        if counts := Counter(filter(None, self.whites)).most_common():
+            others = "".join(
+                f", but {white:,} in {count:,} of them, such as "
+                f"`{'/'.join(self.files[self.whites.index(white)].stored)}`"
+                for white, count in counts[1:]
+            )
+            lines.append(f"greys of more than 8 bits: {counts[0][0]:,} is white{others}")
+        brightest = self.pixels.max(axis=(1, 2, 3))
+        if (dark := int((brightest < DARK).sum())) == len(brightest):
+            lines.append(f"the images are dark: nothing is brighter than {brightest.max()} of 255")
+        elif counts and 2 * dark >= len(brightest):
+            lines.append(f"{dark:,} of the images are dark: nothing in them reaches {DARK} of 255")
+        return lines
+
+
+_PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
+
+
+@contextmanager
+def reading_progress(say: Say) -> Iterator[None]:
+    """While entered, `say` is told how far the reading of any folder is, and nothing else."""
+    token = _PROGRESS.set(say)
+    try:
+        yield
+    finally:
+        _PROGRESS.reset(token)
 
 
 def fitted(
@@ -70,9 +113,9 @@ def fitted(
         say: told how far it is, and if they cannot be kept.
     """
     rows = _Rows(shape, len(tree.files))
-    with Cache.opened(cache, rows.image_bytes) as kept:
+    with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree.root, shape) as decode:
         new = [file for file in tree.files if kept.read(file.stored, file.stamp) is None]
-        decoded = _decoded(tree.root, new, shape, say)
+        decoded = _decoded(decode, new, _PROGRESS.get() or say)
         try:
             for file in tree.files:
                 entry = kept.read(file.stored, file.stamp)
@@ -81,7 +124,7 @@ def fitted(
                 elif kept.pixels(entry, rows.room(len(entry.pages))):
                     rows.keep(file, entry)
                 else:
-                    rows.add(file, _decode(tree.root, file, shape))
+                    rows.add(file, decode(file))
         except BaseException:
             if len(rows.entries) > len(kept.entries):  # the next start goes on from here
                 _write(cache, rows, say)
@@ -112,7 +155,7 @@ def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> Fi
             label = part.labels[place] if part.labels else ""
             files.append(Found((group or str(place),), (0, 0, 0), label, part.is_test, (group,)))
     digests = [digest_of(image) for image in pixels]
-    return Fitted(pixels, files, keys, digests, damaged=(), white=0)
+    return Fitted(pixels, files, keys, digests, damaged=())
 
 
 def _fit_all(images: ImagesU8, into: ImagesU8) -> None:
@@ -142,8 +185,8 @@ def tests_first(pixels: ImagesU8, is_test: npt.NDArray[np.bool_]) -> int:
     return first
 
 
-Decoded = tuple[FileEntry, ImagesU8] | DataError
-"""What became of a file: its entry and images, or why it has none."""
+Decoded = tuple[FileEntry, ImagesU8] | DataError | str
+"""What became of a file: its entry and images, why it cannot be read, or what it is counted as."""
 
 
 class _Rows:
@@ -153,6 +196,7 @@ class _Rows:
         self._pixels = np.empty((images, *shape), dtype=np.uint8)
         self._files: list[Found] = []
         self._damaged: list[DataError] = []
+        self._passed_over = Counter[str]()
         self.image_bytes = math.prod(shape)
         self.entries: list[FileEntry] = []
         self.is_new = False
@@ -175,6 +219,9 @@ class _Rows:
         if isinstance(decoded, DataError):
             self._damaged.append(decoded)
             return
+        if isinstance(decoded, str):
+            self._passed_over[decoded] += 1
+            return
         entry, images = decoded
         self.room(len(images))[:] = images
         self.keep(file, entry)
@@ -189,6 +236,7 @@ class _Rows:
         pages = [page for entry in self.entries for page in entry.pages]
         whites = np.array([page.white for page in pages], dtype=np.int64)
         negatives = np.array([page.is_negative for page in pages], dtype=bool)
+        floats = np.array([page.is_float for page in pages], dtype=bool)
         return Fitted(
             pixels=self.pixels,
             files=self._files,
@@ -199,19 +247,20 @@ class _Rows:
             ],
             digests=[page.digest for page in pages],
             damaged=self._damaged,
-            white=evened(self.pixels, whites, negatives),
+            whites=evened(self.pixels, whites, negatives, floats).tolist(),
+            passed_over=self._passed_over,
         )
 
 
 def _decoded(
-    root: Path, files: Sequence[Found], shape: tuple[int, int, int], say: Say
+    decode: Callable[[Found], Decoded], files: Sequence[Found], say: Say
 ) -> Generator[Decoded]:
     """What becomes of each of these files, in their order, and how far it is."""
     Image.init()  # not by all threads at once
     pool = ThreadPoolExecutor(CORES)
     begun = told = time.monotonic()
     try:
-        done = pool.map(lambda file: _decode(root, file, shape), files)
+        done = pool.map(decode, files)
         for count, each in enumerate(done, start=1):
             yield each
             if (now := time.monotonic()) - told >= PROGRESS_S:
@@ -222,14 +271,31 @@ def _decoded(
         pool.shutdown(cancel_futures=True)
 
 
-def _decode(root: Path, file: Found, shape: tuple[int, int, int]) -> Decoded:
+@contextmanager
+def _decoder(root: Path, shape: tuple[int, int, int]) -> Iterator[Callable[[Found], Decoded]]:
+    """What reads the files of a folder or an archive, in any thread."""
+    path = archive_of(root)
+    with Archive(path) if path else nullcontext() as archive, dicom.without_warnings():
+        yield partial(_decode, root, archive, shape)
+
+
+def _decode(
+    root: Path, archive: Archive | None, shape: tuple[int, int, int], file: Found
+) -> Decoded:
+    path = root.joinpath(*file.inside)
     try:
-        found = read_image(root.joinpath(*file.inside), shape)
-    except DataError as error:
-        return error
+        if archive is None:
+            found = read_image(path, shape)
+        else:
+            found = read_image(path, shape, archive.read(path.relative_to(archive.path).parts))
+    except dicom.PassedOverError as kind:
+        return str(kind)
+    except DataError as error:  # without its traceback, which holds the file's content
+        return DataError(expected=error.expected, got=error.got, at=error.at, hint=error.hint)
     images = np.stack([page.pixels for page in found.pages])
     pages = tuple(
-        PageEntry(digest_of(page.pixels), page.white, page.is_negative) for page in found.pages
+        PageEntry(digest_of(page.pixels), page.white, page.is_negative, page.is_float)
+        for page in found.pages
     )
     return FileEntry(file.stored, file.stamp, found.digest, pages), images
 

@@ -3,17 +3,21 @@
 All images are held in memory as bytes, 49 KB each at 128 x 128 pixels in colour.
 """
 
-from dataclasses import dataclass
+import math
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
 
-from p2pgan.data.fitting import fitted, tests_first
+from p2pgan.data.fitting import Fitted, Say, fitted, fitted_arrays, silent, tests_first
 from p2pgan.data.formats import ImagesU8, Labels
+from p2pgan.data.image_cache import forget_withdrawn, shape_name
 from p2pgan.data.image_file import MODES as MODES
 from p2pgan.data.image_file import SUFFIXES as SUFFIXES
-from p2pgan.data.tree import Tree, classified, images_below
+from p2pgan.data.sources import Arrays, images_at, kept_folder, labelled
+from p2pgan.data.tree import Tree, classified
 from p2pgan.errors import DataError
+from p2pgan.files import natural
 
 TEST_SHARE = 1 / 20
 """Of the images, as in the thesis (10,000 of CelebA's 200,000)."""
@@ -37,51 +41,90 @@ class Pictures:
     test_images: int
     """How many of them, from the first on, are for tests."""
     note: str = ""
-    """What is passed over; empty if nothing is."""
+    """What is passed over, and how values were understood."""
+    names: tuple[str, ...] = ()
+    """Of the classes, by label; empty if there are none."""
 
 
-def read_folder(path: Path, shape: tuple[int, int, int], rng: np.random.Generator) -> Pictures:
+@dataclass(frozen=True, kw_only=True)
+class Reading:
+    """How a run has a folder read."""
+
+    classes: tuple[str, ...] = ()
+    """Agreed names; a label is a place among them. Empty: those of the folder."""
+    store: Path | None = None
+    """Where fitted images are kept for other nodes and later runs; `None`: nowhere."""
+    say: Say = silent
+    """Told how far it is."""
+
+
+AS_IT_IS = Reading()
+
+
+def read_folder(
+    path: Path, shape: tuple[int, int, int], rng: np.random.Generator, reading: Reading = AS_IT_IS
+) -> Pictures:
     """The images of a folder; where it has subfolders with images, these are the classes.
 
     Args:
         path: the folder. Where its topmost subfolders are `train` and `val` or `test`, with classes
-            in them, these are the parts.
+            in them, these are the parts. Or whatever else `images_at` reads.
         shape: `(C, H, W)` of what comes out, C 1 or 3. Of each image the largest part of these
             proportions is taken, from its middle.
         rng: draws the test images, unless the folder says which they are.
+        reading: agreed classes, cache and progress.
     Raises:
         DataError: if the folder is not there, holds too few images or images beside classes, or an
             image cannot be read.
     """
-    tree = _classified(images_below(path))
-    if len(tree.files) < IMAGES_MIN:
-        raise DataError(
-            expected=f"a folder with at least {IMAGES_MIN} images",
-            got=f"{len(tree.files)}",
-            at=str(path),
-            hint=f"images end in {', '.join(sorted(SUFFIXES))}; subfolders are classes",
-        )
-    found = fitted(tree, shape)
+    source = images_at(path)
+    if isinstance(source, Arrays):
+        found = fitted_arrays(labelled(source.parts, reading.classes, path), shape)
+        names = sorted({file.label for file in found.files}, key=natural)
+    else:
+        found = _fitted(source, shape, reading)
+        source = replace(source, passed_over=source.passed_over + found.passed_over)
+        names = sorted({file.label for file in found.files})
     if found.damaged:
         raise found.damaged[0]
+    if len(found.files) < IMAGES_MIN:
+        raise DataError(
+            expected=f"a folder with at least {IMAGES_MIN} images",
+            got=f"{len(found.files)}",
+            at=str(path),
+            hint=source.passed_over_text
+            or f"images end in {', '.join(sorted(SUFFIXES))}; subfolders are classes",
+        )
     is_test = np.array([bool(file.is_test) for file in found.files])
     if not TEST_MIN <= is_test.sum() < len(is_test):
         tests = max(TEST_MIN, round(TEST_SHARE * len(is_test)))
         is_test = np.zeros(len(is_test), dtype=bool)
         is_test[rng.permutation(len(is_test))[:tests]] = True
-    names = sorted({file.label for file in found.files})
-    labels = np.array([names.index(file.label) for file in found.files], dtype=np.int64)
+    places = {name: place for place, name in enumerate(reading.classes or names)}
+    labels = np.array([places[file.label] for file in found.files], dtype=np.int64)
     return Pictures(
         images=found.pixels,
         labels=np.concatenate([labels[is_test], labels[~is_test]]),
-        classes=len(names),
+        classes=len(places),
         test_images=tests_first(found.pixels, is_test),
-        note=tree.passed_over_text,
+        note="; ".join(filter(None, [source.passed_over_text, *found.remarks])),
+        names=tuple(filter(None, places)),
     )
 
 
-def _classified(tree: Tree) -> Tree:
-    """With classes. Where all images are one folder deep, each folder is one, whatever its name."""
-    tops = sorted({file.inside[0] for file in tree.files})
-    is_flat = all(len(file.inside) == 2 for file in tree.files)
-    return classified(tree, tops if is_flat else ())
+def _fitted(tree: Tree, shape: tuple[int, int, int], reading: Reading) -> Fitted:
+    """The images with their classes. They are kept if that takes less room than their files do."""
+    is_smaller = len(tree.files) * math.prod(shape) < sum(file.stamp[0] for file in tree.files)
+    kept = kept_folder(reading.store, tree.root, reading.say)
+    cache = kept / shape_name(shape) if kept and is_smaller else None
+    try:
+        return fitted(classified(tree, reading.classes or _flat(tree)), shape, cache, reading.say)
+    finally:
+        if kept is not None:
+            forget_withdrawn(kept, {file.stored: file.stamp for file in tree.files})
+
+
+def _flat(tree: Tree) -> list[str]:
+    """Where all images are one folder deep, each folder is a class, whatever its name."""
+    is_flat = all(len(file.inside) == len(tree.wrapping) + 2 for file in tree.files)
+    return sorted({file.inside[-2] for file in tree.files}) if is_flat and not tree.is_disc else []

@@ -8,6 +8,7 @@ import gzip
 import math
 import zlib
 from pathlib import Path
+from typing import IO
 
 import numpy as np
 import numpy.typing as npt
@@ -37,20 +38,27 @@ def corrupt(path: Path, expected: str, got: str, name: str) -> DataError:
     return DataError(expected=expected, got=got, at=str(path), hint=hint)
 
 
-def read_plain(path: Path, *, limit_bytes: int, name: str) -> bytes:
-    """The bytes of a file, unpacked if its name ends in `.gz`, its gzip checksum verified.
+def read_plain(path: Path, *, limit_bytes: int, name: str, file: IO[bytes] | None = None) -> bytes:
+    """The bytes of a file, unpacked if it is gzipped, its gzip checksum verified.
+
+    Its beginning decides, since browsers unpack a download and leave its name.
 
     Args:
         path: the file.
         limit_bytes: the most it may unpack to; reading stops there.
         name: the data set, for the error's hint.
+        file: its content, where `path` leads into an archive.
     Raises:
         DataError: if it cannot be read, is truncated, fails its checksum or is too long.
     """
     try:
-        opener = gzip.open if path.suffix == ".gz" else open
-        with opener(path, "rb") as file:
-            plain: bytes = file.read(limit_bytes + 1)
+        with file or path.open("rb") as source:
+            head = source.read(3)
+            source.seek(0)
+            is_idx = head == bytes((0, 0, _IDX_UBYTE))
+            is_packed = head.startswith(b"\x1f\x8b") or (path.suffix == ".gz" and not is_idx)
+            with gzip.GzipFile(fileobj=source) if is_packed else source as opened:
+                plain = opened.read(limit_bytes + 1)
     except EOFError:
         raise corrupt(path, "a whole gzip file", "one that ends early", name) from None
     except (gzip.BadGzipFile, zlib.error) as error:

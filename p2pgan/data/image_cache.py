@@ -22,7 +22,7 @@ from p2pgan.data.image_file import DIGEST_BYTES
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole
 
-MAGIC: Final = b"p2pgan images 1\n"
+MAGIC: Final = b"p2pgan images 2\n"
 """At the end of a cache of this layout."""
 
 SUFFIX: Final = ".images"
@@ -41,6 +41,8 @@ class PageEntry(msgspec.Struct, frozen=True, array_like=True):
     """As `Page.white`."""
     is_negative: bool
     """As `Page.is_negative`."""
+    is_float: bool
+    """As `Page.is_float`."""
 
 
 class FileEntry(msgspec.Struct, frozen=True, array_like=True):

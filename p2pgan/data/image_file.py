@@ -1,21 +1,24 @@
 """One image file as arrays of a wanted shape: any mode, any depth, every page.
 
-Greys of more than 8 bits come with the value that stands for white in their file. What is white in
-all images of a folder is known once all are read, and `evened` brings them to it, so that their
-brightness stays comparable.
+Greys of more than 8 bits come with the value that stands for white in their file.
+`greys.evened` brings those of a folder to a common one.
 """
 
 import hashlib
+import io
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import IO, Any, Final
 
 import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
+from p2pgan.data import dicom
+from p2pgan.data.archive import HEAD_BYTES
 from p2pgan.data.formats import ImagesU8
+from p2pgan.data.greys import white_of
 from p2pgan.errors import DataError
 
 SUFFIXES: Final = frozenset(
@@ -28,9 +31,6 @@ SUFFIXES: Final = frozenset(
 
 MODES: Final = {1: "L", 3: "RGB"}
 """Pillow's names of grey and coloured images, by number of channels."""
-
-WHITES: Final = (255, 1023, 4095, 16_383, 65_535)
-"""Brightest values of scanners and cameras: 8, 10, 12, 14 and 16 bits."""
 
 DIGEST_BYTES: Final = 16
 
@@ -62,6 +62,8 @@ class Page:
     """The value of the file that has become 255; 0 where the file has 8 bits."""
     is_negative: bool = False
     """The file's 0 is white, and `pixels` do not heed it yet."""
+    is_float: bool = False
+    """The file has floats."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -73,51 +75,50 @@ class ImageFile:
     pages: tuple[Page, ...]
 
 
-def read_image(path: Path, shape: tuple[int, int, int]) -> ImageFile:
+def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = None) -> ImageFile:
     """Every image of a file, turned as its camera says, cut and resized.
 
-    Each page of a TIFF file is an image. Of an animation the first picture is taken.
+    Each page of a TIFF file and each frame of a DICOM file is an image. Of an animation the first
+    picture is taken.
 
     Args:
         path: the file.
         shape: `(C, H, W)` of what comes out, C 1 or 3. Of each image the largest part of these
             proportions is taken, from its middle. What is transparent becomes white.
+        content: its bytes, where `path` leads into an archive.
     Raises:
+        dicom.PassedOverError: if it has nothing to train on.
         DataError: if it cannot be read, with the reason.
     """
     try:
-        with path.open("rb") as file:
+        with path.open("rb") if content is None else io.BytesIO(content) as file:
             digest = hashlib.file_digest(file, "sha256").digest()[:DIGEST_BYTES]
-            file.seek(0)
-            with Image.open(file) as opened:
-                pages = tuple(_page(frame, shape) for frame in _frames(opened))
+            return ImageFile(digest, _pages(file, shape))
+    except dicom.UnreadableError as error:
+        got, hint = error.args
     except _UNREADABLE as error:
-        raise DataError(
-            expected="an image that can be read",
-            got=_reason(error),
-            at=str(path),
-            hint="remove it, or put a whole one in its place",
-        ) from None
-    return ImageFile(digest, pages)
+        got, hint = _reason(error), ""
+    raise DataError(
+        expected="an image that can be read",
+        got=got,
+        at=str(path),
+        hint=hint or "remove it, or put a whole one in its place",
+    )
 
 
-def evened(
-    pixels: ImagesU8, whites: npt.NDArray[np.int64], negatives: npt.NDArray[np.bool_]
-) -> int:
-    """Brings greys of more than 8 bits to one white, in place, and returns that white.
-
-    Args:
-        pixels: `[M, C, H, W]`, as `Page` has them.
-        whites: of each page.
-        negatives: which pages have 0 for white.
-    Returns:
-        The value that is 255 now; 0 if there are only images of 8 bits.
-    """
-    common = int(whites.max(initial=0))
-    for place in np.flatnonzero((whites > 0) & ((whites < common) | negatives)).tolist():
-        levels = pixels[place] * (whites[place] / common)
-        pixels[place] = np.rint(255 - levels if negatives[place] else levels)
-    return common
+def _pages(file: IO[bytes], shape: tuple[int, int, int]) -> tuple[Page, ...]:
+    file.seek(0)
+    head = file.read(HEAD_BYTES)
+    file.seek(0)
+    if dicom.is_dicom(head):
+        return tuple(
+            Page(fit(Image.fromarray(frame.values), shape))
+            if frame.values.dtype == np.uint8
+            else _deep_page(frame.values, shape, is_negative=frame.is_negative)
+            for frame in dicom.frames(file)
+        )
+    with Image.open(file) as opened:
+        return tuple(_page(frame, shape) for frame in _frames(opened))
 
 
 def fit(image: Image.Image, shape: tuple[int, int, int]) -> ImagesU8:
@@ -150,25 +151,17 @@ def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
     ImageOps.exif_transpose(frame, in_place=True)
     if frame.mode not in _DEEP:
         return Page(fit(frame, shape))
-    values = np.asarray(frame).astype(np.float32)
-    white = _white(float(values.min()), float(values.max()))
+    return _deep_page(np.asarray(frame), shape, is_negative=is_negative)
+
+
+def _deep_page(greys: npt.NDArray[Any], shape: tuple[int, int, int], *, is_negative: bool) -> Page:
+    _, height, width = shape
+    values, is_float = greys.astype(np.float32), greys.dtype.kind == "f"
+    white = white_of(float(values.min()), float(values.max()), is_float=is_float)
     resized = ImageOps.fit(Image.fromarray(values), (width, height), _FILTER)
     levels = np.asarray(resized) * (255 / white)
     pixels = np.rint(levels.clip(0, 255)).astype(np.uint8)
-    return Page(np.broadcast_to(pixels, shape), white, is_negative)
-
-
-def _white(lowest: float, highest: float) -> int:
-    """The value that stands for white in a file whose values lie between these.
-
-    Raises:
-        ValueError: if none does.
-    """
-    if lowest >= 0:
-        for white in (1, *WHITES):
-            if highest <= white:
-                return white
-    raise ValueError(f"values from {lowest:g} to {highest:g}, where greys lie in 0 … 65535")
+    return Page(np.broadcast_to(pixels, shape), white, is_negative, is_float)
 
 
 def _tag(frame: Image.Image, number: int, default: int = 0) -> int:

@@ -14,29 +14,32 @@ from typing import Final
 import msgspec
 import numpy as np
 
+from p2pgan.data.archive import archive_of, archive_stem
 from p2pgan.data.arrays import SUFFIXES as ARRAYS
-from p2pgan.data.arrays import ArrayPart, read_arrays
-from p2pgan.data.catalog import LABELS
+from p2pgan.data.arrays import ArrayPart
 from p2pgan.data.cut import TEST_MIN, Origin, chosen_for_tests
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.fitting import Fitted, Say, fitted, fitted_arrays, tests_first
-from p2pgan.data.image_cache import forget_withdrawn, private, private_folder, shape_name
+from p2pgan.data.image_cache import forget_withdrawn, private, shape_name
 from p2pgan.data.image_file import SUFFIXES
-from p2pgan.data.published import MissingDataError, published_in, read_published
-from p2pgan.data.tree import Found, Tree, classified, images_below, plain, spellings
-from p2pgan.errors import DataError, unknown_name
+from p2pgan.data.sources import IMAGES_MIN, Arrays, images_at, kept_folder, labelled
+from p2pgan.data.tree import (
+    DICOM,
+    Found,
+    Tree,
+    classified,
+    is_hidden,
+    plain,
+    spellings,
+)
+from p2pgan.errors import DataError
 from p2pgan.files import made_whole, natural
-
-IMAGES_MIN: Final = 2 * TEST_MIN
 
 DAMAGED_SHARE: Final = 0.05
 """Of the files: as many may be damaged, or one."""
 
 NAMED_MAX: Final = 10
 """Damaged files, and classes, that are named; others are counted."""
-
-DARK: Final = 64
-"""Images without a brighter spot are told of: their files may have other values than they say."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -76,7 +79,7 @@ def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own
     """A node's own images, cut into those for training and those for tests.
 
     Args:
-        path: a folder of images, a file of arrays, or a folder with the files of MNIST or CIFAR-10.
+        path: a folder or an archive with images or the files of MNIST or CIFAR-10, or arrays.
         wanted: what the run asks of them.
         store: a folder for what is kept from one start to the next, fitted images and which are for
             tests; `None`: nothing is.
@@ -84,7 +87,7 @@ def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own
     Raises:
         DataError: if they cannot be read, are too few, or have classes without an agreed name.
     """
-    kept = _kept(store, path, say)
+    kept = kept_folder(store, path, say)
     return _parted(path, _read(path, wanted, kept, say), wanted, kept, say)
 
 
@@ -116,59 +119,31 @@ def _parted(path: Path | str, found: Fitted, wanted: Wanted, kept: Path | None, 
     return Own(dataset, names)
 
 
-def _kept(store: Path | None, path: Path, say: Say) -> Path | None:
-    """Where something is kept of these images; a disk that refuses is no reason to stop."""
-    try:
-        return None if store is None else private_folder(store, path)
-    except DataError as error:
-        say(f"nothing is kept for the next start: {error}")
-        return None
-
-
 def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
     """The images at a path, whatever they lie in."""
-    if path.is_file() and path.suffix.lower() in ARRAYS:
-        parts, passed_over = read_arrays(path)
-        if passed_over:
-            say(f"passed over: {', '.join(sorted(passed_over))}")
-        if wanted.together == "none" and any(part.groups for part in parts):
+    tree = images_at(path)
+    if isinstance(tree, Arrays):
+        if tree.passed_over_text:
+            say(tree.passed_over_text)
+        if wanted.together == "none" and any(part.groups for part in tree.parts):
             say('warning: its groups stay together only with `site.together = "folder"`')
-        return _fitted_parts(path, parts, wanted)
-    if published := published_in(path):
-        return _fitted_parts(path, _published_parts(*published), wanted)
-    tree = images_below(path)
+        return _fitted_parts(path, tree.parts, wanted)
     cache = None if kept is None else kept / shape_name(wanted.shape)
     try:
         tree = classified(tree, wanted.classes)
-        if tree.passed_over:
-            say(tree.passed_over_text)
         if not tree.files:
             raise _too_few(path, 0, tree)
         found = fitted(tree, wanted.shape, cache, say)
     finally:
         if kept is not None:
             forget_withdrawn(kept, {file.stored: file.stamp for file in tree.files})
+    tree = replace(tree, passed_over=tree.passed_over + found.passed_over)
+    if tree.passed_over:
+        say(tree.passed_over_text)
     _check_damaged(path, tree, found, say)
     if len(found.files) < IMAGES_MIN:
         raise _too_few(path, len(found.files), tree)
     return found
-
-
-def _published_parts(name: str, folder: Path) -> list[ArrayPart]:
-    """Images of MNIST or CIFAR-10; one part is enough."""
-    parts = []
-    missing: list[MissingDataError] = []
-    for is_test in (False, True):
-        try:
-            part = read_published(name, folder, is_test=is_test)
-        except MissingDataError as error:
-            missing.append(error)
-            continue
-        labels = [LABELS[name][label] for label in part.labels.tolist()]
-        parts.append(ArrayPart(part.images, labels, is_test=is_test))
-    if not parts:
-        raise missing[0]
-    return [replace(parts[0], is_test=None)] if missing else parts
 
 
 def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: Wanted) -> Fitted:
@@ -179,21 +154,7 @@ def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: Wanted) 
             got=f"none, and `{wanted.together}`",
             at=str(path),
         )
-    if wanted.classes:
-        names = {plain(name): name for name in wanted.classes}
-        for part in parts:
-            if not part.labels:
-                raise DataError(
-                    expected="an array `labels` with the classes", got="none", at=str(path)
-                )
-            for label in set(part.labels):
-                if plain(label) not in names:
-                    at = f"{path}, where an array `classes` may name the labels"
-                    raise unknown_name(DataError, "an agreed class", label, wanted.classes, at)
-        parts = [replace(part, labels=[names[plain(a)] for a in part.labels]) for part in parts]
-    else:
-        parts = [replace(part, labels=[plain(a) for a in part.labels]) for part in parts]
-    return fitted_arrays(parts, wanted.shape)
+    return fitted_arrays(labelled(parts, wanted.classes, path), wanted.shape)
 
 
 def read_sites(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> dict[str, Own]:
@@ -222,19 +183,23 @@ def read_sites(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> d
 def site_places(path: Path) -> list[tuple[str, Path]]:
     """Where the images of each node are, 2 before 10."""
     try:
-        below = [each for each in path.iterdir() if each.name[0] != "."]
+        below = [each for each in path.iterdir() if not is_hidden(each.name)]
     except OSError as error:
         got = error.strerror or str(error)
-        raise DataError(expected="a folder of nodes", got=got, at=str(path)) from None
+        hint = "unpack it first; each node's images may be an archive" if archive_of(path) else ""
+        raise DataError(expected="a folder of nodes", got=got, at=str(path), hint=hint) from None
     found = [(each.name, each) for each in below if each.is_dir()]
     found += [(each.stem, each) for each in below if each.suffix.lower() in ARRAYS]
+    unpacked = {name for name, _ in found}
+    archives = [(archive_stem(each.name), each) for each in below if each.is_file()]
+    found += [(name, each) for name, each in archives if name and name not in unpacked]
     names = [name for name, _ in found]
-    images = sorted(each.name for each in below if each.suffix.lower() in SUFFIXES)
+    images = sorted(each.name for each in below if each.suffix.lower() in {*SUFFIXES, DICOM})
     twice = sorted(name for name, count in Counter(names).items() if count > 1)
     if not found or images or twice:
         wrong = f"`{images[0]}` beside them" if images else "none"
         raise DataError(
-            expected="a subfolder, or a file of arrays, for each node",
+            expected="a subfolder, an archive or a file of arrays for each node",
             got=f"both for `{twice[0]}`" if twice else wrong,
             at=str(path),
         )
@@ -304,7 +269,7 @@ def _check_damaged(path: Path, tree: Tree, found: Fitted, say: Say) -> None:
     count, files = len(found.damaged), len(tree.files)
     if not count:
         return
-    if not path.is_dir():
+    if not (archive_of(path) or path).exists():
         raise DataError(expected="a folder that stays", got="gone while it was read", at=str(path))
     for error in found.damaged[:NAMED_MAX]:
         say(f"left out: {error.at}: {error.got}")
@@ -315,7 +280,8 @@ def _check_damaged(path: Path, tree: Tree, found: Fitted, say: Say) -> None:
             expected=f"images that can be read, but for {DAMAGED_SHARE:.0%} of them",
             got=f"{count:,} of {files:,} that cannot",
             at=str(path),
-            hint=f"the first is `{found.damaged[0].at}`: {found.damaged[0].got}",
+            hint=f"the first is `{found.damaged[0].at}`: {found.damaged[0].got}; "
+            f"{found.damaged[0].hint}",
         )
 
 
@@ -329,21 +295,17 @@ def _say_found(dataset: Dataset, names: Sequence[str], found: Fitted, say: Say) 
     train, tests = len(dataset.images), len(dataset.test_images)
     classes = f": {', '.join(listed)}" if names else ""
     say(f"{train:,} images to train on and {tests:,} for tests{classes}")
-    if found.white:
-        say(f"greys of more than 8 bits: {found.white:,} is white")
-    if (brightest := int(found.pixels.max())) < DARK:
-        say(f"the images are dark: nothing is brighter than {brightest} of 255")
+    for line in found.remarks:
+        say(line)
 
 
 def _too_few(path: Path | str, count: int, tree: Tree | None = None) -> DataError:
     kinds = tree.passed_over if tree else Counter[str]()
-    hint = "name the file itself" if any(kinds[each] for each in ARRAYS) else ""
     got = f"{count}" if count else "none"
     return DataError(
         expected=f"at least {IMAGES_MIN} images",
         got=f"{got}; {tree.passed_over_text}" if tree and kinds else got,
         at=str(path),
-        hint=hint,
     )
 
 

@@ -1,19 +1,25 @@
-"""Which images a folder holds, and what its subfolders say of them: class, part, patient.
+"""Which images a folder or an archive holds, and what subfolders say: class, part, patient.
 
 Nothing is left out without a word: what is no image is counted, and where subfolders can be
 understood in two ways, the error names them.
 """
 
 import os
+import re
 import unicodedata
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
+from p2pgan.data import dicom
+from p2pgan.data.archive import HEAD_BYTES, Archive, archive_of, archive_stem
+from p2pgan.data.archive import SUFFIXES as ARCHIVES
 from p2pgan.data.image_file import SUFFIXES
-from p2pgan.errors import DataError, nearest
+from p2pgan.errors import DataError, nearest, unknown_name
 from p2pgan.files import natural
 
 TRAINING: Final = ("train", "training")
@@ -21,12 +27,16 @@ TESTS: Final = ("val", "valid", "validation", "test", "testing")
 """Names of the topmost folders, where a data set comes with its parts."""
 
 DICOM: Final = ".dcm"
-"""What DICOM files are counted as, whatever their names."""
+"""What DICOM files are counted as without pydicom, whatever their names."""
+
+DISC: Final = "DICOMDIR"
+"""The index of a disc or an export of DICOM files, whose folders are patients and studies."""
 
 ADVICE: Final = {
-    DICOM: "DCMTK's `dcmj2pnm +on2` turns it into 16-bit PNG, which is read",
+    DICOM: dicom.INSTALL,
+    DISC: "the folders beside it are no classes unless `classes` names them",
     ".heic": "libheif's `heif-convert` turns it into JPEG, which is read",
-    ".zip": "unpack it first",
+    **dict.fromkeys((*ARCHIVES, ".npy", ".npz"), "name the file itself to read it"),
 }
 """How images that are not read become some that are."""
 
@@ -64,6 +74,10 @@ class Tree:
     """In the order of their names, those of a folder before those of its subfolders."""
     passed_over: Counter[str] = field(default_factory=Counter)
     """Files that are no images, by the end of their names."""
+    wrapping: tuple[str, ...] = ()
+    """Folders around all images that say nothing of them, such as the one that was zipped."""
+    is_disc: bool = False
+    """Whether it has a `DISC`."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -81,29 +95,111 @@ class Tree:
         return f"passed over: {kinds}" if kinds else ""
 
 
+@dataclass
+class _Listing:
+    """Files as they are met."""
+
+    files: list[Found] = field(default_factory=list)
+    others: Counter[str] = field(default_factory=Counter)
+    discs: set[tuple[str, ...]] = field(default_factory=set)
+    """Folders with a `DISC`."""
+
+    def add(self, file: Found, head: Callable[[], bytes]) -> None:
+        """Takes a file, or counts it. Its beginning tells DICOM, which has any name or none."""
+        name = file.inside[-1]
+        suffix = _suffix(name)
+        if name.upper() == DISC:
+            self.discs.add(file.inside[:-1])
+            self.others[DISC] += 1
+        elif suffix in SUFFIXES:
+            self.files.append(file)
+        elif not dicom.is_dicom(head()):
+            self.others[
+                f"{suffix} not in DICOM's format" if suffix in dicom.SUFFIXES else suffix
+            ] += 1
+        elif dicom.is_installed():
+            self.files.append(file)
+        else:
+            self.others[DICOM] += 1
+
+    def tree(self, root: Path, *, is_archive: bool) -> Tree:
+        """What was met, without the previews and the icons of a disc's viewer."""
+        scans = [file for file in self.files if _suffix(file.inside[-1]) not in SUFFIXES]
+        discs = self.discs if self.others[DICOM] else {d for f in scans for d in self._discs_of(f)}
+        files = []
+        for file in self.files:
+            suffix = _suffix(file.inside[-1])
+            if suffix in SUFFIXES and self._discs_of(file) & discs:
+                self.others[f"{suffix} beside a {DISC}"] += 1
+            else:
+                files.append(file)
+        levels = zip(*{file.inside[:-1] for file in files}, strict=False)
+        common = tuple(names[0] for names in takewhile(lambda names: len({*names}) == 1, levels))
+        # Unpacking and packing again leaves `scans/scans/`.
+        wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
+        is_disc = bool({(), wrapping} & discs)
+        return Tree(root, tuple(files), self.others, common if is_disc else wrapping, is_disc)
+
+    def _discs_of(self, file: Found) -> set[tuple[str, ...]]:
+        return self.discs & {file.inside[:depth] for depth in range(len(file.inside))}
+
+
 def images_below(root: Path) -> Tree:
     """The images of a folder and all its subfolders, without classes.
 
+    Args:
+        root: a folder, an archive, a folder in an archive, or a `DISC`.
     Raises:
         DataError: if it or a subfolder cannot be read.
     """
-    if not root.is_dir():
-        is_image = root.suffix.lower() in SUFFIXES
-        hint = ("name its folder" if is_image else "unpack it first") if root.is_file() else ""
-        got = "a file" if root.is_file() else "no such folder"
-        raise DataError(expected="a folder of images", got=got, at=str(root), hint=hint)
-    tree = Tree(root, ())
-    files: list[Found] = []
-    _collect(root, (), files, tree.passed_over, frozenset())
-    return replace(tree, files=tuple(files))
+    listing = _Listing()
+    if root.name.upper() == DISC and root.is_file():
+        root = root.parent
+    if archive := archive_of(root):
+        _collect_members(archive, root.relative_to(archive).parts, listing)
+    elif root.is_dir():
+        _collect(root, (), listing, frozenset())
+    elif root.is_file():
+        is_packed = root.suffix.lower() in (".7z", ".rar", ".zst", ".iso")
+        raise DataError(
+            expected="a folder of images, a zip or tar archive, or NumPy's arrays",
+            got="a file of another kind",
+            at=str(root),
+            hint="unpack it first" if is_packed else "name its folder",
+        )
+    else:
+        raise DataError(expected="a folder of images", got="no such folder", at=str(root))
+    return listing.tree(root, is_archive=archive == root)
+
+
+def is_hidden(name: str) -> bool:
+    """Whether a file or folder is the operating system's, and no part of the data."""
+    return name.startswith(".") or name == _SYSTEM
+
+
+def _suffix(name: str) -> str:
+    return name.removeprefix(archive_stem(name) or os.path.splitext(name)[0]).lower()
+
+
+def _collect_members(path: Path, folder: tuple[str, ...], listing: _Listing) -> None:
+    """Adds what a folder of an archive holds, in the order that it would have on the disk."""
+    with Archive(path) as archive:
+        below = [inside for inside in archive.members if inside[:-1][: len(folder)] == folder]
+        if folder and not below:
+            known = {"/".join(inside[:-1][: len(folder)]) for inside in archive.members} - {""}
+            raise unknown_name(
+                DataError, "a folder of the archive", "/".join(folder), sorted(known), str(path)
+            )
+        for inside in sorted(below, key=lambda inside: (inside[:-1], inside[-1])):
+            file = Found(inside[len(folder) :], archive.members[inside].stamp)
+            if not any(map(is_hidden, file.inside)):
+                listing.add(file, partial(archive.head, inside))
+        if archive.links:
+            listing.others["links in the archive"] = archive.links
 
 
 def _collect(
-    folder: Path,
-    inside: tuple[str, ...],
-    files: list[Found],
-    others: Counter[str],
-    above: frozenset[tuple[int, int]],
+    folder: Path, inside: tuple[str, ...], listing: _Listing, above: frozenset[tuple[int, int]]
 ) -> None:
     """Adds what a folder holds, then what its subfolders hold; links are followed, once."""
     below = []
@@ -114,19 +210,20 @@ def _collect(
         with os.scandir(folder) as found:
             entries = sorted(found, key=lambda entry: entry.name)
         for entry in entries:
-            if entry.name.startswith(".") or entry.name == _SYSTEM:
+            if is_hidden(entry.name):
                 continue
-            suffix = os.path.splitext(entry.name)[1].lower()
             if entry.is_dir():
                 below.append(entry.name)
-            elif suffix in SUFFIXES and entry.is_file():
+            elif entry.is_file():
                 stat = entry.stat()
                 stamp = (stat.st_size, stat.st_mtime_ns, stat.st_ino)
-                files.append(Found((*inside, entry.name), stamp))
-            elif not suffix and entry.is_symlink() and not os.path.exists(entry.path):
-                others[f"link that leads nowhere, `{'/'.join((*inside, entry.name))}`"] += 1
+                listing.add(Found((*inside, entry.name), stamp), partial(_head, entry.path))
+            elif os.path.exists(entry.path):
+                listing.others["neither file nor folder"] += 1
+            elif suffix := _suffix(entry.name):
+                listing.others[f"{suffix} link that leads nowhere"] += 1
             else:
-                others[DICOM if _is_dicom(folder / entry.name, suffix) else suffix] += 1
+                listing.others[f"link that leads nowhere, `{'/'.join((*inside, entry.name))}`"] += 1
     except OSError as error:
         raise DataError(
             expected="a folder that can be read",
@@ -135,18 +232,18 @@ def _collect(
         ) from None
     above |= {(own.st_dev, own.st_ino)}
     for name in below:
-        _collect(folder / name, (*inside, name), files, others, above)
+        _collect(folder / name, (*inside, name), listing, above)
 
 
-def _is_dicom(path: Path, suffix: str) -> bool:
-    """Scanners name such files by numbers, without a suffix that tells."""
-    if suffix[1:].isalpha():
-        return suffix in (DICOM, ".dicom")
+def _head(path: str) -> bytes:
+    """The beginning of a file; a locked one is an error only if its name says DICOM."""
     try:
-        with path.open("rb") as file:
-            return file.read(132)[128:] == b"DICM"
+        with open(path, "rb") as file:
+            return file.read(HEAD_BYTES)
     except OSError:
-        return False
+        if path.lower().endswith(dicom.SUFFIXES):
+            raise
+        return b""
 
 
 def classified(tree: Tree, agreed: Sequence[str] = ()) -> Tree:
@@ -166,6 +263,8 @@ def classified(tree: Tree, agreed: Sequence[str] = ()) -> Tree:
     if agreed:
         names = {plain(name): name for name in agreed}
         return replace(tree, files=tuple(_named(tree.root, file, names) for file in files))
+    if tree.is_disc:
+        return replace(tree, files=tuple(files))
     tops = {file.others[0] for file in files if file.others}
     beside = [file for file in files if not file.others]
     if tops and beside:
@@ -176,7 +275,7 @@ def classified(tree: Tree, agreed: Sequence[str] = ()) -> Tree:
         )
     if not tops:
         return replace(tree, files=tuple(files))
-    _check_one_folder(tree.root, tops, files)
+    _check_one_folder(tree.root.joinpath(*tree.wrapping), tops, files)
     spelled = spellings(tree.root, sorted(tops))
     files = [replace(file, label=spelled[file.others[0]], others=file.others[1:]) for file in files]
     return replace(tree, files=tuple(files))
@@ -193,14 +292,20 @@ def as_text(name: str) -> str:
 
 
 def loose(name: str) -> str:
-    """What is left of a name without case, accents, spaces, hyphens and underscores."""
+    """What is left of a name without case, accents, spaces, and hyphens or underscores in it.
+
+    Signs stay: `-1` is not `1`, nor `HER2+` `HER2-`, nor `1-10` `11-0`.
+    """
     apart = unicodedata.normalize("NFKD", name).casefold()
-    return "".join(sign for sign in apart if sign.isalnum())
+    bare = "".join(sign for sign in apart if not "\u0300" <= sign <= "\u036f")
+    return re.sub(r"[\s_]|(?<=[^\W\d])-(?=\w)|(?<=\w)-(?=[^\W\d])", "", bare)
 
 
 def _parted(tree: Tree, agreed: Sequence[str]) -> list[Found]:
     """Each file with its part, if the topmost folders are parts, and with its other subfolders."""
-    files = [replace(file, others=file.inside[:-1]) for file in tree.files]
+    names = set(map(plain, agreed))
+    depth = len(list(takewhile(lambda folder: plain(folder) not in names, tree.wrapping)))
+    files = [replace(file, others=file.inside[depth:-1]) for file in tree.files]
     tops = {file.others[0] if file.others else "" for file in files}
     training = {top for top in tops if top.lower() in TRAINING}
     tests = {top for top in tops if top.lower() in TESTS}
@@ -236,8 +341,8 @@ def _check_one_folder(root: Path, tops: set[str], files: Sequence[Found]) -> Non
         )
 
 
-def spellings(root: Path, tops: Sequence[str]) -> dict[str, str]:
-    """The class that each folder stands for; two that differ in their writing alone are refused."""
+def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:
+    """The class that each name stands for; two that differ in their writing alone are refused."""
     first: dict[str, str] = {}
     for top in tops:
         other = first.setdefault(loose(top) or top, top)

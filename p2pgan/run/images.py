@@ -14,6 +14,7 @@ import numpy as np
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import MEMORY, OWN, SITES, Dataset, kind_of, load
+from p2pgan.data.folder import Reading
 from p2pgan.data.memory import Held, held, is_held
 from p2pgan.data.own import Own, Wanted, read_own, read_sites, site_places
 from p2pgan.data.partition import Indices
@@ -61,13 +62,16 @@ def held_images(config: RunConfig) -> Held | None:
     return held(name) if is_held(name) else None
 
 
-def shared_images(config: RunConfig, shape: tuple[int, int, int], data_dir: Path) -> RunImages:
+def shared_images(
+    config: RunConfig, shape: tuple[int, int, int], data_dir: Path, say: Say = unheard
+) -> RunImages:
     """The data set that is cut into shards.
 
     Args:
         config: of the run.
         shape: `(C, H, W)` that images of a folder are made.
         data_dir: folder of the data sets.
+        say: told how far the reading is, and what a reader of the scores should know.
     Raises:
         DataError: if it is not there, damaged, or has fewer images than `images` asks for.
     """
@@ -76,7 +80,10 @@ def shared_images(config: RunConfig, shape: tuple[int, int, int], data_dir: Path
         found = _one_held(config, held(config.dataset), _wanted(config, shape), unheard)
         whole, classes = replace(found.whole, name=MEMORY), found.classes
     else:
-        whole = load(config.dataset, data_dir, image_shape=shape, seed=config.seed)
+        reading = Reading(classes=config.classes, store=usual_store(), say=say)
+        whole = load(config.dataset, data_dir, image_shape=shape, seed=config.seed, reading=reading)
+    if whole.note:
+        say(f"data: {whole.note}")
     dataset = whole
     if config.images is not None:
         dataset = whole.reduced(config.images, stream(config.seed, EVERYONE, "images"))

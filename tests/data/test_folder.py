@@ -8,7 +8,7 @@ import pytest
 from PIL import Image
 
 from p2pgan.data.datasets import FOLDER_SHAPE, load
-from p2pgan.data.folder import IMAGES_MIN, read_folder
+from p2pgan.data.folder import IMAGES_MIN, Reading, read_folder
 from p2pgan.errors import DataError
 
 SHAPE = (3, 8, 8)
@@ -196,3 +196,10 @@ def test_other_data_sets_are_as_they_were(write_mnist: Callable[..., Path]) -> N
     one, two = (load("mnist", data_dir, image_shape=SHAPE, seed=s) for s in (0, 1))
     assert one.image_shape == (1, 28, 28)
     assert (one.images == two.images).all()
+
+
+def test_agreed_names_decide_the_labels(tmp_path):
+    for number in range(4):
+        paint(tmp_path / "malignant" / f"{number}.png", (99, 99, 99))
+    found = read_folder(tmp_path, SHAPE, rng(), Reading(classes=("benign", "malignant")))
+    assert (found.labels.tolist(), found.classes) == ([1] * 4, 2)

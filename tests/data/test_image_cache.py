@@ -7,10 +7,12 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from p2pgan.config.run import RunConfig
 from p2pgan.data import fitting
 from p2pgan.data.image_file import ImageFile, read_image
 from p2pgan.data.own import Own, Wanted, read_own
 from p2pgan.errors import DataError
+from p2pgan.run.images import shared_images
 
 
 @pytest.fixture
@@ -109,10 +111,10 @@ def test_a_damaged_cache_is_made_anew(photos: Path, decoded: list[str], place: f
 def test_a_start_that_is_broken_off_is_gone_on_with(
     photos: Path, decoded: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def interrupted(root: Path, file: object, shape: tuple[int, int, int]) -> fitting.Decoded:
+    def interrupted(*arguments: object) -> fitting.Decoded:
         if len(decoded) == 20:
             raise KeyboardInterrupt
-        return decode(root, file, shape)  # type: ignore[arg-type]
+        return decode(*arguments)  # type: ignore[arg-type]
 
     decode = fitting._decode
     monkeypatch.setattr(fitting, "CORES", 1)
@@ -132,3 +134,13 @@ def test_a_full_disk_is_no_reason_to_stop(photos: Path, monkeypatch: pytest.Monk
     lines: list[str] = []
     read_own(photos, Wanted(shape=(3, 8, 8)), store=photos.parent / "store", say=lines.append)
     assert any("read anew at the next start" in line for line in lines)
+
+
+def test_the_nodes_of_a_machine_decode_a_shared_folder_once(photos, decoded, monkeypatch):
+    monkeypatch.setattr(fitting, "PROGRESS_S", 0)
+    config, lines = RunConfig(dataset=f"folder:{photos}"), []
+    with fitting.reading_progress(lines.append):
+        first, second = (shared_images(config, (3, 8, 8), photos).dataset for _ in range(2))
+    assert np.array_equal(first.images, second.images)
+    assert len(decoded) == 30
+    assert lines[0].startswith("read 1 of 30 images")

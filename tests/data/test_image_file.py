@@ -6,7 +6,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.data.image_file import evened, read_image
+from p2pgan.data.greys import evened
+from p2pgan.data.image_file import read_image
 from p2pgan.errors import DataError
 
 GREY = (1, 8, 16)
@@ -56,7 +57,7 @@ def test_all_images_of_a_folder_get_the_same_white(tmp_path: Path) -> None:
     pages = [read_image(tmp_path / f"{name}.png", GREY).pages[0] for name in ("dark", "bright")]
     pixels = np.stack([page.pixels for page in pages])
     whites = np.array([page.white for page in pages])
-    assert evened(pixels, whites, np.zeros(2, dtype=bool)) == 4095
+    assert evened(pixels, whites, *np.zeros((2, 2), dtype=bool)).tolist() == [4095, 4095]
     assert np.abs(pixels[:, 0, 0, -1] - np.array([1000, 4000]) * 255 / 4095).max() <= 1
 
 
@@ -65,7 +66,7 @@ def test_a_scan_whose_zero_is_white_is_turned(tmp_path: Path) -> None:
     (page,) = read_image(tmp_path / "scan.tif", GREY).pages
     assert page.is_negative
     pixels = page.pixels[None].copy()
-    evened(pixels, np.array([page.white]), np.array([page.is_negative]))
+    evened(pixels, np.array([page.white]), np.array([page.is_negative]), np.array([page.is_float]))
     assert np.abs(pixels[0, 0, 0] - np.linspace(255, 0, 16)).max() <= 1
 
 

@@ -130,7 +130,7 @@ def test_a_folder_that_goes_away_is_told_of(scans: Path, monkeypatch: pytest.Mon
         shutil.rmtree(root)
         return tree
 
-    monkeypatch.setattr(own, "images_below", listed)
+    monkeypatch.setattr(own, "images_at", listed)
     with pytest.raises(DataError, match="gone while it was read"):
         read(scans)
 

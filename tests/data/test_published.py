@@ -9,7 +9,6 @@ import pytest
 from p2pgan.data.datasets import load
 from p2pgan.data.download import verify
 from p2pgan.data.own import Wanted, read_own
-from p2pgan.errors import DataError
 
 WriteMnist = Callable[..., Path]
 
@@ -25,12 +24,6 @@ def test_mnist_is_found_where_torchvision_puts_it(write_mnist: WriteMnist) -> No
     state = verify("mnist", data_dir)
     assert (state.state, state.place) == ("present", str(data_dir / "MNIST" / "raw"))
     assert len(load("mnist", data_dir).images) == 30
-
-
-def test_pickled_batches_are_told_of(tmp_path: Path) -> None:
-    (tmp_path / "cifar-10-batches-py").mkdir()
-    with pytest.raises(DataError, match="run code when they are read"):
-        load("cifar10", tmp_path)
 
 
 @pytest.mark.parametrize("place", [".", "mnist"])

@@ -97,14 +97,12 @@ def test_an_image_of_two_classes_is_refused(tmp_path: Path) -> None:
 
 
 def test_other_files_are_counted(tmp_path: Path) -> None:
-    (tmp_path / "1.2.840").write_bytes(bytes(128) + b"DICM")
     found = tree(
         tmp_path, "0.png", "a.txt", "b.txt", "x/IM0.dcm", ".hidden/0.png", "__MACOSX/0.png"
     )
     assert classes(found) == {"0.png": ""}
-    assert found.passed_over == {".dcm": 2, ".txt": 2}
-    assert "2 .dcm" in found.passed_over_text
-    assert "DCMTK" in found.passed_over_text
+    assert found.passed_over == {".dcm not in DICOM's format": 1, ".txt": 2}
+    assert "2 .txt" in found.passed_over_text
 
 
 def test_a_folder_that_links_to_itself_is_read_once(tmp_path: Path) -> None:
@@ -113,7 +111,7 @@ def test_a_folder_that_links_to_itself_is_read_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "hint"), [("x.zip", "unpack it first"), ("x.png", "name its folder")]
+    ("name", "hint"), [("x.rar", "unpack it first"), ("x.png", "name its folder")]
 )
 def test_a_file_is_no_folder(tmp_path: Path, name: str, hint: str) -> None:
     (tmp_path / name).touch()

@@ -1,0 +1,203 @@
+"""Zip and tar archives, read where they lie: no name in one becomes a path on the disk."""
+
+import lzma
+import shutil
+import stat
+import tarfile
+import tempfile
+import threading
+import zipfile
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Final, Self
+
+from p2pgan.errors import DataError
+
+SUFFIXES: Final = (".zip", ".tar", ".tgz", ".tar.gz", ".tar.bz2", ".tar.xz")
+
+MEMBER_BYTES_MAX: Final = 1 << 30
+"""Of one file, unpacked: each thread that reads holds one in memory."""
+
+GROWTH_MAX: Final = 200
+"""An archive of more than `MEMBER_BYTES_MAX`, unpacked, may be as many times its own size."""
+
+HEAD_BYTES: Final = 132
+"""Of a file's beginning; enough to tell its format."""
+
+_DAMAGED: Final = (
+    *(OSError, EOFError, ValueError, NotImplementedError),
+    *(zipfile.BadZipFile, tarfile.TarError, zlib.error, lzma.LZMAError),
+)
+
+_ENCRYPTED: Final = 0x1
+_UTF8: Final = 0x800
+"""Flags of a zip file's member."""
+
+Inside = tuple[str, ...]
+"""A path in an archive: folders, then the name."""
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A regular file in an archive."""
+
+    stamp: tuple[int, int, int]
+    """Its size, and two numbers that change with its content."""
+    entry: zipfile.ZipInfo | tarfile.TarInfo
+    head: bytes = b""
+    """Its beginning, in a tar file, where going back is slow."""
+
+
+def archive_stem(name: str) -> str:
+    """An archive's name without its suffix; empty for any other name."""
+    return next((name[: -len(end)] for end in SUFFIXES if name.lower().endswith(end)), "")
+
+
+def archive_of(path: Path) -> Path | None:
+    """The archive that a path names or leads into, as `scans.zip/train` does."""
+    return next((p for p in (path, *path.parents) if archive_stem(p.name) and p.is_file()), None)
+
+
+class Archive:
+    """An open archive, which several threads may read; `with` closes it.
+
+    Raises:
+        DataError: if it is damaged, encrypted, or unpacks to more than the limits.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.members: dict[Inside, Member] = {}
+        self.links = 0
+        """Symbolic links, which are not followed."""
+        self._lock = threading.Lock()
+        self._bytes = 0
+        self._unpacked: tarfile.TarFile | None = None
+        with ExitStack() as files, self._reading(()):
+            self._stat = path.stat()
+            if path.suffix.lower() == ".zip":
+                self._zip = files.enter_context(zipfile.ZipFile(path))
+                self._list_zip()
+            else:
+                self._tar = files.enter_context(tarfile.open(path))
+                self._list_tar()
+            self._files = files.pop_all()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._files.close()
+
+    def head(self, inside: Inside) -> bytes:
+        """The first `HEAD_BYTES` of a member; raises as `read`."""
+        return self.members[inside].head or self.read(inside, HEAD_BYTES)
+
+    def read(self, inside: Inside, most_bytes: int = MEMBER_BYTES_MAX) -> bytes:
+        """The bytes of a member, or the first so many.
+
+        Raises:
+            DataError: if it is damaged or not there.
+        """
+        with self._lock, self._reading(inside):
+            if inside not in self.members:
+                raise ValueError("the file has left it")
+            member = self.members[inside]
+            if not member.stamp[0]:
+                return b""
+            with self._open(member.entry) as file:
+                return file.read(min(most_bytes, member.stamp[0]))
+
+    def _open(self, entry: zipfile.ZipInfo | tarfile.TarInfo) -> IO[bytes]:
+        if isinstance(entry, zipfile.ZipInfo):
+            return self._zip.open(entry)
+        if self._unpacked is None:
+            is_plain = self.path.suffix.lower() == ".tar"
+            self._unpacked = self._tar if is_plain else self._decompressed()
+        return _content(self._unpacked, entry)
+
+    def _decompressed(self) -> tarfile.TarFile:
+        """A copy in a file without a name: each step back in a compressed one starts it anew."""
+        with ExitStack() as files:
+            copy = files.enter_context(tempfile.TemporaryFile())
+            self._tar.fileobj.seek(0)
+            shutil.copyfileobj(self._tar.fileobj, copy)  # type: ignore[misc]
+            copy.seek(0)
+            unpacked = files.enter_context(tarfile.open(fileobj=copy, mode="r:"))
+            self._files.push(files.pop_all())
+        return unpacked
+
+    def _list_zip(self) -> None:
+        for entry in self._zip.infolist():
+            name = entry.filename.replace("\\", "/")  # as Windows PowerShell writes it
+            if not entry.flag_bits & _UTF8:
+                with suppress(UnicodeError):  # macOS writes UTF-8 without the flag
+                    name = name.encode("cp437").decode()
+            if entry.flag_bits & _ENCRYPTED:
+                raise self._refused("an archive without a password", f"`{name}` encrypted")
+            # Python unpacks the other methods without a bound, or not at all.
+            if entry.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+                raise self._refused("zip's usual compression, Deflate", f"another for `{name}`")
+            self._count(name, entry.file_size)
+            if stat.S_ISLNK(entry.external_attr >> 16):
+                self.links += 1
+            elif not name.endswith("/"):
+                self.members[_inside(name)] = Member((entry.file_size, entry.CRC, 0), entry)
+
+    def _list_tar(self) -> None:
+        for entry in self._tar:
+            self._count(entry.name, entry.size)
+            if entry.isfile():
+                stamp = (entry.size, self._stat.st_mtime_ns, entry.offset)
+                head = _content(self._tar, entry).read(HEAD_BYTES)
+                self.members[_inside(entry.name)] = Member(stamp, entry, head)
+            elif entry.islnk() and (first := self.members.get(_inside(entry.linkname))):
+                self._count(entry.name, first.stamp[0])
+                self.members[_inside(entry.name)] = first
+            elif not entry.isdir():
+                self.links += 1
+        # `tarfile` takes a damaged header for the end, and leaves the checksum of gzip unread.
+        while rest := self._tar.fileobj.read(1 << 20):
+            self._count("", len(rest))
+            if rest.strip(b"\0"):
+                raise tarfile.ReadError("a damaged header")
+        if self._tar.fileobj.tell() < self._tar.offset + tarfile.BLOCKSIZE:
+            raise tarfile.ReadError("unexpected end of data")
+
+    def _count(self, name: str, size_bytes: int) -> None:
+        if size_bytes > MEMBER_BYTES_MAX:
+            expected = f"files of at most {MEMBER_BYTES_MAX:,} bytes in an archive"
+            raise self._refused(expected, f"`{name}` of {size_bytes:,}")
+        self._bytes += size_bytes
+        if self._bytes > max(MEMBER_BYTES_MAX, GROWTH_MAX * self._stat.st_size):
+            expected = f"an archive that unpacks to at most {GROWTH_MAX} times its size"
+            raise self._refused(expected, f"{self._bytes:,} bytes or more")
+
+    def _refused(self, expected: str, got: str) -> DataError:
+        return DataError(expected=expected, got=got, at=str(self.path), hint="unpack it first")
+
+    @contextmanager
+    def _reading(self, inside: Inside) -> Iterator[None]:
+        try:
+            yield
+        except _DAMAGED as error:
+            reason = str(error).partition("\n")[0].rstrip(":")
+            raise DataError(
+                expected="an archive that can be read",
+                got=getattr(error, "strerror", None) or f"a damaged or incomplete one ({reason})",
+                at=str(self.path.joinpath(*inside)),
+                hint="copy it again, or unpack it first",
+            ) from None
+
+
+def _content(archive: tarfile.TarFile, entry: tarfile.TarInfo) -> IO[bytes]:
+    file = archive.extractfile(entry)
+    assert file is not None, "a regular member has contents"
+    return file
+
+
+def _inside(name: str) -> Inside:
+    return tuple(part for part in name.split("/") if part not in ("", ".", "..")) or (".",)

@@ -1,0 +1,91 @@
+"""The images at a path, whatever they lie in: a folder, an archive, arrays, a data set's files."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from p2pgan.data.arrays import SUFFIXES as ARRAYS
+from p2pgan.data.arrays import ArrayPart, read_arrays
+from p2pgan.data.catalog import LABELS
+from p2pgan.data.cut import TEST_MIN
+from p2pgan.data.fitting import Say
+from p2pgan.data.image_cache import private_folder
+from p2pgan.data.layouts import files_at, published_in
+from p2pgan.data.published import MissingDataError, read_published
+from p2pgan.data.tree import Tree, images_below, plain, spellings
+from p2pgan.errors import DataError, unknown_name
+
+IMAGES_MIN = 2 * TEST_MIN
+
+
+@dataclass(frozen=True)
+class Arrays:
+    """Images that were read all at once."""
+
+    parts: Sequence[ArrayPart]
+    passed_over_text: str = ""
+
+
+def images_at(path: Path) -> Tree | Arrays:
+    """The image files at a path, or its arrays.
+
+    Raises:
+        DataError: if it cannot be read.
+    """
+    if path.is_file() and path.suffix.lower() in ARRAYS:
+        parts, others = read_arrays(path)
+        return Arrays(parts, f"passed over: {', '.join(sorted(others))}" if others else "")
+    tree = images_below(path)
+    # Too few to train on: a data set may come with a picture of itself.
+    if len(tree.files) < IMAGES_MIN and (published := published_in(path)):
+        beside = f"passed over: {len(tree.files)} image files" if tree.files else ""
+        return Arrays(_published_parts(*published), beside)
+    return tree
+
+
+def _published_parts(name: str, place: Path) -> list[ArrayPart]:
+    """Images of MNIST or CIFAR-10; one part is enough."""
+    parts = []
+    missing: list[MissingDataError] = []
+    with files_at(place) as files:
+        for is_test in (False, True):
+            try:
+                part = read_published(name, files, is_test=is_test)
+            except MissingDataError as error:
+                missing.append(error)
+                continue
+            labels = [LABELS[name][label] for label in part.labels.tolist()]
+            parts.append(ArrayPart(part.images, labels, is_test=is_test))
+    if not parts:
+        raise missing[0]
+    return [replace(parts[0], is_test=None)] if missing else parts
+
+
+def labelled(parts: Sequence[ArrayPart], agreed: Sequence[str], at: Path | str) -> list[ArrayPart]:
+    """The same with each class in one spelling: the agreed one, if names are agreed.
+
+    Raises:
+        DataError: for a class that is not agreed, or two that differ in their writing alone.
+    """
+    labels = sorted({label for part in parts for label in part.labels})
+    if not agreed:
+        spelled = spellings(at, labels)
+    elif not all(part.labels for part in parts):
+        raise DataError(expected="an array `labels` with the classes", got="none", at=str(at))
+    else:
+        names = {plain(name): name for name in agreed}
+        for label in labels:
+            if plain(label) not in names:
+                at = f"{at}, where an array `classes` may name the labels"
+                raise unknown_name(DataError, "an agreed class", label, agreed, at)
+        spelled = {label: names[plain(label)] for label in labels}
+    return [replace(part, labels=[spelled[label] for label in part.labels]) for part in parts]
+
+
+def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
+    """Where something is kept of these images; a disk that refuses is no reason to stop."""
+    try:
+        return None if store is None else private_folder(store, path)
+    except DataError as error:
+        say(f"nothing is kept for the next start: {error}")
+        return None
