@@ -55,7 +55,7 @@ status: 0 done, 1 failed (one line on stderr: what was expected, what came, wher
 hint), 2 an option or argument that there is not, 130 interrupted, after saving what there is. A
 daemon is made to be stopped: `node start` that saves and leaves upon SIGTERM or the first Ctrl-C
 ends with 0, and with 130 only upon a second Ctrl-C, at once and without saving. `up` ends with 130
-upon either.
+upon either, and so do `simulate` and `compare`, which finish their round and save first.
 
 This page is generated from the help texts by `python tools/make_reference.py`.
 """

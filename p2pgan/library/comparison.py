@@ -27,6 +27,7 @@ from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
 from p2pgan.run import saved
 from p2pgan.run.prepare import with_model
+from p2pgan.sim.interrupt import deferred_sigterm
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -134,7 +135,7 @@ def compare(
     warn(without_a_run(grid))
     for name in grid.vary.get("model", [base.model]) if given.images else ():
         given.warn_of_fitting(with_model(replace(base, model=name)))
-    with grid_progress(is_shown=progress) as watcher:
+    with grid_progress(is_shown=progress) as watcher, deferred_sigterm():
         interrupted = play.compare(base, grid, directory, data_dir(), watcher)
     results = write_results(directory)
     if results.mixed:

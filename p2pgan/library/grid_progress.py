@@ -25,6 +25,7 @@ class GridProgress:
     """
 
     def __init__(self, console: Console) -> None:
+        self._notes: set[str] = set()
         self._console = console
         self._bar: RoundBar | None = None
         self._done = self._left = 0
@@ -66,6 +67,9 @@ class GridProgress:
         self.close()
         self._done += _node_iterations(planned)
         self._left -= _node_iterations(planned)
+        if (note := summary.get("data_note")) and note not in self._notes:
+            self._notes.add(note)
+            self._say(f"data: {note}")
         head = f"[{self._number}/{self._count}] {planned.cell.run}:"
         if summary["interrupted"]:
             self._say(f"{head} interrupted; {GOES_ON}")

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from rich.console import Console, RenderableType
@@ -15,6 +16,7 @@ from rich.progress import BarColumn, Progress, TextColumn
 from rich.text import Text
 
 from p2pgan.config.scorers import WITHOUT_CLASSES
+from p2pgan.data.fitting import reading_progress
 from p2pgan.inspect.text import printable
 from p2pgan.run.images import check_small, has_own
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -133,7 +135,7 @@ def round_progress(
             )
         bar.show(simulation)
 
-    with RoundBar(console) as bar:
+    with RoundBar(console) as bar, reading_progress(partial(print_line, console)):
         yield on_round, on_interrupt
 
 
@@ -155,7 +157,7 @@ def virtual_progress(
         head = f"virtual time {now.virtual_s:,.0f} s"
         bar.move(head, min(now.virtual_s, now.horizon_s), now.horizon_s, "  ".join(figures))
 
-    with bar:
+    with bar, reading_progress(partial(print_line, console)):
         yield show, lambda: console.print(f"{STOPPING_ALL}\n{KEPT}")
 
 

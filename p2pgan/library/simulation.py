@@ -16,6 +16,7 @@ from p2pgan.library.sources import check_clock
 from p2pgan.run import saved
 from p2pgan.run.prepare import with_model
 from p2pgan.sim import run as lockstep
+from p2pgan.sim.interrupt import deferred_sigterm
 
 
 @with_settings
@@ -69,7 +70,8 @@ def simulate(
     if given.images is not None:
         given.warn_of_fitting(with_model(wanted))
     path = temporary(wanted.algorithm) if out is None else absolute(out)
-    _play(wanted, clock, path, is_shown=progress)
+    with deferred_sigterm():
+        _play(wanted, clock, path, is_shown=progress)
     run = Run(saved.Run.open(path), given.images)
     if run.interrupted:
         warn(f"interrupted; what was trained so far is in {path}")

@@ -1,44 +1,60 @@
-"""Signals of a simulation: Ctrl-C that waits for the end of a round, so that what is saved then is
-whole, and SIGTERM, which tells one of several processes that another is lost."""
+"""Signals of a simulation: Ctrl-C and SIGTERM wait for the end of a round, so that what is saved
+then is whole."""
 
 import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from types import FrameType, TracebackType
-from typing import Self
+from typing import Any, Self
 
 from p2pgan.errors import RankLostError
 
 
-class Interrupt:
-    """While entered, the first SIGINT is noted, and the second raises `KeyboardInterrupt` at once.
+@dataclass
+class _Outside:
+    """Handles SIGTERM before and after the rounds, and gives way to an `Interrupt` during them."""
 
-    Does nothing where SIGINT is not Python's own affair: outside the main thread, or in a process
-    that was told to ignore it, as shells tell those that they run in the background.
+    action: Callable[[], None]
+    is_due: bool = False
+    """Whether an `Interrupt` has noted one."""
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        self.action()
+
+
+class Interrupt:
+    """While entered, the first SIGINT or SIGTERM is noted. After it, SIGINT raises
+    `KeyboardInterrupt` at once; SIGTERM does nothing more, since schedulers repeat it.
+
+    Leaves a signal alone outside the main thread, where the program has a handler for it, and in a
+    process that was told to ignore it, as shells tell those that they run in the background.
     """
 
     def __init__(self, on_noted: Callable[[], None]) -> None:
-        """Args: `on_noted`, told of the first SIGINT."""
+        """Args: `on_noted`, told of the first signal."""
         self._on_noted = on_noted
         self._noted = False
-        self._installed = False
+        self._before: dict[int, Any] = {}
 
     @property
     def is_noted(self) -> bool:
-        """Whether there was a SIGINT, which may have come too late to cut anything short."""
+        """Whether there was a signal, which may have come too late to cut anything short."""
         return self._noted
 
     def check(self) -> None:
-        """Raises `KeyboardInterrupt` if a SIGINT has been noted; to be called between rounds."""
+        """Raises `KeyboardInterrupt` if a signal has been noted; to be called between rounds."""
         if self._noted:
             raise KeyboardInterrupt
 
     def __enter__(self) -> Self:
-        in_main_thread = threading.current_thread() is threading.main_thread()
-        if in_main_thread and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
-            signal.signal(signal.SIGINT, self._note)
-            self._installed = True
+        usual = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
+        for number, default in usual.items() if _in_main_thread() else ():
+            handler = signal.getsignal(number)
+            if handler is default or isinstance(handler, _Outside):
+                self._before[number] = handler
+                signal.signal(number, self._note)
         return self
 
     def __exit__(
@@ -47,18 +63,52 @@ class Interrupt:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        if self._installed:
-            signal.signal(signal.SIGINT, signal.default_int_handler)
+        for number, handler in self._before.items():
+            signal.signal(number, handler)
 
     def _note(self, number: int, frame: FrameType | None) -> None:
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-        self._noted = True
-        self._on_noted()
+        if isinstance(outside := self._before[number], _Outside):
+            outside.is_due = True
+        if not self._noted:
+            self._noted = True
+            self._on_noted()
+        elif number == signal.SIGINT:
+            raise KeyboardInterrupt
+
+
+def _in_main_thread() -> bool:
+    return threading.current_thread() is threading.main_thread()
+
+
+@contextmanager
+def deferred_sigterm() -> Iterator[None]:
+    """A SIGTERM that an `Interrupt` notes in the block ends the process after the block.
+
+    For simulations in a user's program, which must not go on to its next one.
+    """
+
+    def end() -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.raise_signal(signal.SIGTERM)
+        raise SystemExit(128 + signal.SIGTERM)  # the first process of a container outlives it
+
+    if not _in_main_thread() or signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL:
+        yield
+        return
+    outside = _Outside(end)
+    signal.signal(signal.SIGTERM, outside)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    if outside.is_due:
+        end()
 
 
 @contextmanager
 def terminable(rank: int) -> Iterator[None]:
     """While entered, SIGTERM raises: so `torchrun` tells the others when it has lost a process.
+    During the rounds an `Interrupt` takes it, and a lost process shows by its closed connections.
 
     Whoever has lost another ignores SIGTERM from then on: it is about to end by itself, and has
     something to say before. Does nothing outside the main thread.
@@ -67,7 +117,7 @@ def terminable(rank: int) -> Iterator[None]:
         RankLostError: at the first SIGTERM, between two instructions.
     """
 
-    def end(number: int, frame: FrameType | None) -> None:
+    def end() -> None:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         raise RankLostError(
             expected="all processes to go on",
@@ -75,10 +125,10 @@ def terminable(rank: int) -> Iterator[None]:
             at=f"rank {rank}",
         )
 
-    if threading.current_thread() is not threading.main_thread():
+    if not _in_main_thread():
         yield
         return
-    before = signal.signal(signal.SIGTERM, end)
+    before = signal.signal(signal.SIGTERM, _Outside(end))
     try:
         yield
     except RankLostError:

@@ -1,6 +1,8 @@
-"""The first SIGINT waits for a round, the second does not; SIGTERM raises."""
+"""SIGTERM and the first SIGINT wait for a round, the second SIGINT does not."""
 
 import signal
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 
@@ -138,3 +140,36 @@ def test_in_another_thread_sigterm_stays_as_it_is() -> None:
     thread.start()
     thread.join()
     assert entered == [before]
+
+
+@pytest.mark.usefixtures("sigterm")
+def test_sigterm_is_noted_however_often_it_comes(interrupt, told):
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # as in a batch job
+    with interrupt:
+        signal.raise_signal(signal.SIGTERM)
+        signal.raise_signal(signal.SIGTERM)
+    assert told == ["noted"]
+    assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
+
+
+@pytest.mark.usefixtures("sigterm")
+def test_a_program_keeps_its_own_handler(interrupt, told):
+    signal.signal(signal.SIGTERM, lambda *_: told.append("own"))
+    with interrupt:
+        signal.raise_signal(signal.SIGTERM)
+    assert told == ["own"]
+
+
+def test_a_program_ends_by_sigterm_once_its_run_is_saved():
+    program = """
+import signal
+from p2pgan.sim.interrupt import Interrupt, deferred_sigterm
+with deferred_sigterm():
+    with Interrupt(lambda: None):
+        signal.raise_signal(signal.SIGTERM)
+    print("saved", flush=True)
+print("next run")
+"""
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert (ended.returncode, ended.stdout) == (-signal.SIGTERM, "saved\n")

@@ -196,22 +196,13 @@ def test_the_first_process_may_be_the_lost_one(start: Start, tmp_path: Path) -> 
     assert min(saved(tmp_path)) >= 20
 
 
-def test_sigterm_is_told_in_one_line_by_all(start: Start) -> None:
-    """As `torchrun` sends it to the others when a process has ended."""
-    ranks = start(iterations=ENDLESS, engine={})
-    ranks[0].wait_for(1)
-    ranks[0].send_signal(signal.SIGTERM)
-    ends = [rank.end() for rank in ranks]
-    assert [status for status, _ in ends] == [1, 1], ends
-    assert "got SIGTERM" in ends[0][1]
-    assert "another process has closed" in ends[1][1]
-    assert all("nothing was saved yet; `engine.checkpoint_every`" in error for _, error in ends)
-
-
-def test_an_interrupt_of_one_process_ends_all_in_good_order(start: Start, tmp_path: Path) -> None:
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_an_interrupt_of_one_process_ends_all_in_good_order(
+    start: Start, tmp_path: Path, number: int
+) -> None:
     first, second = start(iterations=ENDLESS)
     second.wait_for(1)
-    second.send_signal(signal.SIGINT)
+    second.send_signal(number)
     assert [first.end(), second.end()] == [(130, "")] * 2
     summary = json.loads((tmp_path / "run/summary.json").read_text())
     assert summary["interrupted"]
