@@ -63,6 +63,10 @@ def dashboard(
         typer.Option(help="Address of this machine to listen on; 0.0.0.0: all, for others too."),
     ] = "127.0.0.1",
     port: Annotated[int, typer.Option(min=0, max=65535, help="0: any that is free.")] = 0,
+    url: Annotated[
+        str | None,
+        typer.Option(help="Where a proxy shows the page, such as https://hub.example/proxy/8765/."),
+    ] = None,
     open_it: Annotated[bool, typer.Option("--open", help="Open it in the browser.")] = False,
 ) -> None:
     """Watch runs in the browser: who meets whom, scores, failures; live, or any moment again.
@@ -83,6 +87,8 @@ def dashboard(
         raise ConfigError(
             expected="a run directory, or `--member ADDRESS`", got="neither", at="p2pgan dashboard"
         )
+    if url is not None and not port:
+        raise ConfigError(expected="the port that the proxy calls", got="none", at="--port")
     if not is_loopback(host):
         typer.echo(
             "warning: not only this machine reaches the page, and what it says is not encrypted; "
@@ -99,7 +105,7 @@ def dashboard(
         if open_it:
             typer.launch(url)
 
-    serve(watched, host, port, ready)
+    serve(watched, host, port, ready, url)
 
 
 def _check_installed() -> None:

@@ -22,6 +22,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from p2pgan.dashboard.nodes import matrix_of, node_of
+from p2pgan.dashboard.proxy import Proxy
 from p2pgan.dashboard.watched import FRAME_S, Player, WatchedRun
 from p2pgan.errors import P2PGanError, TransportError
 from p2pgan.inspect.exchanges import What
@@ -83,7 +84,9 @@ class Guard:
                 headers.update(HEADERS)
                 headers.setdefault("Cache-Control", "no-store")
                 if self._is_token(given):
-                    value = f"{cookie}={self._token}; Path=/; HttpOnly; SameSite=Strict"
+                    # No `Path`: a browser takes that of the page, and sends the cookie to nothing
+                    # else behind the same proxy.
+                    value = f"{cookie}={self._token}; HttpOnly; SameSite=Strict"
                     headers.append("Set-Cookie", value)
             await send(message)
 
@@ -94,7 +97,11 @@ class Guard:
         if scope["method"] not in ("GET", "HEAD"):
             return _say(405, f"expected GET, got {scope['method'][:20]}", {"Allow": "GET, HEAD"})
         if not self._is_ours(headers.get("host", "")):
-            return _say(421, "expected an address of this machine, or `localhost`, as host")
+            return _say(
+                421,
+                "expected an address of this machine, or `localhost`, as host (hint: behind a "
+                "proxy, start `p2pgan dashboard` with `--url` and the address in your browser)",
+            )
         if scope["path"] != OPEN and not self._is_token(token):
             return _say(403, "expected the token: open the address that `p2pgan dashboard` printed")
         return None
@@ -237,7 +244,8 @@ class Dashboard:
         player = Player(run, record, speed, time.monotonic())
         if last and player.is_over:
             return Response(status_code=204)  # browsers ask no more after it
-        return StreamingResponse(self._stream(run, player), media_type="text/event-stream")
+        unbuffered = {"X-Accel-Buffering": "no"}  # nginx would hold frames back
+        return StreamingResponse(self._stream(run, player), 200, unbuffered, "text/event-stream")
 
     async def _stream(self, run: WatchedRun, player: Player) -> AsyncIterator[bytes]:
         yield b"retry: 1000\n\n"
@@ -298,7 +306,13 @@ READERS_MAX = 100
 """Connections side by side; more are turned away."""
 
 
-def serve(paths: Iterable[Path], host: str, port: int, ready: Callable[[str], None]) -> None:
+def serve(
+    paths: Iterable[Path],
+    host: str,
+    port: int,
+    ready: Callable[[str], None],
+    url: str | None = None,
+) -> None:
     """Answers about runs until it is interrupted.
 
     Args:
@@ -306,10 +320,13 @@ def serve(paths: Iterable[Path], host: str, port: int, ready: Callable[[str], No
         host: address or name of this machine to listen on.
         port: 0: any that is free.
         ready: is told the URL, once it can be opened.
+        url: at which a proxy shows the page, if one does.
     Raises:
+        ConfigError: if that is no URL.
         RecordError: if there is no such run.
         TransportError: if the address cannot be bound.
     """
+    proxy = None if url is None else Proxy.from_url(url)
     runs = watched(paths)
     listening = _listen(host, port)
     token = secrets.token_urlsafe(24)
@@ -319,8 +336,9 @@ def serve(paths: Iterable[Path], host: str, port: int, ready: Callable[[str], No
         return server.should_exit
 
     names = frozenset({host.lower(), socket.gethostname().lower()})
+    app = Dashboard(runs, is_stopping).app(token, names | {proxy.host} if proxy else names)
     config = uvicorn.Config(
-        Dashboard(runs, is_stopping).app(token, names),
+        proxy.before(app) if proxy else app,
         log_level="warning",
         access_log=False,
         server_header=False,
@@ -330,7 +348,8 @@ def serve(paths: Iterable[Path], host: str, port: int, ready: Callable[[str], No
         lifespan="off",
     )
     server = uvicorn.Server(config)
-    ready(f"http://{_place(host, listening)}/?token={token}")
+    page = proxy.url if proxy else f"http://{_place(host, listening)}"
+    ready(f"{page}/?token={token}")
     server.run(sockets=[listening])
 
 

@@ -19,7 +19,7 @@ export async function get(parts = [], query = {}) {
 }
 
 export function address(parts, query = {}) {
-  const path = ["/api/runs", ...parts.map(encodeURIComponent)].join("/");
+  const path = ["api/runs", ...parts.map(encodeURIComponent)].join("/");
   const asked = new URLSearchParams(query).toString();
   return asked ? `${path}?${asked}` : path;
 }

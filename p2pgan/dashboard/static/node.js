@@ -95,7 +95,7 @@ export class NodePanel {
     slider.value = this.sample = Math.min(this.sample, samples.length - 1);
     const { url, iterations, count: images } = samples[this.sample];
     const text = `${many(images, "image")} after ${count(iterations)} iterations`;
-    if (image.getAttribute("src") !== url) image.src = url;
+    if (image.getAttribute("src") !== `.${url}`) image.src = `.${url}`; // below the page's own path
     image.alt = `${text}, made by the generator of node ${this.id}`;
     slider.setAttribute("aria-valuetext", `after ${count(iterations)} iterations`);
     this.caption.textContent = text;

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from typing import Any
+from urllib.parse import urlsplit
 
 from playwright.sync_api import expect
 
@@ -23,5 +24,34 @@ def test_a_death_in_the_log_shows(show: Open, run: Any) -> None:
             run.write("a", PeerLost(peer="b", reason="silent"), 5.0)
             expect(page.get_by_test_id("legend")).to_contain_text("1 dead")
             expect(page.get_by_test_id("said")).to_have_text("Node b is dead.")
+        finally:
+            process.terminate()
+
+
+BELOW_A_PATH = """
+import sys
+from pathlib import Path
+from p2pgan.dashboard import server
+listening = server._listen("127.0.0.1", 0)
+server._listen = lambda host, port: listening
+url = f"http://hub.localhost:{listening.getsockname()[1]}/user/ada/proxy/"
+server.serve([Path(sys.argv[1])], "127.0.0.1", 0, lambda url: print(url, flush=True), url)
+"""
+
+
+def test_below_a_path_neither_requests_nor_the_token_leave_it(show: Open, run: Any) -> None:
+    """As behind a proxy that passes on its name and its path; the last slash is left out."""
+    for node in ("a", "b"):
+        run.write(node, NodeStarted(), 0.0)
+    command = [sys.executable, "-c", BELOW_A_PATH, str(run.directory.path)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            page = show(process.stdout.readline().strip().replace("/?", "?"))
+            run.write("a", PeerLost(peer="b", reason="silent"), 5.0)
+            expect(page.get_by_test_id("legend")).to_contain_text("1 dead")
+            asked = page.evaluate("performance.getEntriesByType('resource').map((r) => r.name)")
+            below = {urlsplit(url).path.removeprefix("/user/ada/proxy/") for url in asked}
+            assert {path.partition("/")[0] for path in below} == {"static", "api"}
+            assert [cookie["path"] for cookie in page.context.cookies()] == ["/user/ada/proxy"]
         finally:
             process.terminate()

@@ -33,4 +33,4 @@ def test_all_modules_are_asked_for_at_once() -> None:
     """Else the browser learns of most of them only when it has read the first."""
     page = (STATIC / "index.html").read_text(encoding="utf-8")
     for path in STATIC.glob("*.js"):
-        assert f'="/static/{path.name}"' in page, f"index.html does not preload {path.name}"
+        assert f'="static/{path.name}"' in page, f"index.html does not preload {path.name}"
