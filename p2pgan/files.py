@@ -5,6 +5,7 @@ import errno
 import os
 import re
 import shutil
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -137,10 +138,20 @@ def _keep(path: Path, previous: Path, reached: Reached) -> None:
 
 
 def _sync(path: Path) -> None:
-    """Makes a file, or the names in a folder, outlive a power cut."""
-    opened = os.open(path, os.O_RDONLY)
+    """Makes a file, or the names in a folder, outlive a power cut, where the system can.
+
+    Windows opens no folder, and flushes only files that are open for writing. Some network and
+    shared-folder file systems flush no folder.
+    """
+    is_folder, is_windows = path.is_dir(), sys.platform == "win32"
+    if is_folder and is_windows:
+        return
+    opened = os.open(path, os.O_RDWR if is_windows else os.O_RDONLY)
     try:
         os.fsync(opened)
+    except OSError as refusal:
+        if not is_folder or refusal.errno not in (errno.EINVAL, errno.ENOTSUP, errno.EBADF):
+            raise
     finally:
         os.close(opened)
 

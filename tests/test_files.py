@@ -1,7 +1,10 @@
 """A file that is written is the old one or the new one, whatever goes wrong."""
 
+import errno
 import os
+import stat
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -150,3 +153,23 @@ def test_a_folder_replaces_no_other(tmp_path: Path) -> None:
     ):
         p.mkdir()
     assert [path.name for path in tmp_path.rglob("*")] == ["taken", "file"]
+
+
+def test_on_windows_no_folder_is_opened_and_files_are_flushed_writable(tmp_path, monkeypatch):
+    opened, real = [], os.open
+    monkeypatch.setattr("p2pgan.files.sys", SimpleNamespace(platform="win32"))
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "open", lambda *how: opened.append(how) or real(*how))
+        with made_whole(tmp_path / "a", RecordError) as part:
+            part.write_bytes(b"new")
+    assert opened == [(part, os.O_RDWR)]
+
+
+def test_a_file_system_that_flushes_no_folder_will_do(tmp_path, monkeypatch):
+    def fsync(descriptor):
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+            raise OSError(errno.EINVAL, "Invalid argument")
+
+    monkeypatch.setattr(os, "fsync", fsync)
+    write_atomic(tmp_path / "a", b"new", RecordError)
+    assert (tmp_path / "a").read_bytes() == b"new"

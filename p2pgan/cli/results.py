@@ -1,5 +1,6 @@
 """`p2pgan sample` and `p2pgan score`: what the saved generators of a run can do."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -163,6 +164,9 @@ def score(
         str | None,
         typer.Option(metavar="NAME", help="As `score.scorer`, such as `resnet18`.  [the run's]"),
     ] = None,
+    device: Annotated[
+        str | None, typer.Option(help="auto, cpu or cuda.  [the run's, if this machine has it]")
+    ] = None,
     model: ModelOption = None,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON document.")] = False,
 ) -> None:
@@ -175,6 +179,9 @@ def score(
     opened = Run.open(run, admit("model", model))
     if missing := opened.unsaved_nodes:
         typer.echo(f"without saved networks, and not scored: {', '.join(missing)}", err=True)
+    opened = replace(opened, say=lambda line: typer.echo(line, err=True))
+    if device is not None:
+        opened = opened.on_device(device)
     if scorer is not None:
         opened = opened.scored_by(scorer)
     if quality:

@@ -34,6 +34,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.design import model_of
 from p2pgan.run.experiment import Experiment, spread_out
+from p2pgan.run.images import Say, unheard
 from p2pgan.run.prepare import prepare
 from p2pgan.run.summary import quality_summary
 from p2pgan.seeds import stream
@@ -58,6 +59,8 @@ class Run:
     """As it was, but for a GPU: one that is not here is no reason to refuse the run."""
     networks: Model | None = None
     """The user's, held since later modules of the same structure take their name."""
+    say: Say = unheard
+    """Told what is read of the images that it is scored against."""
 
     @classmethod
     def open(cls, path: Path, model: str | None = None) -> "Run":
@@ -91,6 +94,15 @@ class Run:
         """The same with another scorer than during the run."""
         score = msgspec.structs.replace(self.config.score, scorer=scorer)
         return replace(self, config=msgspec.structs.replace(self.config, score=score))
+
+    def on_device(self, device: str) -> "Run":
+        """The same, scored on `cpu`, `cuda` or `auto`.
+
+        Raises:
+            ConfigError: for any other.
+        """
+        known = config_from({"device": device}, at="--device").device
+        return replace(self, config=msgspec.structs.replace(self.config, device=known))
 
     @cached_property
     def model(self) -> Model:
@@ -243,7 +255,7 @@ class Run:
         @cache
         def of_images(place: str | None) -> Experiment:
             whole = {} if place is None else {"partition": "iid", "images": None}
-            return prepare(msgspec.structs.replace(config, data=place, **whole), data_dir)
+            return prepare(msgspec.structs.replace(config, data=place, **whole), data_dir, self.say)
 
         def of_node(node: str) -> Experiment:
             if data is None and config.dataset == OWN:

@@ -271,3 +271,8 @@ def test_nodes_without_networks_are_named(run: Path, tmp_path: Path, options: li
     result = invoke("score", there, "--samples", 40, "--json", *options)
     assert result.stderr == "without saved networks, and not scored: 1\n"
     assert json.loads(result.stdout)["nodes"].keys() == {"0"}
+
+
+def test_the_device_of_scores_can_be_named(run: Path) -> None:
+    assert output("score", run, "--device", "cpu") == output("score", run)
+    assert "`tpu`" in str(invoke("score", run, "--device", "tpu").exception)
