@@ -1,7 +1,6 @@
 """Zip and tar archives, read where they lie: no name in one becomes a path on the disk."""
 
 import lzma
-import shutil
 import stat
 import tarfile
 import tempfile
@@ -124,7 +123,8 @@ class Archive:
         with ExitStack() as files:
             copy = files.enter_context(tempfile.TemporaryFile())
             self._tar.fileobj.seek(0)
-            shutil.copyfileobj(self._tar.fileobj, copy)  # type: ignore[misc]
+            while chunk := self._tar.fileobj.read(1 << 20):
+                copy.write(chunk)
             copy.seek(0)
             unpacked = files.enter_context(tarfile.open(fileobj=copy, mode="r:"))
             self._files.push(files.pop_all())

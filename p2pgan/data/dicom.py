@@ -220,7 +220,7 @@ def _windowed(values: Values, tags: "Dataset") -> Values | None:
         return None
     apart, function = values.astype(np.float32) - center, tags.get("VOILUTFunction")
     if function == "SIGMOID":
-        return 0.5 + np.tanh(2 * apart / width) / 2
+        return np.asarray(0.5 + np.tanh(2 * apart / width) / 2)
     if function == "LINEAR_EXACT" or width <= 1:
         return apart / width + 0.5
     return (apart + 0.5) / (width - 1) + 0.5

@@ -79,7 +79,8 @@ def check_shards(shards: Sequence[Indices], batch_size: int, nodes: Sequence[str
             expected=f"at least {batch_size} images in every shard, one batch",
             got=f"`{sizes[smallest]}`",
             at=f"node {nodes[smallest]}, the smallest of {len(shards)} shards",
-            hint="take fewer nodes, a smaller `--batch-size` or a more even `--partition`",
+            hint="take fewer nodes, a smaller `--batch-size` or a more even `--partition`; "
+            "with `--data PATH` a node trains on all of its own images",
         )
 
 

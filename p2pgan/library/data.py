@@ -13,8 +13,8 @@ import numpy as np
 
 from p2pgan.data import arrays
 from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES
+from p2pgan.data.fitting import DARK
 from p2pgan.data.memory import Held, Site, hold, place_of
-from p2pgan.data.own import DARK
 from p2pgan.errors import DataError
 from p2pgan.library.paths import absolute
 from p2pgan.library.remarks import warn

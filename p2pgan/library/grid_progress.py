@@ -11,6 +11,7 @@ from rich.console import Console
 
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import Planned
+from p2pgan.data.fitting import reading_progress
 from p2pgan.inspect.text import count_text, number_text, printable
 from p2pgan.library.progress import STOPPING, RoundBar
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -101,6 +102,7 @@ def grid_progress(*, is_shown: bool = True) -> Iterator[GridProgress]:
     """Who tells on stderr how a comparison goes."""
     progress = GridProgress(Console(stderr=True, quiet=not is_shown))
     try:
-        yield progress
+        with reading_progress(progress._say):
+            yield progress
     finally:
         progress.close()
