@@ -66,6 +66,7 @@ def test_three_lines_load_it(pair: Model, ending: str, tmp_path: Path) -> None:
     np.testing.assert_allclose(images, made.module(*inputs).numpy(), rtol=1e-4, atol=1e-5)
 
 
+@pytest.mark.filterwarnings("ignore:The given buffer is not writable")  # within torch 2.10
 def test_a_file_says_what_it_is(tmp_path: Path) -> None:
     import onnx
 
