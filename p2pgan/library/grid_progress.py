@@ -11,6 +11,7 @@ from rich.console import Console
 
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import Planned
+from p2pgan.data.fitting import reading_progress
 from p2pgan.inspect.text import count_text, number_text, printable
 from p2pgan.library.progress import STOPPING, RoundBar
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -25,6 +26,7 @@ class GridProgress:
     """
 
     def __init__(self, console: Console) -> None:
+        self._notes: set[str] = set()
         self._console = console
         self._bar: RoundBar | None = None
         self._done = self._left = 0
@@ -66,6 +68,9 @@ class GridProgress:
         self.close()
         self._done += _node_iterations(planned)
         self._left -= _node_iterations(planned)
+        if (note := summary.get("data_note")) and note not in self._notes:
+            self._notes.add(note)
+            self._say(f"data: {note}")
         head = f"[{self._number}/{self._count}] {planned.cell.run}:"
         if summary["interrupted"]:
             self._say(f"{head} interrupted; {GOES_ON}")
@@ -99,6 +104,7 @@ def grid_progress(*, is_shown: bool = True) -> Iterator[GridProgress]:
     """Who tells on stderr how a comparison goes."""
     progress = GridProgress(Console(stderr=True, quiet=not is_shown))
     try:
-        yield progress
+        with reading_progress(progress._say):
+            yield progress
     finally:
         progress.close()
