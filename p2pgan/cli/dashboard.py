@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pgan.errors import ConfigError
+from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
     from p2pgan.daemon.mirror import Mirror
@@ -38,7 +39,7 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
                 expected="a folder with one key pair",
                 got="none, or several",
                 at=f"--keys {keys}",
-                hint=f"`p2pgan keys new watcher --out {keys}` makes one",
+                hint=f"`p2pgan keys new watcher --out {shell_word(keys)}` makes one",
             )
         ring = Keyring(keys, owner)
     return Mirror(members, ring, lambda line: typer.echo(line, err=True))

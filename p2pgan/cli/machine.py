@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2pgan.errors import ConfigError
+from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
     from p2pgan.daemon.doctor import Finding, Place
@@ -168,6 +169,6 @@ def new(
         typer.echo(f"{node}  {public}")
     typer.echo(
         f"give what is in {out / AUTHORIZED} to all other nodes, and start this one with "
-        f"`--keys {out}`",
+        f"`--keys {shell_word(out)}`",
         err=True,
     )

@@ -9,6 +9,7 @@ import typer
 from p2pgan.cli.start import start
 from p2pgan.errors import ConfigError, ProtocolError, TransportError
 from p2pgan.moved import names_of
+from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from p2pgan.daemon.control import Answer, Request
@@ -293,7 +294,6 @@ def _print(
 
 def _print_table(rows: list[dict[str, Any]], columns: tuple[str, ...]) -> None:
     from rich.console import Console
-    from rich.markup import escape
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False)
@@ -303,5 +303,5 @@ def _print_table(rows: list[dict[str, Any]], columns: tuple[str, ...]) -> None:
         shown = [row.get(column, "") for column in columns]
         if "error" in row:
             shown = [row["node"], row["answer"], *[""] * (len(columns) - 2)]
-        table.add_row(*(escape("-" if value is None else str(value)) for value in shown))
-    Console().print(table)
+        table.add_row(*(printable("-" if value is None else str(value)) for value in shown))
+    Console(markup=False, emoji=False).print(table)

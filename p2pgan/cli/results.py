@@ -216,7 +216,7 @@ def _print_scores(run: "Run", samples: int | None, data: str | None, *, as_json:
         table.add_row(node, *(f"{getattr(s, name):.2f}" for name in told))
     for row in ("mean", "std"):
         table.add_row(row, *(f"{statistics[name][row]:.2f}" for name in told))
-    console = Console()
+    console = Console(markup=False, emoji=False)
     console.print(table)
     console.print(f"{taken} samples per generator, scored by `{scorer}`", highlight=False)
 
@@ -247,7 +247,7 @@ def _print_quality(run: "Run", samples: int | None, data: str | None, *, as_json
     table = Table("node", *told, box=None, pad_edge=False)
     for title, figures in rows.items():
         table.add_row(title, *(fixed_text(figures[name], "{:.3f}") for name in told))
-    console = Console()
+    console = Console(markup=False, emoji=False)
     console.print(table)
     head = f"{quality_head(summary)}, scored by `{scorer}`"
     console.print(head, highlight=False, soft_wrap=True)

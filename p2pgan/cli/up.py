@@ -73,9 +73,10 @@ def up(
     from p2pgan.cli.show import print_results
     from p2pgan.daemon.up import supervisor
     from p2pgan.daemon.up.restarts import RestartPolicy
+    from p2pgan.data.fitting import reading_progress
 
     policy = RestartPolicy(when=restart.value, most=restart_max)
-    with _progress(logs=logs) as (on_progress, say, all_news):
+    with _progress(logs=logs) as (on_progress, say, all_news), reading_progress(say):
         options = supervisor.UpOptions(policy=policy, logs=all_news, resume=directory)
         ended = supervisor.up(
             config, data_dir(), out, on_progress=on_progress, say=say, options=options
@@ -134,7 +135,7 @@ def _progress(
         TimeRemainingColumn(),
         TextColumn("{task.fields[scores]}"),
     )
-    console = Console(stderr=True)
+    console = Console(stderr=True, emoji=False)
     with Bar(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("up", total=None, ready="0", iterations="starting", scores="")
 

@@ -47,7 +47,7 @@ def replay_virtual(first: Path, out: Path | None, *, as_json: bool) -> None:
     config, name = replay.first_play(first)
     second = run_virtual(config, out, as_json=as_json, with_pictures=False, name=name)
     count = replay.check_same(RunDirectory(first), second)
-    Console(stderr=True).print(
+    Console(stderr=True, emoji=False).print(
         f"the same as {first}: {count_text(count, 'record')}", highlight=False, markup=False
     )
 

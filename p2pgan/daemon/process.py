@@ -58,6 +58,7 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.run.summary import attacks, run_started
+from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
 
 EXIT_DONE: Final = 0
@@ -490,7 +491,7 @@ def _address(overlay: Overlay, node: str) -> str:
 def _ready_line(plan: NodePlan, transport: Transport) -> str:
     return (
         f"node `{plan.node}` of run `{plan.run}` listens at {transport.address} "
-        f"(status: p2pgan node status --control {transport.control})"
+        f"(status: p2pgan node status --control {shell_word(str(transport.control))})"
     )
 
 

@@ -12,6 +12,7 @@ from PIL import Image
 from p2pgan.data.partition import Shard
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import write_atomic
+from p2pgan.text.escaping import without_mathtext
 
 SUFFIXES = (".png", ".svg", ".pdf")
 
@@ -48,6 +49,7 @@ def draw_shards(shards: Sequence[Shard], title: str, path: Path) -> None:
         bbox_to_anchor=(1.0, 0.5),
     )
     file = io.BytesIO()
+    without_mathtext(figure)
     figure.savefig(file, format=path.suffix.lower().removeprefix("."), dpi=120)
     write_atomic(path, file.getvalue(), DataError)
 

@@ -14,6 +14,7 @@ from p2pgan.inspect.text import Clock, printable
 from p2pgan.inspect.words import words
 from p2pgan.record.rundir import Log, records_of, skimmed
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, VectorDropped, VectorSent
+from p2pgan.text.escaping import shell_word
 
 Fate = Literal["mixed", "judged", "discarded", "dropped", "held", "on_way", "refused"]
 """How it ended, as an `Edge` counts it; `refused`: it is of a kind without records of its own."""
@@ -154,5 +155,5 @@ def _unknown(log: Log, exchange: str) -> RecordError:
         expected="the id of an exchange in this log",
         got=f"`{printable(exchange)}`",
         at="EXCHANGE",
-        hint=f"{like}`p2pgan logs tail {log} --kind vector_sent` shows ids",
+        hint=f"{like}`p2pgan logs tail {shell_word(str(log))} --kind vector_sent` shows ids",
     )

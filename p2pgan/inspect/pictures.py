@@ -19,6 +19,7 @@ from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint, Spread
 from p2pgan.inspect.text import natural
+from p2pgan.text.escaping import without_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -327,5 +328,6 @@ def save(figure: "Figure", path: Path) -> None:
         RecordError: if it cannot be written.
     """
     file = io.BytesIO()
+    without_mathtext(figure)
     figure.savefig(file, format="png")
     write_atomic(path, file.getvalue(), RecordError)

@@ -5,6 +5,7 @@ from datetime import UTC, datetime, time
 
 from p2pgan.files import natural as natural
 from p2pgan.record.schema import Record, RunStarted
+from p2pgan.text.escaping import printable as printable
 
 
 def bytes_text(size_bytes: float) -> str:
@@ -54,16 +55,6 @@ def duration_text(duration_s: float) -> str:
     return f"{duration_s // 60:.0f} min {duration_s % 60:.0f} s"
 
 
-def printable(text: str) -> str:
-    """The text with control characters escaped: peers choose some of it, terminals obey it."""
-    if text.isprintable():
-        return text
-    return "".join(
-        mark if mark.isprintable() else mark.encode("unicode_escape", "replace").decode()
-        for mark in text
-    )
-
-
 def names_text(names: Iterable[str], most: int = 6) -> str:
     """Names of nodes in natural order, no more of them than can be read: `a`, `b` and 3 more."""
     ordered = sorted(names, key=natural)
@@ -109,4 +100,4 @@ class Clock:
         """Twelve characters or more."""
         if self.is_virtual:
             return f"{record.time_s:>10.3f} s"
-        return record.wall.strftime("%H:%M:%S.%f")[:-3]
+        return record.wall.astimezone(UTC).strftime("%H:%M:%S.%f")[:-3]

@@ -24,8 +24,9 @@ from p2pgan.node import roles
 from p2pgan.overlay.parts import composed
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import Say
+from p2pgan.run.images import Say, tell_of_shard
 from p2pgan.run.prepare import prepare, with_model, with_worker
+from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -61,6 +62,8 @@ def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]
     config = _with_agreed_classes(config, wish)
     experiment = prepare(config, data_dir(), say, is_coordinator=is_hub)
     roles.check_algorithm(experiment)
+    if wish.id in experiment.shards:
+        tell_of_shard(experiment.dataset, experiment.shards[wish.id], say)
     overlay = roles.whole_overlay(experiment)
     if wish.role is Role.coordinator and not experiment.algorithm.has_coordinator:
         raise ConfigError(
@@ -228,7 +231,7 @@ def _keys_to_join(config: RunConfig, wish: Wish) -> Keyring | None:
             expected="the id of the newcomer, or a folder with its key pair alone",
             got="neither",
             at=f"--id, --keys {folder}",
-            hint=f"`p2pgan keys new --out {folder}` makes one",
+            hint=f"`p2pgan keys new --out {shell_word(folder)}` makes one",
         )
     return Keyring(folder, wish.id)
 

@@ -69,7 +69,8 @@ def parse_gexf(data: bytes, at: str) -> Parts:
     root = _document(data, at)
     directions = tidy_gexf(root, at)
     graph = _by_networkx(nx.read_gexf, root, "GEXF", at)
-    graph.graph.pop("mode", None)
+    for name in ("mode", "description", "keywords"):  # NetworkX 3.7 reads the last two, even empty
+        graph.graph.pop(name, None)
     for node, attributes in graph.nodes.items():
         if attributes.get("label") in (None, node):
             attributes.pop("label", None)
@@ -100,6 +101,7 @@ def render_gexf(overlay: Overlay) -> bytes:
     for attributes in (graph.nodes, graph.edges):
         _unify_types(list(attributes.values()))
     written = io.BytesIO()
+    graph.graph.pop("description", None)  # NetworkX 3.7 would write it a second time
     nx.write_gexf(graph, written)
     # The same overlay gives the same file on any day.
     data = re.sub(rb' lastmodifieddate="[^"]*"', b"", written.getvalue(), count=1)

@@ -147,11 +147,16 @@ class Design(ABC):
         return " x ".join(map(str, self.model.image_shape)) if has_own else ""
 
     @property
+    def class_names(self) -> tuple[str, ...]:
+        """By label; empty if classes have no names."""
+        return self.config.classes
+
+    @property
     def classes_told(self) -> str:
-        """A short hash of the agreed names, where classes are told apart by name; else empty."""
-        if not (self.config.classes and self.config.train.conditional):
+        """A short hash of their names, where classes are told apart by name; else empty."""
+        if not (self.class_names and self.config.train.conditional):
             return ""
-        names = repr(self.config.classes).encode()
+        names = repr(self.class_names).encode()
         return hashlib.blake2b(names, digest_size=8).hexdigest()
 
     @property

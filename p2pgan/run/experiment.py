@@ -112,6 +112,10 @@ class Experiment(Design):
         return len(self.shards[node]) if self.counts_samples else None
 
     @property
+    def class_names(self) -> tuple[str, ...]:
+        return self.config.classes or self.dataset.class_names
+
+    @property
     def data_name(self) -> str:
         return self.dataset.name
 

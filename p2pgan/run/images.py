@@ -13,13 +13,14 @@ import msgspec
 import numpy as np
 
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import MEMORY, OWN, SITES, Dataset, kind_of, load
+from p2pgan.data.datasets import FOLDER, MEMORY, OWN, SITES, Dataset, kind_of, load
 from p2pgan.data.folder import Reading
 from p2pgan.data.memory import Held, held, is_held
 from p2pgan.data.own import Own, Wanted, read_own, read_sites, site_places
 from p2pgan.data.partition import Indices
 from p2pgan.data.private_store import usual_store
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.overlay.parts import composed
 from p2pgan.seeds import EVERYONE, stream
 
 BY_HEART: Final = 200
@@ -88,6 +89,15 @@ def shared_images(
     if config.images is not None:
         dataset = whole.reduced(config.images, stream(config.seed, EVERYONE, "images"))
     return RunImages(dataset, whole, classes)
+
+
+def tell_of_shard(dataset: Dataset, shard: Indices, say: Say) -> None:
+    """Tells a node that it leaves out most of a folder, which may be its own."""
+    if dataset.name == FOLDER and len(shard) < len(dataset.images):
+        say(
+            f"this node trains on {len(shard):,} of {len(dataset.images):,} images: `folder:` is "
+            "cut into a shard for each node; `--data PATH` takes all of a node's own"
+        )
 
 
 def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
@@ -221,9 +231,10 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, is_pooled: bool, at: s
             at="data" if is_list else at,
             hint="leave out `--nodes`, or take an overlay of as many",
         )
-    if sites.keys() != {*nodes}:
+    named = {composed(name): site for name, site in sites.items()}
+    if named.keys() != {*map(composed, nodes)}:
         return replace(images, sites=dict(zip(nodes, sites.values(), strict=True)))
-    return replace(images, sites={node: sites[node] for node in nodes})
+    return replace(images, sites={node: named[composed(node)] for node in nodes})
 
 
 def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:

@@ -217,9 +217,8 @@ Gathered = tuple[RunConfig, Overlay, RunImages]
 
 def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
     """One data set, cut into a shard for each node."""
-    del say
     pair = model_of(config)
-    images = shared_images(config, pair.image_shape, data_dir)
+    images = shared_images(config, pair.image_shape, data_dir, say)
     if config.train.conditional and images.classes:
         config = msgspec.structs.replace(config, classes=images.classes)
         pair = model_of(config)

@@ -266,7 +266,6 @@ def test_a_number_that_is_none_is_refused() -> None:
         ('<node id="a"/>', '<edge source="a" target="a"/>', "", "a self loop at `a`"),
         ("", "", "", "an empty graph"),
         ("<node/>", "", "", "None cannot be a node"),
-        ('<node id="a"/>', "", '<attributes class="other"/>', "No active exception"),
         (
             '<node id="a"><attvalues><attvalue for="9" value="1"/></attvalues></node>',
             "",
@@ -292,3 +291,9 @@ def test_the_declared_encoding_counts_where_the_file_is_no_unicode() -> None:
         assert list(read(parse_graphml, text.encode(encoding))) == ["東京"]
     unknown = text.replace("Shift_JIS", "nonsense").encode("shift_jis")
     assert "another encoding" in refused(parse_graphml, unknown).got
+
+
+def test_an_unknown_class_of_attributes_is_refused() -> None:
+    """In words that depend on the version of NetworkX."""
+    document = gexf('<node id="a"/>', "", '<attributes class="other"/>')
+    assert refused(parse_gexf, document).expected == "a graph in GEXF"

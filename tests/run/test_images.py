@@ -18,7 +18,7 @@ from p2pgan.library.sources import Sources
 from p2pgan.overlay.files import write
 from p2pgan.overlay.graph import Overlay
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.images import place_of
+from p2pgan.run.images import place_of, tell_of_shard
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.types import NETS
 from tests.sites import CLASSES, write_sites
@@ -196,3 +196,22 @@ def test_one_sites_data_is_refused_for_all_and_gives_way_to_sites(sites, tmp_pat
         prepare_all(Sources({}, file).config(), tmp_path)
     config = Sources({"dataset": f"sites:{sites}"}, file).config()
     assert len(prepare_all(config, tmp_path).nodes) == 3
+
+
+def test_nodes_with_a_folder_each_hear_of_other_classes_and_of_unused_images(tmp_path):
+    images, told, lines = np.zeros((80, 8, 8), np.uint8), set(), []
+    for names in (["benign", "malignant"], ["malignant", "unclear"]):
+        np.savez(tmp_path / "scans.npz", images=images, labels=names * 40)
+        config = RunConfig(
+            dataset="folder:scans.npz",
+            model="mlp-mnist",
+            nodes=2,
+            batch_size=4,
+            train=TrainConfig(conditional=True),
+        )
+        experiment = prepare(config, tmp_path, lines.append)
+        told.add(experiment.classes_told)
+    assert len(told - {""}) == 2
+    assert lines[0].startswith("data: the images are dark")
+    tell_of_shard(experiment.dataset, experiment.shards["0"], lines.append)
+    assert "38 of 76" in lines[-1]

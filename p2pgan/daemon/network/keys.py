@@ -25,6 +25,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.overlay.addresses import is_public_key
 from p2pgan.overlay.parts import ID_LENGTH_MAX, is_id
 from p2pgan.text.decoding import decode
+from p2pgan.text.escaping import shell_word
 
 AUTHORIZED: Final = "authorized_keys"
 SECRET: Final = ".key_secret"
@@ -111,7 +112,9 @@ def own_pair(folder: Path, node: str) -> KeyPair:
             expected=f"the key pair of node `{node}`",
             got="none" if is_missing else error.strerror or str(error),
             at=str(path),
-            hint=f"`p2pgan keys new {node} --out {folder}` makes one" if is_missing else "",
+            hint=f"`p2pgan keys new {shell_word(node)} --out {shell_word(folder)}` makes one"
+            if is_missing
+            else "",
         ) from None
     if others:
         raise ConfigError(

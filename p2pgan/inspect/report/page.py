@@ -34,7 +34,9 @@ from p2pgan.inspect.report.verdict import state_of, verdict
 from p2pgan.inspect.summary import RunSummary, summarise
 from p2pgan.inspect.text import bytes_text, count_text, duration_text, figure_text, like, printable
 from p2pgan.inspect.traffic import kinds_table
+from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.text.escaping import shell_word
 
 # --------------------------------------------------------------------------------------------------
 # The configuration of a run as rows: what somebody chose first, then all of it.
@@ -212,9 +214,9 @@ def _again(log: Log, tables: Mapping[str, Any]) -> str | None:
     if not isinstance(log, RunDirectory):
         return None
     if tables.get(RUN_TABLE, {}).get("clock") == "virtual":
-        return f"p2pgan simulate --replay {log.path.name}"
-    command = "simulate" if log.events.is_file() else "up"
-    return f"p2pgan {command} --config {log.path.name}/run.toml"
+        return f"p2pgan simulate --replay {shell_word(log.path.name)}"
+    command = "simulate" if is_there(log.events) else "up"
+    return f"p2pgan {command} --config {shell_word(log.path.name)}/run.toml"
 
 
 def _result(log: Log) -> dict[str, Any]:

@@ -240,7 +240,8 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
             code="images",
             text=f"images of {us.images} here, {hello.images} there: both need the same `--model`",
         )
-    if (hello.classes or "") != us.classes:
+    # Of a shared folder, an earlier release and a coordinator without images tell no classes.
+    if (us.images or (hello.classes and us.classes)) and (hello.classes or "") != us.classes:
         return Refusal(
             code="classes",
             text="the names of the classes differ: both need the same list of `classes`, in the "

@@ -9,6 +9,7 @@ Forks are safe here as they are for data loaders: a worker keeps to one thread a
 locks nor files of its parent's. Where there are none, as on macOS and Windows, one process trains.
 """
 
+import atexit
 import mmap
 import multiprocessing
 import os
@@ -72,6 +73,7 @@ class Crew:
         self.vectors, self.exchanged, self.judged, self.corrections, self.anchors = parts
         self._workers: list[multiprocessing.process.BaseProcess] = []
         self._channels: list[Connection] = []
+        atexit.register(self.close)  # `multiprocessing` would send SIGTERM, and wait for ever
         self._shares = even(len(nodes), count)
         for share in self._shares:
             own = {net: matrix[share.start : share.stop] for net, matrix in rows.items()}
@@ -140,10 +142,11 @@ class Crew:
     def close(self) -> None:
         """Ends the workers, whatever they are doing."""
         for worker, channel in zip(self._workers, self._channels, strict=True):
-            worker.terminate()
+            worker.kill()
             worker.join()
             channel.close()
         self._workers, self._channels = [], []
+        atexit.unregister(self.close)
 
     def _start(self, experiment: Experiment, nodes: Sequence[str], rows: dict[Net, Tensor]) -> None:
         context = multiprocessing.get_context("fork")
@@ -223,7 +226,7 @@ def _work(
 ) -> None:
     """A worker's life: it trains when it is told to, for as long as its parent lives."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is the parent's affair
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # Slurm and systemd send it to every process
     for other in parents:  # else the parent's end would not close with the parent
         other.close()
     threading.Thread(target=_end_with_parent, daemon=True).start()

@@ -4,7 +4,6 @@ Thesis, section 3.3.5: three classes of machines, 30 % of which send a hundred t
 times as many updates as the slowest 30 %, and which do not change in the course of the training.
 """
 
-import csv
 import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -13,10 +12,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from p2pgan.config.distributions import Classes, Table, number
+from p2pgan.config.distributions import Classes, Table
 from p2pgan.config.distributions import speeds as parsed
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckpointError, ConfigError, unknown_name
+from p2pgan.text import table as tables
+from p2pgan.text.decoding import decode
+from p2pgan.text.numbers import Notation
 
 # --------------------------------------------------------------------------------------------------
 # CSV files about the nodes of a run: their speeds, or when they are on.
@@ -39,7 +41,7 @@ class Row(NamedTuple):
 
 
 def read_table(path: str, columns: Sequence[str], nodes: Collection[str], key: str) -> list[Row]:
-    """Reads a CSV file whose first line names its columns, in any order.
+    """Reads a CSV file whose header names its columns, in any order.
 
     Args:
         path: the file.
@@ -52,7 +54,7 @@ def read_table(path: str, columns: Sequence[str], nodes: Collection[str], key: s
         ConfigError: if the file cannot be read, has other columns, a line of another length, a
             value that is no number, a node that the run has not, or lacks one that it has.
     """
-    rows = list(_rows(_lines(path, key), columns, nodes, f"{key}: {path}"))
+    rows = list(_rows(_table(path, f"{key}: {path}"), columns, nodes))
     named = {row.node for row in rows}
     missing = [node for node in nodes if node not in named]
     if missing:
@@ -66,48 +68,46 @@ def read_table(path: str, columns: Sequence[str], nodes: Collection[str], key: s
     return rows
 
 
-def _lines(path: str, key: str) -> list[tuple[int, list[str]]]:
-    """The cells of every line that is not empty, with the line's number."""
+def _table(path: str, at: str) -> tables.Table:
     try:
-        with Path(path).open(encoding="utf-8-sig", newline="") as file:
-            reader = csv.reader(file, strict=True)
-            return [(reader.line_num, [cell.strip() for cell in line]) for line in reader if line]
-    except (OSError, UnicodeDecodeError, csv.Error) as error:
-        reason = error.strerror if isinstance(error, OSError) else str(error)
+        data = Path(path).read_bytes()
+    except OSError as error:
         raise ConfigError(
-            expected="a CSV file that can be read", got=f"{reason}", at=f"{key}: {path}"
+            expected="a CSV file that can be read", got=f"{error.strerror}", at=at
         ) from None
+    return tables.table_of(decode(data, at, ConfigError).split("\n"), at, ConfigError)
 
 
-def _rows(
-    lines: list[tuple[int, list[str]]], columns: Sequence[str], nodes: Collection[str], at: str
-) -> Iterator[Row]:
-    header = lines[0][1] if lines else []
+def _rows(table: tables.Table, columns: Sequence[str], nodes: Collection[str]) -> Iterator[Row]:
     wanted = [NODE, *columns]
+    titles = next(
+        (i for i, row in enumerate(table.rows) if NODE in map(tables.column_name, row.cells)), 0
+    )
+    head, *rows = table.rows[titles:] or [tables.Row(1, [])]
+    header = [tables.column_name(cell) for cell in head.cells]
     if sorted(header) != sorted(wanted):
         raise ConfigError(
-            expected="a first line with the columns " + ", ".join(f"`{name}`" for name in wanted),
-            got=f"`{','.join(header)}`",
-            at=at,
+            expected="a header with the columns " + ", ".join(f"`{name}`" for name in wanted),
+            got=table.shown(head),
+            at=table.at,
         )
     places = [header.index(name) for name in wanted]
-    for line, cells in lines[1:]:
-        where = f"{at}: line {line}"
-        if len(cells) != len(wanted):
-            raise ConfigError(
-                expected=f"{len(wanted)} values", got=f"`{','.join(cells)}`", at=where
-            )
-        node, *texts = (cells[place] for place in places)
+    notation = Notation((cell for row in rows for cell in row.cells), table.separator)
+    for row in rows:
+        where = table.place(row)
+        if len(row.cells) != len(wanted):
+            raise ConfigError(expected=f"{len(wanted)} values", got=table.shown(row), at=where)
+        node, *texts = (row.cells[place] for place in places)
         if node not in nodes:
             raise unknown_name(ConfigError, "a node of the run", node, nodes, where)
-        yield Row(node, tuple(_number(text, where) for text in texts), where)
+        yield Row(node, tuple(_number(text, notation, where) for text in texts), where)
 
 
-def _number(text: str, at: str) -> float:
-    value = number(text)
-    if value is None:
+def _number(text: str, notation: Notation, at: str) -> float:
+    value = notation.number(text, at, ConfigError)
+    if value is None or not math.isfinite(value):
         raise ConfigError(expected="a number", got=f"`{text}`", at=at)
-    return value
+    return float(value)
 
 
 # --------------------------------------------------------------------------------------------------

@@ -47,6 +47,7 @@ from p2pgan.sim.virtual.machines import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.standin import StandIn, StandInCohort, stand_in
 from p2pgan.sim.virtual.worker import Together, one_by_one, together
 from p2pgan.sim.virtual.world import Cast, Moment, Physics, Surfaces, Watch, World
+from p2pgan.text.escaping import shell_word
 from p2pgan.types import NETS, Net
 
 RECORDS_AT_ONCE: Final = 1000
@@ -116,7 +117,7 @@ def simulate(
         physics=physics,
         directory=directory,
         name=name or directory.path.name,
-        replay=f"p2pgan simulate --replay {directory.path}",
+        replay=f"p2pgan simulate --replay {shell_word(directory.path)}",
     )
     records = RecordWriter(
         directory.events,

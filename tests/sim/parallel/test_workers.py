@@ -222,3 +222,11 @@ def test_a_crew_remembers_and_recalls_as_a_cohort_does() -> None:
         assert crew.remember(node).streams == cohort.remember(node).streams
     finally:
         crew.close()
+
+
+def test_workers_outlive_a_sigterm_to_all_processes(crew: Crew) -> None:
+    """Their parent needs them to finish the round that it saves."""
+    crew.train(1)
+    for pid in pids(crew):
+        os.kill(pid, signal.SIGTERM)
+    assert np.isfinite(crew.train(1).d).all()

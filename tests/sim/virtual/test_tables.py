@@ -40,7 +40,7 @@ def test_columns_and_lines_come_in_any_order(tmp_path: Path) -> None:
         ("node,a,b\nann,1,inf\n", "a number", "`inf`", ": line 2"),
         ("node,a,b\nbab,1,2\n", "a node of the run", "`bab`", ": line 2"),
         ("node,a,b\nbob,1,2\n", "a line for every node", "none for `ann`, `eve`", ""),
-        ('node,a,b\nann,"1,2\n', "a CSV file that can be read", "unexpected end of data", ""),
+        ('node,a,b\nann,"1,2\n', "a row of a table", "a quote that is not closed", ": line 2"),
     ],
 )
 def test_a_wrong_table_is_refused(
@@ -51,6 +51,11 @@ def test_a_wrong_table_is_refused(
     assert expected in caught.value.expected
     assert caught.value.got == got
     assert caught.value.at == f"virtual.x: {tmp_path / 'table.csv'}{line}"
+
+
+def test_a_table_of_a_spreadsheet(tmp_path: Path) -> None:
+    rows = table(tmp_path, "Speeds;;\nNode;A;B\nann;0,5;1.200\n;;\nbob;1;2\neve;3;4\n")
+    assert [row.numbers for row in rows] == [(0.5, 1200), (1, 2), (3, 4)]
 
 
 def test_the_nearest_node_is_the_hint(tmp_path: Path) -> None:
@@ -69,5 +74,5 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"No such file.* at virtual\.x: .*none\.csv"):
         read_table(str(tmp_path / "none.csv"), ("a",), NODES, "virtual.x")
     (tmp_path / "bytes.csv").write_bytes(b"node,a\n\xff,1\n")
-    with pytest.raises(ConfigError, match=r"can't decode.* at virtual\.x: .*bytes\.csv"):
+    with pytest.raises(ConfigError, match=r"another encoding.* at virtual\.x: .*bytes\.csv"):
         read_table(str(tmp_path / "bytes.csv"), ("a",), NODES, "virtual.x")
