@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2pgan.errors import ConfigError
+from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
     from p2pgan.daemon.mirror import Mirror
@@ -38,7 +39,7 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
                 expected="a folder with one key pair",
                 got="none, or several",
                 at=f"--keys {keys}",
-                hint=f"`p2pgan keys new watcher --out {keys}` makes one",
+                hint=f"`p2pgan keys new watcher --out {shell_word(keys)}` makes one",
             )
         ring = Keyring(keys, owner)
     return Mirror(members, ring, lambda line: typer.echo(line, err=True))
@@ -63,6 +64,10 @@ def dashboard(
         typer.Option(help="Address of this machine to listen on; 0.0.0.0: all, for others too."),
     ] = "127.0.0.1",
     port: Annotated[int, typer.Option(min=0, max=65535, help="0: any that is free.")] = 0,
+    url: Annotated[
+        str | None,
+        typer.Option(help="Where a proxy shows the page, such as https://hub.example/proxy/8765/."),
+    ] = None,
     open_it: Annotated[bool, typer.Option("--open", help="Open it in the browser.")] = False,
 ) -> None:
     """Watch runs in the browser: who meets whom, scores, failures; live, or any moment again.
@@ -83,6 +88,8 @@ def dashboard(
         raise ConfigError(
             expected="a run directory, or `--member ADDRESS`", got="neither", at="p2pgan dashboard"
         )
+    if url is not None and not port:
+        raise ConfigError(expected="the port that the proxy calls", got="none", at="--port")
     if not is_loopback(host):
         typer.echo(
             "warning: not only this machine reaches the page, and what it says is not encrypted; "
@@ -99,7 +106,7 @@ def dashboard(
         if open_it:
             typer.launch(url)
 
-    serve(watched, host, port, ready)
+    serve(watched, host, port, ready, url)
 
 
 def _check_installed() -> None:

@@ -58,6 +58,7 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.run.summary import attacks, run_started
+from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
 
 EXIT_DONE: Final = 0
@@ -69,6 +70,9 @@ EXIT_ALONE: Final = 3
 
 MEETINGS: Final = ("peer_joined", "vector_received")
 """Records that show a neighbor to have been there."""
+
+CONTACTS: Final = 8
+"""Members that a newcomer calls beside its neighbors, at most."""
 
 ABORTED: Final = "aborted"
 """Why a node stopped that was told so twice."""
@@ -117,6 +121,8 @@ class NodePlan:
     """Where newcomers are told that this node listens, if not there."""
     newcomer: Newcomer | None = None
     """What it was told of the run, if it comes later."""
+    contact: str = ""
+    """The address at which a newcomer has asked."""
     is_insecure: bool = False
     """Whether it may listen without keys where other machines can call it."""
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -217,6 +223,8 @@ def _run_alone(
             say(_ready_line(plan, transport))
             with steering(loop):
                 ended = loop.run(os.getpid())
+                if ended.reason == "finished":
+                    loop.relay_on(plan.config.daemon.final_wait_s, say)
     finally:
         _close(trainer, transport, ended)
     if tape.problem:
@@ -308,8 +316,9 @@ def _company(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> Compan
     shared = to_toml(without_places(experiment.config))
     address = plan.advertised or _new_address(plan, overlay)
     new = plan.newcomer
+    anchors = neighbors_of(experiment, overlay, plan.node)
     if new is None:
-        return Company(base=overlay, config=shared, address=address)
+        return Company(base=overlay, config=shared, address=address, anchors=anchors)
     return Company(
         base=new.base,
         config=shared,
@@ -317,7 +326,16 @@ def _company(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> Compan
         address=address,
         since=new.since,
         is_new=not plan.resume,
+        anchors=(*anchors, *_contacts(plan, new)),
     )
+
+
+def _contacts(plan: NodePlan, new: Newcomer) -> list[str]:
+    """The member that a newcomer has asked, which can be called if its neighbors cannot; the oldest
+    few, if that member goes by another address."""
+    alive = [row for row in new.charter.members if row.state == "alive" and row.node != plan.node]
+    asked = [row for row in alive if row.address == plan.contact]
+    return [row.node for row in asked or sorted(alive, key=lambda row: row.since)[:CONTACTS]]
 
 
 def _seat(plan: NodePlan, experiment: Experiment, directory: RunDirectory, say: Say) -> Seat:
@@ -473,7 +491,7 @@ def _address(overlay: Overlay, node: str) -> str:
 def _ready_line(plan: NodePlan, transport: Transport) -> str:
     return (
         f"node `{plan.node}` of run `{plan.run}` listens at {transport.address} "
-        f"(status: p2pgan node status --control {transport.control})"
+        f"(status: p2pgan node status --control {shell_word(str(transport.control))})"
     )
 
 
