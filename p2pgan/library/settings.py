@@ -26,7 +26,7 @@ class TrainSettings(TypedDict, total=False):
     beta2: float
     """Adam's decay of the second moment."""
     gradient_penalty: float
-    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`; other losses ignore it."""
+    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`."""
     init: Literal["he", "glorot"]
     """Initial weights: He et al. 2015 with the leaky-ReLU gain, or Glorot and Bengio 2010."""
     conditional: bool
