@@ -38,7 +38,7 @@ def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | 
                 "count": saved.count,
                 "columns": saved.columns,
             }
-            for saved in timeline.samples.get(node, {}).values()
+            for saved in sorted(timeline.samples.get(node, {}).values(), key=lambda one: one.record)
             if saved.record < end
         ],
         "peers": _peers(timeline, index, end),

@@ -75,7 +75,7 @@ class Standing:
                 return self._is(node, "stopped")
             case NodeDegraded():
                 return self._is(node, "degraded" if body.is_degraded else "up")
-            case FaultInjected(fault="crash") if node:
+            case FaultInjected(fault="crash") if node and self._own[node] != "stopped":
                 return self._is(node, "up" if (body.detail or "").startswith("ends") else "dead")
             case PeerSuspected():
                 return self._doubt(node, body.peer, "suspect")

@@ -19,6 +19,8 @@ from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
 from p2pgan.dashboard.news import UNTOLD, Chronicle
 from p2pgan.dashboard.standing import STATUSES, Standing
 from p2pgan.inspect.accounts import Accounts, Drop
+from p2pgan.inspect.latest_scores import KINDS as OF_SCORES
+from p2pgan.inspect.latest_scores import LatestScores
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.schema import (
     UNRECORDED,
@@ -28,7 +30,6 @@ from p2pgan.record.schema import (
     RoundFinished,
     RunStarted,
     SamplesSaved,
-    Scores,
     VectorDropped,
     VectorJudged,
     VectorMixed,
@@ -162,6 +163,7 @@ class Timeline:
         self._standing = Standing()
         self._shown: dict[str, str] = {}
         self._accounts = Accounts()
+        self._latest = LatestScores()
         self._takers = self._all_takers()
         if overlay is not None:
             self._begin(overlay)
@@ -209,6 +211,8 @@ class Timeline:
         kind = record.kind
         if (take := self._takers.get(kind)) is not None:
             take(record.node, record.body)
+        elif kind in OF_SCORES:
+            self._scored(record)
         if kind not in UNTOLD:
             is_turn = self._stand(record)
             self.chronicle.tell(record, self.count, self.end_s, is_turn=is_turn)
@@ -228,7 +232,6 @@ class Timeline:
             "vector_judged": self._judged,
             "vector_dropped": self._dropped,
             "round_finished": self._finished,
-            "scores": self._scored,
             "consensus": self._agreed,
             "samples_saved": self._saved,
             "peer_joined": self._met,
@@ -309,9 +312,16 @@ class Timeline:
         losses = _number(body.loss_d), _number(body.loss_g)
         self.rounds.add((self.count, self._index[node], _whole(body.round), *losses))
 
-    def _scored(self, node: str, body: Scores) -> None:
-        ms = math.nan if self.scorer in WITHOUT_CLASSES else _number(body.ms)
-        self.scores.add((self.count, self._index[node], _number(body.fid), ms))
+    def _scored(self, record: Record) -> None:
+        """Notes new scores, and those that are left after a crash or a restart."""
+        before = self._latest.current.get(record.node)
+        self._latest.add(record)
+        body = self._latest.current.get(record.node)
+        if body is before:
+            return
+        fid, ms = (None, None) if body is None else (body.fid, body.ms)
+        ms = None if self.scorer in WITHOUT_CLASSES else ms
+        self.scores.add((self.count, self._index[record.node], _number(fid), _number(ms)))
 
     def _agreed(self, _: str, body: Consensus) -> None:
         self.consensus.add((self.count, _number(body.g), _number(body.d)))

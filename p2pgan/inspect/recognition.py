@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from p2pgan.inspect.text import natural
-from p2pgan.record.schema import Recognition, Record
+from p2pgan.record.schema import CheckpointRestored, NodeStarted, Recognition, Record
 
 FORGOTTEN: Final = 0.25
 """Below it a class is forgotten: three times of four, a real image of it looks less real to the
@@ -22,11 +22,20 @@ class Recognitions:
 
     def __init__(self) -> None:
         self._seen: dict[str, dict[int, Classes]] = {}
+        self._restored: dict[str, int] = {}
 
     def add(self, record: Record) -> None:
         """Takes the next one."""
-        if isinstance(record.body, Recognition):
-            self._seen.setdefault(record.node, {})[record.body.iterations] = record.body.classes
+        node, body = record.node, record.body
+        match body:
+            case Recognition():
+                self._seen.setdefault(node, {})[body.iterations] = body.classes
+            case CheckpointRestored():
+                self._restored[node] = body.iterations
+            case NodeStarted():  # training beyond its checkpoint is lost
+                seen, saved = self._seen.pop(node, {}), self._restored.pop(node, -1)
+                if kept := {made: known for made, known in seen.items() if made <= saved}:
+                    self._seen[node] = kept
 
     @property
     def looks(self) -> dict[int, dict[str, Classes]]:

@@ -9,9 +9,11 @@ from typing import Any, Protocol
 import msgspec
 
 from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
+from p2pgan.errors import RecordError
 from p2pgan.inspect.accounts import Loose, Loosened
 from p2pgan.inspect.exchanges import NodeTraffic, tally
 from p2pgan.inspect.exchanges import Tally as VectorTally
+from p2pgan.inspect.latest_scores import LatestScores
 from p2pgan.inspect.recognition import Recognitions
 from p2pgan.inspect.scores import OfAll, Score, ScoreCurve
 from p2pgan.inspect.scores import ScorePoint as ScorePoint
@@ -31,7 +33,6 @@ from p2pgan.record.schema import (
     PeerLost,
     PeerRefused,
     Quality,
-    Recognition,
     Record,
     RoundFinished,
     RunStarted,
@@ -78,7 +79,7 @@ class NodeSummary(msgspec.Struct, kw_only=True):
     busy_s: float = 0.0
     """Seconds of training, exchanging and mixing."""
     is_scored: bool = False
-    """Whether it was ever scored; its scores are `None` also where its generator has diverged."""
+    """Whether its generator has scores; they are `None` also where it has diverged."""
     fid: float | None = None
     ms: float | None = None
     of_all: OfAll | None = None
@@ -155,6 +156,8 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """What each node's discriminator knew of each class in the end; empty: nobody asked."""
     curves: Curves
     warnings: list[str]
+    too_large: int = 0
+    """Vectors that the norm gate has refused, MD-GAN's feedback among them."""
 
     @property
     def has_ms(self) -> bool:
@@ -193,7 +196,23 @@ def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> 
                 reader.add(record)
     if not collected.config and isinstance(log, RunDirectory):
         collected.config = log.read_run_toml()
-    return collected.summary()
+    found = collected.summary()
+    found.warnings.extend(
+        line for line in _warnings_at_end(log, found.iterations) if line not in found.warnings
+    )
+    return found
+
+
+def _warnings_at_end(log: Log, iterations: int) -> list[str]:
+    """Those of `summary.json`, which knows the saved generators; none if the run has gone on."""
+    if not isinstance(log, RunDirectory):
+        return []
+    try:
+        result = log.read_summary()
+        lines = msgspec.convert(result.get("warnings", []), list[str])
+    except (RecordError, msgspec.ValidationError):
+        return []
+    return [printable(line) for line in lines] if result.get("iterations") == iterations else []
 
 
 def unaccounted(log: Log) -> list[Loose]:
@@ -203,6 +222,14 @@ def unaccounted(log: Log) -> list[Loose]:
         RecordError: if the log cannot be read.
     """
     return tally(log).loose().unaccounted
+
+
+def gate_warnings(refused: int) -> list[str]:
+    """A line on so many vectors that the norm gate has refused, if any."""
+    if refused <= 0:
+        return []
+    count = count_text(refused, "vector")
+    return [f"{count} refused as too large; if all nodes are honest, raise `gate.norm`"]
 
 
 def traffic(
@@ -289,6 +316,7 @@ class _Collected:
         self._stopped_s = 0.0
         """On the run's own clock."""
         self._scores = ScoreCurve()
+        self._latest = LatestScores()
         self._quality: dict[str, Quality] = {}
         self._recognitions = Recognitions()
         self._scores_after: dict[str, Scores] = {}
@@ -316,6 +344,8 @@ class _Collected:
 
     def _add(self, record: Record) -> None:
         self._troubles.add(record)
+        self._latest.add(record)
+        self._recognitions.add(record)
         node, body = record.node, record.body
         match body:
             case RoundFinished():
@@ -341,8 +371,6 @@ class _Collected:
                 self._origins[node] = body.origin
             case Quality():
                 self._quality[node] = body
-            case Recognition():
-                self._recognitions.add(record)
             case Consensus():
                 point = ConsensusPoint(
                     round=body.round,
@@ -412,7 +440,13 @@ class _Collected:
             recognition={node: list(row) for node, row in self._recognitions.last.items()},
             curves=Curves(scores=self._score_curve(), consensus=self._consensus_curve()),
             warnings=list(self._warnings(nodes, last_scores, loose)),
+            too_large=self._too_large,
         )
+
+    @property
+    def _too_large(self) -> int:
+        unrecorded = [times for (_, why), times in self._tally.refused.items() if why == "norm"]
+        return self._tally.reasons["norm"] + sum(unrecorded)
 
     def _node(self, row: NodeTraffic, last_scores: Mapping[str, Score]) -> NodeSummary:
         summary = NodeSummary(node=row.node, traffic=row, busy_s=self._busy_s[row.node])
@@ -429,11 +463,9 @@ class _Collected:
 
     def _last_scores(self) -> dict[str, Score]:
         """Each node's latest scores, and after the last step if it was scored; of no node that has
-        crashed and not come back."""
-        last = self._scores.last()
-        last |= {node: Score.of(body) for node, body in self._scores_after.items()}
-        counted = last.keys() - self._troubles.crashed
-        return {node: last[node] for node in sorted(counted, key=natural)}
+        crashed in virtual time and not come back, and of no training that was lost."""
+        last = self._latest.without(self._troubles.gone)
+        return {node: Score.of(last[node]) for node in sorted(last, key=natural)}
 
     def _quality_statistics(self) -> dict[str, Any] | None:
         nodes = sorted(self._quality, key=natural)
@@ -460,8 +492,8 @@ class _Collected:
         """What a user should look into, the worst first, a line for each kind of trouble."""
         yield from self._warnings_of_vectors(loose)
         yield from self._troubles.warnings()
-        if diverged := [name for name, of in last.items() if of.fid is None or of.ms is None]:
-            yield f"diverged, with scores that are not finite: {names_text(diverged)}"
+        yield from self._warnings_of_scores(last)
+        yield from gate_warnings(self._too_large)
         if any(node.traffic.sent for node in nodes):
             # MD-GAN's coordinator gets feedback, which is no vector; who is gone gets nothing.
             listening = [
@@ -474,6 +506,13 @@ class _Collected:
             if mute := [of.node for of in listening if of.received and not of.sent]:
                 yield f"sent no vector to others: {names_text(mute)}"
         yield from self._warnings_of_the_last_step(nodes)
+
+    def _warnings_of_scores(self, last: Mapping[str, Score]) -> Iterable[str]:
+        if diverged := [name for name, of in last.items() if of.fid is None or of.ms is None]:
+            yield f"diverged, with scores that are not finite: {names_text(diverged)}"
+        dead = self._troubles.gone | self._troubles.crashed
+        if unscored := self._scores.last().keys() - last.keys() - dead:
+            yield f"not scored since a restart, and in no mean: {names_text(unscored)}"
 
     def _warnings_of_vectors(self, loose: Loosened) -> Iterable[str]:
         """Where the books do not balance, and why."""

@@ -95,8 +95,9 @@ class Troubles:
         body = record.body
         match body:
             case FaultInjected():  # which the simulator writes in the node's name
-                if body.fault == "crash":
-                    self._crashes(node, is_back=(body.detail or "").startswith("ends"))
+                has_stopped = node in self._started and node not in self._running
+                if body.fault == "crash" and not has_stopped:
+                    self.crashed.add(node)
                 return
             case NodeStarted():
                 self._starts(node)
@@ -141,18 +142,13 @@ class Troubles:
     def _of(self, node: str) -> NodeTroubles:
         return self._nodes.setdefault(node, NodeTroubles(node=node))
 
-    def _crashes(self, node: str, *, is_back: bool) -> None:
-        if is_back:
-            self.crashed.discard(node)
-        else:
-            self.crashed.add(node)
-
     def _starts(self, node: str) -> None:
         if node in self._started:
             self._of(node).restarts += 1
         if node in self._running:
             self._of(node).deaths += 1
         self._started.add(node)
+        self.crashed.discard(node)
         self._running.add(node)
         self._failed.pop(node, None)
 

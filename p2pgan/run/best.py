@@ -1,16 +1,19 @@
 """Which generator of a run is taken when nobody names one: the one with the best score."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from p2pgan.errors import CheckpointError, RecordError
-from p2pgan.inspect.summary import NodeSummary, summarise
+from p2pgan.inspect.latest_scores import LatestScores
 from p2pgan.inspect.text import number_text, printable
+from p2pgan.record.rundir import skimmed
+from p2pgan.record.schema import Scores
 from p2pgan.run.saved import Run
 
 
 @dataclass(frozen=True)
 class Taken:
-    """A node whose generator is taken, and its latest scores in the log."""
+    """A node whose generator is taken, and its latest scores in the log up to its checkpoint."""
 
     node: str
     among: int
@@ -50,8 +53,7 @@ def taken(run: Run, node: str | None) -> Taken:
         raise RecordError(
             expected="saved networks", got="none", at=str(run.directory.path / "nodes")
         )
-    scores, samples = _scores(run)
-    known = {each: scores[each] for each in saved if each in scores}
+    known = _scores(run, saved)
     finite = {each: score for each, score in known.items() if score.fid is not None}
     if len(saved) > 1 and not finite:
         raise _without_best(run, has_scores=bool(known))
@@ -59,18 +61,19 @@ def taken(run: Run, node: str | None) -> Taken:
     if None in fids.values():
         fids = {each: score.fid for each, score in finite.items()}
     best = min(fids, key=lambda each: fids[each] or 0.0) if len(saved) > 1 else saved[0]
-    if (score := scores.get(best)) is None:
+    if (score := known.get(best)) is None:
         return Taken(best, len(saved), None, None, 0, run.config.scorer)
-    return Taken(best, len(saved), score.fid, score.ms, samples, run.config.scorer, score.fid_all)
+    return Taken(
+        best, len(saved), score.fid, score.ms, score.samples, run.config.scorer, score.fid_all
+    )
 
 
-def _scores(run: Run) -> tuple[dict[str, NodeSummary], int]:
-    """The nodes that were scored, and on how many images; none without a log."""
-    if not run.directory.event_files():
-        return {}, 0
-    summary = summarise(run.directory)
-    samples = int(summary.scores["fid"]["samples"]) if summary.scores else 0
-    return {node.node: node for node in summary.nodes if node.is_scored}, samples
+def _scores(run: Run, nodes: Sequence[str]) -> dict[str, Scores]:
+    """Of those of the nodes that were scored on the way to what they have saved."""
+    latest = LatestScores()
+    for record in skimmed(run.directory) if run.directory.event_files() else ():
+        latest.add(record)
+    return {node: scores for node in nodes if (scores := latest.of_checkpoint(node)) is not None}
 
 
 def _without_best(run: Run, *, has_scores: bool) -> CheckpointError | RecordError:

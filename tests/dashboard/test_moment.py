@@ -130,8 +130,8 @@ def test_the_differences_lead_from_one_moment_to_the_other(run: Timeline) -> Non
 
 def test_curves_leave_out_who_is_gone(run: Timeline) -> None:
     found = curves(run, run.count)
-    assert [point[1:] for point in found["fid"]] == [[20, 10, 30], [4, 4, 4]]
-    assert [point[0] for point in found["fid"]] == pytest.approx([1, 2])
+    assert [point[1:] for point in found["fid"]] == [[20, 10, 30], [10, 10, 10], [4, 4, 4]]
+    assert [point[0] for point in found["fid"]] == pytest.approx([1, 1.5, 2])
     assert [point[1] for point in found["consensus_g"]] == [0.5]
     assert np.isnan(found["consensus_d"][0][1])
     assert curves(run, 0)["fid"] == []

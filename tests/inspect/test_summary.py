@@ -27,6 +27,7 @@ from p2pgan.record.schema import (
     FaultInjected,
     NodeStarted,
     NodeStopped,
+    PeerLost,
     Quality,
     RoundFinished,
     Scores,
@@ -116,7 +117,7 @@ def test_last_scores_of_nodes_that_are_not_scored_together(
     """Daemons go at their own pace: each counts with its own last scores."""
     run.events.unlink()
     late = [line for line in lines if line[0] != "c" or getattr(line[1], "round", 1) == 1]
-    write(run.events, late)
+    write(run.events, [line for line in late if not isinstance(line[1], PeerLost)])
     scores = summarise(run).scores
     assert scores["fid"] == {**msgspec.structs.asdict(spread([10, 10, 30])), "samples": 50}
 
