@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import IO, Any, Protocol
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs
-from p2pgan.comparison.grid import AXES, Grid, Planned, in_order, plan
+from p2pgan.comparison.grid import AXES, Grid, Planned, in_order, plan, varied
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -84,7 +84,7 @@ def compare(
         P2PGanError: for whatever cannot be run, before anything is written, or what the disk
             refuses.
     """
-    all_planned = [_resolved(planned, data_dir) for planned in plan(base, grid)]
+    all_planned = [_resolved(planned, data_dir) for planned in _planned(base, grid, directory)]
     _state(base, grid, all_planned, directory)  # whatever is wrong is told before a file is made
     with _alone(directory):
         manifest, todo = _state(base, grid, all_planned, directory)
@@ -105,6 +105,26 @@ def compare(
             return False
         except KeyboardInterrupt:  # between two runs, or a second one in the midst of saving
             return True
+
+
+def _planned(base: RunConfig, grid: Grid, directory: ComparisonDirectory) -> list[Planned]:
+    """The cells. Where MD-GAN's runs of version 0.1.0 are stored, further ones get the same k."""
+    cells, before = list(plan(base, grid)), _before(directory)
+    if before is None or "md.logarithm" in flat(before.base):
+        return cells
+    stored = {cell.algorithm for cell in before.cells if _is_natural(cell, directory)}
+    return [
+        Planned(one.cell, varied(one.config, {"md.logarithm": "natural"}))
+        if one.cell.algorithm in stored
+        else one
+        for one in cells
+    ]
+
+
+def _is_natural(cell: Cell, directory: ComparisonDirectory) -> bool:
+    with suppress(ConfigError):  # it was not begun
+        return flat(read_settings(directory.run(cell).run_toml)).get("md.logarithm") == "natural"
+    return False
 
 
 def _resolved(planned: Planned, data_dir: Path) -> Planned:

@@ -57,8 +57,11 @@ class FederatedConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """What a worker sends back: its networks, or what the round has changed in them. The mean is
     the same up to rounding, and so is the traffic; in lockstep it makes no difference."""
     momentum: float = 0.0
-    """β of the coordinator's own step `v <- β v + mean change`, `x <- x + v` (Hsu et al. 2019), in
-    which changes of earlier rounds go on; 0: the plain mean."""
+    """β of the coordinator's own step `v <- β v + mean change`, `x <- x + η v` (Hsu et al. 2019),
+    in which changes of earlier rounds go on; 0: the plain mean. Lower `fl.step_size` with it."""
+    step_size: float = 1.0
+    """η of the coordinator's step. A steady change goes `η / (1 - β)` times as far as with the
+    plain mean; generators tend to collapse where that is above 1."""
     secure: bool = False
     """Whether workers mask their updates, so that the coordinator learns the mean alone (Bonawitz
     et al. 2017). A round then needs more than two thirds of the workers that make one."""
@@ -73,6 +76,7 @@ class FederatedConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
         check(0 < fraction <= 1, "fl.fraction", "a share in (0, 1]", fraction)
         check(1 <= over < math.inf, "fl.over_selection", "1 or more", over)
         check(0 <= self.momentum < 1, "fl.momentum", "a decay in [0, 1)", self.momentum)
+        check(0 < self.step_size < math.inf, "fl.step_size", "a number above 0", self.step_size)
 
 
 class SplitConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -82,7 +86,10 @@ class SplitConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """n: discriminators, at most one per worker; `None`: one on each."""
     batches: int | str = "log"
     """k: batches that the coordinator generates per iteration, a number up to n or `log`, the whole
-    part of the natural logarithm of n (at least 1)."""
+    part of the logarithm of n (at least 1)."""
+    logarithm: Literal["binary", "natural"] = "binary"
+    """Which logarithm `log` is: to base 2, as in the thesis, or to base e, which runs that version
+    0.1.0 has stored keep. The coordinator's value counts."""
     moves: bool = True
     """Whether discriminators move to random workers after every round."""
     moments: Literal["travel", "reset"] = "travel"

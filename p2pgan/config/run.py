@@ -81,6 +81,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """Folder of `p2pgan keys new`, by which daemons encrypt what they say and know each other;
     `none`: they do neither. `auto`: the folder `keys` of the run, where `up` makes a pair for every
     node; none, if there is no such folder."""
+    revision: int = 2
+    """Of the rules that nodes follow. Leave it out: replays of runs and tapes of version 0.1.0 take
+    1, which repeats that version's draws of `gossip-ind`, its norm gate and its records."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()
@@ -106,6 +109,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     def __post_init__(self) -> None:
         if self.nodes is not None:
             check_least("nodes", self.nodes, 1)
+        check(self.revision in (1, 2), "revision", "1 or 2", self.revision)
         check_least("iterations", self.iterations, 1)
         if self.images is not None:
             check_least("images", self.images, 1)

@@ -247,8 +247,11 @@ class FederatedSettings(TypedDict, total=False):
     """What a worker sends back: its networks, or what the round has changed in them. The mean is
     the same up to rounding, and so is the traffic; in lockstep it makes no difference."""
     momentum: float
-    """β of the coordinator's own step `v <- β v + mean change`, `x <- x + v` (Hsu et al. 2019), in
-    which changes of earlier rounds go on; 0: the plain mean."""
+    """β of the coordinator's own step `v <- β v + mean change`, `x <- x + η v` (Hsu et al. 2019),
+    in which changes of earlier rounds go on; 0: the plain mean. Lower `fl.step_size` with it."""
+    step_size: float
+    """η of the coordinator's step. A steady change goes `η / (1 - β)` times as far as with the
+    plain mean; generators tend to collapse where that is above 1."""
     secure: bool
     """Whether workers mask their updates, so that the coordinator learns the mean alone (Bonawitz
     et al. 2017). A round then needs more than two thirds of the workers that make one."""
@@ -264,7 +267,10 @@ class SplitSettings(TypedDict, total=False):
     """n: discriminators, at most one per worker; `None`: one on each."""
     batches: int | str
     """k: batches that the coordinator generates per iteration, a number up to n or `log`, the whole
-    part of the natural logarithm of n (at least 1)."""
+    part of the logarithm of n (at least 1)."""
+    logarithm: Literal["binary", "natural"]
+    """Which logarithm `log` is: to base 2, as in the thesis, or to base e, which runs that version
+    0.1.0 has stored keep. The coordinator's value counts."""
     moves: bool
     """Whether discriminators move to random workers after every round."""
     moments: Literal["travel", "reset"]
@@ -591,6 +597,9 @@ class Settings(TypedDict, total=False):
     """Folder of `p2pgan keys new`, by which daemons encrypt what they say and know each other;
     `none`: they do neither. `auto`: the folder `keys` of the run, where `up` makes a pair for every
     node; none, if there is no such folder."""
+    revision: int
+    """Of the rules that nodes follow. Leave it out: replays of runs and tapes of version 0.1.0 take
+    1, which repeats that version's draws of `gossip-ind`, its norm gate and its records."""
     train: TrainSettings
     exchange: ExchangeSettings
     swap: SwapSettings

@@ -73,6 +73,7 @@ def simulate(
     with deferred_sigterm():
         _play(wanted, clock, path, is_shown=progress)
     run = Run(saved.Run.open(path), given.images)
+    warn("; ".join(run.summary["warnings"]))
     if run.interrupted:
         warn(f"interrupted; what was trained so far is in {path}")
     return run

@@ -7,7 +7,7 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.mixing.draws import Draw, everyone, matching, permutation, push
+from p2pgan.mixing.draws import Arrivals, Draw, everyone, matching, permutation, push
 from p2pgan.mixing.families import HOSTILE, OPTIONAL, TRAITS, Family, Traits
 from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.mixing.weights import Merging
@@ -132,12 +132,13 @@ class Algorithm:
         """Whether the coordinator makes a mean of whole networks, of some of the nodes or all."""
         return self.has_coordinator and not self.is_split
 
-    def draw(self, config: ExchangeConfig, *, lockstep: bool) -> Draw:
+    def draw(self, config: ExchangeConfig, *, lockstep: bool, taken: Arrivals = ()) -> Draw:
         """The draw of each group's exchange.
 
         Args:
             config: the configured draw.
             lockstep: whether all nodes exchange at one instant, which a permutation needs.
+            taken: the draw of the other group in this round, whose receivers are avoided.
         Raises:
             ConfigError: if a permutation is asked for where nodes exchange at their own pace.
         """
@@ -155,8 +156,8 @@ class Algorithm:
             )
         pushes = not lockstep or self.traits.carries_weights or config.probability < 1
         if kind == "push" or (kind == "auto" and pushes):
-            return push(config.fanout, config.probability)
-        return permutation(fixed_points=config.fixed_points)
+            return push(config.fanout, config.probability, taken)
+        return permutation(fixed_points=config.fixed_points, taken=taken)
 
 
 ALGORITHMS = {

@@ -5,7 +5,8 @@ node, the indices of the nodes whose vectors reach it. What a node does with the
 rule's matter (`p2pgan.mixing.rules`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from typing import TypeVar
 
 import numpy as np
@@ -28,34 +29,49 @@ Draw = Callable[[Neighbors, np.random.Generator], Arrivals]
 
 
 def push_targets(
-    neighbors: Sequence[T], fanout: int, rng: np.random.Generator, probability: float = 1.0
+    neighbors: Sequence[T],
+    fanout: int,
+    rng: np.random.Generator,
+    probability: float = 1.0,
+    taken: Collection[T] = (),
 ) -> list[T]:
     """The neighbors that one node pushes to: `fanout` distinct ones, uniformly, or all if fewer;
     none at all but for that probability.
+
+    Those in `taken` get the node's other network in this round, and are drawn only where the rest
+    are too few (thesis, section 4.2.1 iv).
 
     Daemons call this each for itself; the simulator calls it for every node.
     """
     if probability < 1 and rng.random() >= probability:
         return []
+    if taken:
+        first = push_targets([one for one in neighbors if one not in taken], fanout, rng)
+        again = [one for one in neighbors if one in taken]
+        return first + push_targets(again, fanout - len(first), rng)
     count = min(fanout, len(neighbors))
     return [neighbors[i] for i in rng.choice(len(neighbors), count, replace=False)] if count else []
 
 
-def push(fanout: int, probability: float = 1.0) -> Draw:
+def push(fanout: int, probability: float = 1.0, taken: Arrivals = ()) -> Draw:
     """Every node pushes to `fanout` random neighbors with that probability, so a node may hear from
-    none or several."""
+    none or several. `taken` is the draw of the other network, as for `push_targets`."""
+    served: dict[int, list[int]] = {}
+    for receiver, senders in enumerate(taken):
+        for sender in senders:
+            served.setdefault(sender, []).append(receiver)
 
     def draw(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
         arrivals: list[list[int]] = [[] for _ in neighbors]
         for sender, around in enumerate(neighbors):
-            for receiver in push_targets(around, fanout, rng, probability):
+            for receiver in push_targets(around, fanout, rng, probability, served.get(sender, ())):
                 arrivals[receiver].append(sender)
         return arrivals
 
     return draw
 
 
-def permutation(*, fixed_points: bool) -> Draw:
+def permutation(*, fixed_points: bool, taken: Arrivals = ()) -> Draw:
     """A random permutation along the overlay's edges: each node sends to one and hears from one.
 
     In the thesis's experiments a node hears from one neighbor or from itself (section 4.1.2); that
@@ -63,6 +79,9 @@ def permutation(*, fixed_points: bool) -> Draw:
     equally likely. On others each allowed pair gets a random cost, and the cheapest permutation is
     taken: close to uniform but not exactly so (an exactly uniform draw means counting perfect
     matchings, which is #P-hard).
+
+    `taken` is the draw of the other network: no node with two neighbors sends both to the same one.
+    Without fixed points an overlay may leave no such choice; then as few nodes as possible do.
 
     Raises (from the draw):
         OverlayError: without fixed points, if the overlay has no such permutation, as a star has
@@ -72,10 +91,14 @@ def permutation(*, fixed_points: bool) -> Draw:
     def draw(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
         nodes = len(neighbors)
         is_complete = all(len(around) == nodes - 1 for around in neighbors)
+        former = [sources[0] if sources else node for node, sources in enumerate(taken)]
         if is_complete and (fixed_points or nodes > 1):
             sources = _any_permutation(nodes, rng, fixed_points=fixed_points)
+            # Fixed points differ as well, so that each network's draw by itself is uniform.
+            while former and nodes > 2 and np.equal(sources, former).any():
+                sources = _any_permutation(nodes, rng, fixed_points=fixed_points)
         else:
-            sources = _cheapest_permutation(neighbors, rng, fixed_points=fixed_points)
+            sources = _cheapest_permutation(neighbors, rng, former, fixed_points=fixed_points)
         return [[source] if source != node else [] for node, source in enumerate(sources)]
 
     return draw
@@ -93,8 +116,9 @@ def _any_permutation(nodes: int, rng: np.random.Generator, *, fixed_points: bool
 
 
 def _cheapest_permutation(
-    neighbors: Neighbors, rng: np.random.Generator, *, fixed_points: bool
+    neighbors: Neighbors, rng: np.random.Generator, former: Sequence[int], *, fixed_points: bool
 ) -> list[int]:
+    """The source of each node; `former` has those of the other network, or is empty."""
     from scipy.sparse import coo_array
     from scipy.sparse.csgraph import min_weight_full_bipartite_matching
 
@@ -103,17 +127,25 @@ def _cheapest_permutation(
     rows_E = np.repeat(np.arange(len(neighbors)), [len(c) for c in columns])
     costs_E = rng.random(len(rows_E)) + 1e-9  # a stored zero would be no edge
     size = (len(neighbors), len(neighbors))
-    try:
-        graph = coo_array((costs_E, (rows_E, np.concatenate(columns))), size).tocsr()
-        _, sources_N = min_weight_full_bipartite_matching(graph)
-    except ValueError:
-        raise OverlayError(
-            expected="an overlay in which every node can hear from another at once",
-            got="one without a permutation free of fixed points",
-            at="exchange.fixed_points",
-            hint="leave `exchange.fixed_points` true, or draw by `push`",
-        ) from None
-    return [int(source) for source in sources_N]
+    columns_E = np.concatenate(columns)
+    attempts = [costs_E]
+    if former:
+        has_choice_N = np.array([len(around) > 1 for around in neighbors])
+        repeats_E = (np.array(former)[rows_E] == columns_E) & has_choice_N[columns_E]
+        is_allowed_E = ~repeats_E | (rows_E == columns_E)
+        # To stay twice costs more, else the second network would travel less than the first.
+        attempts = [(costs_E + repeats_E) * is_allowed_E, 1.0 + repeats_E]
+    for attempt_E in attempts:
+        graph = coo_array((attempt_E, (rows_E, columns_E)), size).tocsr()
+        graph.eliminate_zeros()
+        with suppress(ValueError):  # there is no permutation along these edges
+            return [int(source) for source in min_weight_full_bipartite_matching(graph)[1]]
+    raise OverlayError(
+        expected="an overlay in which every node can hear from another at once",
+        got="one without a permutation free of fixed points",
+        at="exchange.fixed_points",
+        hint="leave `exchange.fixed_points` true, or draw by `push`",
+    )
 
 
 def matching(probability: float) -> Draw:

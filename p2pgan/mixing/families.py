@@ -56,7 +56,7 @@ TRAITS: Final[Mapping[Family, Traits]] = {
     "push-sum": Traits(_PUSH, "mass", "mass", carries_weights=True),
     "pairwise": Traits((*_NETWORKS, *_PARTNERS), "pair"),
     "federated": Traits(
-        (*_NETWORKS, "fl.fraction", "fl.weighting", "fl.momentum"),
+        (*_NETWORKS, "fl.fraction", "fl.weighting", "fl.momentum", "fl.step_size"),
         daemons_read=("fl.", "coordinator."),
     ),
     "split": Traits(

@@ -135,9 +135,9 @@ def mean_rows(chosen: Sequence[int], weights_K: npt.ArrayLike, nodes: int) -> Ro
 class Server:
     """The coordinator's copy of a network, and its step once the mean of a round is there.
 
-    Without momentum the mean is the next network. With it the network moves along a running sum of
-    mean changes, `v <- β v + Δ`, `x <- x + v` (FedAvgM, Hsu et al. 2019, section 5; their Δ has the
-    other sign). Running statistics of batch norm always take the plain mean, and so do Adam's
+    The network moves along a running sum of mean changes, `v <- β v + Δ`, `x <- x + η v` (FedAvgM,
+    Hsu et al. 2019, section 5; their Δ has the other sign). With β = 0 and η = 1 the mean is the
+    next network. Running statistics of batch norm always take the plain mean, and so do Adam's
     moments that travel: a variance that overshoots may become negative.
     """
 
@@ -147,6 +147,7 @@ class Server:
         momentum: float = 0.0,
         trained: int | None = None,
         velocity_T: Tensor | None = None,
+        step_size: float = 1.0,
     ) -> None:
         """A coordinator before its first round, or that goes on where another ended.
 
@@ -155,13 +156,14 @@ class Server:
             momentum: β, in [0, 1).
             trained: T, how many values at the head have momentum; `None`: all.
             velocity_T: `v` of the one that it goes on from; `None`: 0.
+            step_size: η, above 0.
         """
         self.model_P = model_P
         """The network as it is now."""
-        self.momentum = momentum
-        size = (len(model_P) if trained is None else trained) if momentum else 0
+        self.momentum, self.step_size = momentum, step_size
+        size = (len(model_P) if trained is None else trained) if momentum or step_size != 1 else 0
         self.velocity_T = model_P.new_zeros(size) if velocity_T is None else velocity_T
-        """`v`; empty without momentum. Whoever saves the coordinator saves this with the model."""
+        """`v`; empty for the plain mean. It is saved with the model."""
         assert self.velocity_T.shape == (size,), (self.velocity_T.shape, size)
 
     @torch.no_grad()
@@ -176,7 +178,7 @@ class Server:
         head_T, tail = self.model_P[:moved], self.model_P[moved:]
         change_T = mean_P[:moved] if deltas else mean_P[:moved] - head_T
         self.velocity_T.mul_(self.momentum).add_(change_T)
-        head_T.add_(self.velocity_T)
+        head_T.add_(self.velocity_T, alpha=self.step_size)
         if deltas:
             tail.add_(mean_P[moved:])
         else:

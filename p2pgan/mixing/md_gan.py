@@ -12,14 +12,16 @@ Places = dict[int, str]
 """For each slot the worker that has its discriminator; one that is lost is left out."""
 
 
-def batch_count(setting: int | str, discriminators: int) -> int:
+def batch_count(setting: int | str, discriminators: int, logarithm: str = "binary") -> int:
     """k: how many batches are generated in an iteration.
 
     Args:
-        setting: a number, or `log` for `max(1, floor(ln n))` (thesis, section 5.2.2).
+        setting: a number, or `log` for `max(1, floor(log n))` (thesis, section 5.2.2).
         discriminators: n.
+        logarithm: `binary` (thesis, section 4.1.1) or `natural`.
     """
-    return max(1, int(math.log(discriminators))) if setting == "log" else int(setting)
+    log = math.log2 if logarithm == "binary" else math.log
+    return max(1, int(log(discriminators))) if setting == "log" else int(setting)
 
 
 def batches_of(slot: int, batches: int) -> tuple[int, int]:

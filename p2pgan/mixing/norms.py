@@ -11,6 +11,10 @@ receiver's own networks, and never falls below that. So a neighbor cannot make t
 others; and whoever sends all that comes can raise the usual tenfold in a thousand rounds, and no
 faster by sending more. Norms of honest networks grow more slowly than that: at most about as the
 square root of the steps, which is how far a random walk gets.
+
+A receiver that is new, slow or started again has not followed that growth, and its first gradients
+may be ten thousand times smaller than later ones. So the usual counts as no less than what honest
+training explains at the age of the vector (`Part.drift`, `Part.trained`).
 """
 
 import math
@@ -21,6 +25,9 @@ import numpy as np
 
 FIRST_STEPS: Final = 10
 """Steps begin as if there had been so many."""
+
+YOUNG_ROUNDS: Final = 3
+"""Up to this age, what has come first is recent enough to be the only measure."""
 
 FLOAT32_MAX: Final = float(np.finfo(np.float32).max)
 
@@ -38,6 +45,10 @@ class Part(NamedTuple):
     varies: bool = False
     """Whether it is of gradients, or of what discriminators say: these differ so much in honest
     runs (17 times the first was seen) that the square of the factor is let through."""
+    drift: float = 0.0
+    """How far a round of training moves it; r rounds move it `sqrt(r)` times as far."""
+    trained: float = 0.0
+    """What it may usually measure in a run that is under way, however small the first were."""
 
 
 class UsualNorms:
@@ -53,7 +64,11 @@ class UsualNorms:
         self._factor_K = np.array([factor**2 if part.varies else factor for part in parts])
         self._least_K = np.array([part.norm for part in parts], dtype=np.float64)
         self._usual_K = self._least_K.copy()
+        self._drift_K = np.array([part.drift for part in parts])
+        self._trained_K = np.array([part.trained for part in parts])
         self._round, self._steps = 0, FIRST_STEPS
+        self._age = 0
+        """Of the oldest vector so far; slow nodes mix in those of fast ones."""
         self._latest: dict[str, np.ndarray] = {}
         """Norms of the latest vector of each sender in this round."""
 
@@ -62,22 +77,27 @@ class UsualNorms:
         """Of each part; 0: not known yet."""
         return tuple(self._usual_K.tolist())
 
-    def admit(self, sender: str, values_V: np.ndarray, round: int) -> bool:
+    def admit(self, sender: str, values_V: np.ndarray, round: int, age: int = 0) -> bool:
         """Whether a vector is no larger than usual; if so, it counts for what is usual.
 
         Args:
             sender: who has sent it.
             values_V: all its values, float32.
             round: the receiver's own; it never goes back.
+            age: rounds of training behind the vector.
         """
         if round > self._round:
             self._round = round
             self._follow()
         norms_K = norms(values_V, self._parts)
-        bound_K = np.where(self._usual_K > 0, self._factor_K * self._usual_K, FLOAT32_MAX)
+        age = max(age, self._age)
+        usual_K = np.maximum(self._usual_K, self._drift_K * math.sqrt(age))
+        if age > YOUNG_ROUNDS:
+            usual_K = np.maximum(usual_K, self._trained_K)
+        bound_K = np.where(self._usual_K > 0, self._factor_K * usual_K, FLOAT32_MAX)
         if not (norms_K <= bound_K).all():
             return False
-        self._latest[sender] = norms_K
+        self._latest[sender], self._age = norms_K, age
         return True
 
     def _follow(self) -> None:

@@ -11,6 +11,7 @@ from torch import Tensor
 
 from p2pgan.compression.codec import Codec
 from p2pgan.errors import RemoteProtocolError
+from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
 from p2pgan.mixing.norms import Part, UsualNorms
 from p2pgan.node.saving import Seat
@@ -128,6 +129,9 @@ NORM = "norm"
 NOT_FINITE = "not_finite"
 """Why a vector is refused, of `protocol.traffic.FAULTS`."""
 
+MOMENTS_NORM: Final = 1.0
+FEEDBACK_NORM: Final = 0.1
+"""What gradients count as at least; honest ones of up to 12 and 1 were seen (decision 15)."""
 
 Piece = tuple[Hashable, Sequence[Part]]
 """Something that a vector consists of: what is known of it by other vectors, and its parts."""
@@ -137,6 +141,7 @@ def inspection(
     factor: float,
     pieces_of: Callable[[Arrival], Sequence[Piece]],
     read: Callable[[Arrival], np.ndarray] | None = None,
+    age_max: int = 0,
 ) -> Inspection:
     """Refuses what is larger than usual; what was never seen of its kind has no usual yet.
 
@@ -145,6 +150,7 @@ def inspection(
         pieces_of: what a vector consists of, in order, with what that measures at the beginning.
         read: the float32 numbers of a vector that is written in another way, of which nobody has
             seen yet whether they are finite.
+        age_max: rounds of the run; no vector counts as older, whatever its sender says.
     """
     usual: dict[Hashable, UsualNorms] = {}
 
@@ -154,11 +160,12 @@ def inspection(
         values, begin = np.frombuffer(arrival.data, "<f4") if read is None else read(arrival), 0
         if read is not None and not np.isfinite(values).all():
             return NOT_FINITE
+        age = min(max(arrival.round, round), age_max)
         for name, parts in pieces_of(arrival) if factor else ():
             if name not in usual:
                 usual[name] = UsualNorms(parts, factor)
             end = begin + sum(part.values for part in parts)
-            if not usual[name].admit(arrival.peer, values[begin:end], round):
+            if not usual[name].admit(arrival.peer, values[begin:end], round, age):
                 return NORM
             begin = end
         return ""
@@ -166,12 +173,39 @@ def inspection(
     return inspect if factor or read is not None else lambda arrival, round: ""
 
 
+def _gate(
+    design: Design,
+    pieces_of: Callable[[Arrival], Sequence[Piece]],
+    read: Callable[[Arrival], np.ndarray] | None = None,
+) -> Inspection:
+    """The inspection of a run. Revision 1 has one factor for networks and moments, at any age."""
+    if design.config.revision > 1:
+        return inspection(design.config.gate.norm, pieces_of, read, design.rounds)
+
+    def alike(arrival: Arrival) -> Sequence[Piece]:
+        pieces = pieces_of(arrival)
+        return [(name, [part._replace(varies=False) for part in parts]) for name, parts in pieces]
+
+    return inspection(design.config.gate.norm, alike, read)
+
+
+def _stride(design: Design, net: Net) -> float:
+    """How far a round moves a value of a network: a random walk of Adam's steps, which are about
+    as long as the learning rate, and further where FL-GAN's coordinator goes beyond the mean."""
+    train, fl = design.config.train, design.config.fl
+    steps = design.exchange_every * (train.discriminator_steps if net == "D" else 1)
+    gain = max(1.0, fl.step_size / (1 - fl.momentum)) if design.algorithm.is_federated else 1.0
+    return gain * adam_of(train, design.model, net).learning_rate * math.sqrt(steps)
+
+
 def of_networks(design: Design, seat: Seat) -> Inspection:
     """For whoever takes the networks of others: peers, and both sides of FL-GAN. Of a network the
     same is usual whatever it travels with, and what for."""
     own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
     parts = {
-        net: network_parts(design.model.networks[net], own[net], design.exchanged_size(net))
+        net: network_parts(
+            design.model.networks[net], own[net], design.exchanged_size(net), _stride(design, net)
+        )
         for net in NETS
     }
     return _of_written(design, lambda arrival: [(net, parts[net]) for net in arrival.nets])
@@ -182,8 +216,17 @@ def of_updates(experiment: Experiment, seat: Seat) -> Inspection:
     come."""
     if experiment.config.fl.send == "weights":
         return of_networks(experiment, seat)
-    pieces = [(net, [Part(experiment.exchanged_size(net))]) for net in NETS]
+    pieces = [(net, _change_parts(experiment, net)) for net in NETS]
     return _of_written(experiment, lambda arrival: pieces)
+
+
+def _change_parts(design: Design, net: Net) -> list[Part]:
+    """What a round changes in a network, and in what is exchanged behind it."""
+    size, values = design.model.networks[net].size, design.exchanged_size(net)
+    if design.config.revision == 1:
+        return [Part(values)]
+    behind = [Part(values - size, varies=True, trained=MOMENTS_NORM)] if values > size else []
+    return [Part(size, trained=_stride(design, net) * math.sqrt(size)), *behind]
 
 
 def _of_written(design: Design, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
@@ -192,7 +235,7 @@ def _of_written(design: Design, pieces_of: Callable[[Arrival], Sequence[Piece]])
     def read(arrival: Arrival) -> np.ndarray:
         return torch.cat([part(design, arrival, net) for net in arrival.nets]).numpy()
 
-    return inspection(design.config.gate.norm, pieces_of, None if design.is_plain else read)
+    return _gate(design, pieces_of, None if design.is_plain else read)
 
 
 def of_feedback(parties: Parties) -> Inspection:
@@ -201,15 +244,17 @@ def of_feedback(parties: Parties) -> Inspection:
     payloads = Payloads.of(parties)
     told = payloads.logit_values
     values = payloads.feedback_bytes // WORD_BYTES - told
-    parts = [Part(values, varies=True)]
+    parts = [Part(values, varies=True, trained=FEEDBACK_NORM)]
     if payloads.share < 1:  # positions follow
         parts = [
-            Part(values // 2, varies=True),
+            Part(values // 2, varies=True, trained=FEEDBACK_NORM),
             Part(values // 2, payloads.values * math.sqrt(values // 2)),
         ]
     if told:
-        parts.insert(0, Part(told, varies=True))
-    inspect = inspection(parties.config.gate.norm, lambda arrival: [("feedback", parts)])
+        parts.insert(0, Part(told, varies=True, trained=math.sqrt(told)))
+    config = parties.config
+    age_max = config.iterations if config.revision > 1 else 0
+    inspect = inspection(config.gate.norm, lambda arrival: [("feedback", parts)], age_max=age_max)
     return lambda arrival, round: inspect(arrival, arrival.round)
 
 
@@ -220,7 +265,9 @@ def of_discriminators(parties: Parties) -> Inspection:
     @cache
     def discriminator(slot: int, values: int) -> Sequence[Part]:
         network, row_1E = parties.network(slot), parties.discriminator_row(slot)
-        return network_parts(network, row_1E[0, : network.size], values)
+        return network_parts(
+            network, row_1E[0, : network.size], values, _stride(parties.experiment, "D")
+        )
 
     def pieces_of(arrival: Arrival) -> Sequence[Piece]:
         values = len(arrival.data) // WORD_BYTES
@@ -228,14 +275,16 @@ def of_discriminators(parties: Parties) -> Inspection:
             return [(arrival.slot, discriminator(arrival.slot, values))]
         return [("images", [Part(values, math.sqrt(values))])]
 
-    return inspection(parties.config.gate.norm, pieces_of)
+    return _gate(parties.experiment, pieces_of)
 
 
 COUNT_MAX: Final = 2**24
 """A module's counter grows with the age of its node, up to where float32 counts no further."""
 
 
-def network_parts(network: Network, vector_P: Tensor, values: int) -> list[Part]:
+def network_parts(
+    network: Network, vector_P: Tensor, values: int, stride: float = 0.0
+) -> list[Part]:
     """Every tensor of a network, with what it measures in a vector; and Adam's moments, if they are
     exchanged.
 
@@ -247,6 +296,7 @@ def network_parts(network: Network, vector_P: Tensor, values: int) -> list[Part]
         network: the layers.
         vector_P: a network as training begins with it.
         values: that are exchanged: P, or 3P with moments, and P more with its movement.
+        stride: how far a round moves a trained value; activations grow in proportion.
     """
     usual = math.sqrt(float(vector_P[: network.parameters].square().mean()))
     parts = []
@@ -256,13 +306,14 @@ def network_parts(network: Network, vector_P: Tensor, values: int) -> list[Part]
         least = (1.0 if slot.is_buffer else usual) * math.sqrt(slot.size)
         if slot.role == "integer":
             least *= COUNT_MAX
-        parts.append(Part(slot.size, max(norm, least), is_squared))
+        drift = stride * (least / usual if slot.is_buffer and usual else math.sqrt(slot.size))
+        parts.append(Part(slot.size, max(norm, least), is_squared, drift=drift))
     behind = values // network.size - 1
     if behind >= 2:
         parts += [
-            Part(network.size, varies=True),
-            Part(network.size, is_squared=True, varies=True),
+            Part(network.size, varies=True, trained=MOMENTS_NORM),
+            Part(network.size, is_squared=True, varies=True, trained=MOMENTS_NORM),
         ]
     if behind % 2:
-        parts.append(Part(network.size))
+        parts.append(Part(network.size, trained=stride * math.sqrt(network.size)))
     return parts

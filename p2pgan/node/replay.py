@@ -6,6 +6,7 @@ asked of the world is answered from the tape.
 
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
@@ -15,6 +16,7 @@ import msgspec
 import numpy as np
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.stored import as_replayed
 from p2pgan.errors import CheckFailed, P2PGanError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import images_min
@@ -164,6 +166,7 @@ class _Player:
                 hint=f"play it with p2pgan {birth.made_by.get('p2pgan', '')}, which wrote it",
             )
         self._path, self._birth = path, birth
+        self._is_older = "revision" not in birth.config
         self._asked: deque[tuple[str, Any]] = deque()
         self._machine = machine(birth, self._answer)
         self._story: deque[Step] = deque(maxlen=STORY_EVENTS)
@@ -186,7 +189,7 @@ class _Player:
         if error != step.error:
             raise self._failed(step, step.error or "no error", error or "no error")
         for expected, got in zip_longest(step.answers, given):
-            if not is_same(expected, got):
+            if not is_same(expected, got) and not (self._is_older and _extends(got, expected)):
                 raise self._failed(step, in_short(expected), in_short(got))
         if self._asked:
             raise self._failed(step, f"a question for `{self._asked[0][0]}`", "none")
@@ -229,6 +232,20 @@ class _Player:
         return failed
 
 
+def _extends(new: Any, old: Any) -> bool:
+    """Whether a plain value is that of an older version, but for added fields that are empty."""
+    if isinstance(new, bytes) and isinstance(old, bytes) and new != old:
+        with suppress(msgspec.DecodeError, UnicodeDecodeError):  # else it is no saved state
+            new, old = msgspec.msgpack.decode(new), msgspec.msgpack.decode(old)
+    if isinstance(new, list) and isinstance(old, list):
+        new, old = dict(enumerate(new)), dict(enumerate(old))
+    if not (isinstance(new, dict) and isinstance(old, dict)):
+        return is_same(new, old)
+    return old.keys() <= new.keys() and all(
+        _extends(value, old[key]) if key in old else not value for key, value in new.items()
+    )
+
+
 def _hint(made_by: Mapping[str, str]) -> str:
     """Who knows another reason than a mistake of ours."""
     unlike = [f"{name} {told}" for name, told in made_by.items() if versions().get(name) != told]
@@ -256,7 +273,7 @@ def machine(birth: Birth, ask: Ask) -> Machine:
 
 def _experiment(birth: Birth, overlay: Overlay) -> Experiment:
     """What was run, without its images, which no machine knows."""
-    config = msgspec.convert(birth.config, RunConfig)
+    config = msgspec.convert(as_replayed(birth.config), RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(birth.data, pair.image_shape).dataset
     workers = overlay

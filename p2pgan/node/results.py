@@ -9,7 +9,7 @@ import torch
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import Quality
-from p2pgan.inspect.summary import summarise
+from p2pgan.inspect.summary import gate_warnings, summarise
 from p2pgan.inspect.traffic import measure
 from p2pgan.mixing.rules import consensus_distance
 from p2pgan.node.saving import ledger_beside, read
@@ -78,8 +78,10 @@ def sum_up(
         epsilon=epsilon_of(design, directory),
         kinds=measure(directory).kinds,
     )
+    told = summary(directory, design, outcome)
     return {
-        **summary(directory, design, outcome),
+        **told,
+        "warnings": [*told["warnings"], *gate_warnings(logged.too_large)],
         "least_iterations": min(
             (node.iterations for node in standing if node.node != COORDINATOR), default=0
         ),

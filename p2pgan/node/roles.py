@@ -249,6 +249,10 @@ def peer_settings(design: Design, overlay: Overlay, seat: Seat, draws: PeerDraws
     """What the machine of a node of a gossip run is told."""
     config, exchange = design.config, design.config.exchange
     rng, resumption = draws.targets, seat.resumption
+
+    def draw(ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
+        return push_targets(ready, exchange.fanout, rng, exchange.probability, taken)
+
     return Settings(
         identity=_identity(design, seat),
         neighbors=neighbors_of(design, overlay, seat.node),
@@ -256,7 +260,8 @@ def peer_settings(design: Design, overlay: Overlay, seat: Seat, draws: PeerDraws
         net_bytes={net: codec.bytes for net, codec in design.codecs.items()},
         iterations=config.iterations,
         exchange_every=design.exchange_every,
-        draw=lambda ready: push_targets(ready, exchange.fanout, rng, exchange.probability),
+        draw=draw,
+        draw_apart=draw if design.sends_apart else None,
         exchange=design.algorithm.traits.trade,
         own=_own(design, seat.node),
         swap=_swap(design, rng) if design.algorithm.swapped else None,
@@ -368,6 +373,7 @@ def _system(experiment: Experiment) -> Federated | Split:
         move_bytes=tuple(discriminator_bytes(parties, kind) for kind in range(len(parties.kinds))),
         discriminators=parties.discriminators,
         grows=experiment.config.md.discriminators is None,
+        replaces_refused=experiment.config.revision > 1,
         is_asynchronous=experiment.config.md.asynchronous,
     )
 

@@ -14,7 +14,7 @@ import itertools
 import math
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import fields, is_dataclass, replace
+from dataclasses import MISSING, fields, is_dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self, TypeGuard, TypeVar
 
@@ -83,19 +83,22 @@ def plain(value: Any) -> Any:
 
 
 def event_of(told: Plain) -> ev.Event:
-    """The event that became these values, with zeros for all that was left out.
+    """The event that became these values, with zeros for all that was left out. Fields that
+    a later version has added at its end have their defaults.
 
     Raises:
         ValueError: if it is none of this version.
     """
     name, *values = told
     kind = EVENTS.get(name)
-    if kind is None or len(values) != len(fields(kind)):
+    known = () if kind is None else fields(kind)
+    is_short = any(field.default is MISSING for field in known[len(values) :])
+    if kind is None or len(values) > len(known) or is_short:
         raise ValueError(f"an event of another version, `{name}`")
     made: ev.Event = kind(
         **{
             field.name: msgspec.convert(value, field.type) if field.repr else _zeros(value)
-            for field, value in zip(fields(kind), values, strict=True)
+            for field, value in zip(known, values, strict=False)
         }
     )
     return made

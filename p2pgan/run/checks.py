@@ -164,7 +164,7 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
             at="md.discriminators",
             hint="take fewer, or more `--nodes`",
         )
-    batches = batch_count(config.md.batches, discriminators)
+    batches = batch_count(config.md.batches, discriminators, config.md.logarithm)
     if batches > discriminators:
         raise ConfigError(
             expected=f"at most {discriminators} batches, one per discriminator",
@@ -246,7 +246,9 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
             check_rows(text, key, count(config.fl.fraction, nodes), "workers in a round")
         elif chosen.is_split:
             discriminators = config.md.discriminators or nodes
-            judges = discriminators // batch_count(config.md.batches, discriminators)
+            judges = discriminators // batch_count(
+                config.md.batches, discriminators, config.md.logarithm
+            )
             check_rows(text, key, judges, "discriminators that judge the same batch")
 
 

@@ -181,6 +181,9 @@ TRACKING: Final = (
     Refusal({"federated"}, "train.tracking & fl.fraction or fl.momentum or fl.secure",
             "false unless the coordinator makes a plain mean of all workers",
             "leave out `fl.fraction`, `fl.momentum` and `fl.secure`"),
+    Refusal({"federated"}, "train.tracking & fl.step_size",
+            "false unless the coordinator takes the whole step to the mean",
+            "leave out `fl.step_size`"),
 )
 
 PRIVACY: Final = (

@@ -233,6 +233,11 @@ class Design(ABC):
             code=self.algorithm.own, first=first, seed=self.config.seed, rounds=self.rounds
         )
 
+    @property
+    def sends_apart(self) -> bool:
+        """Whether a built-in draw sends a node's two networks to different neighbors."""
+        return len(self.algorithm.groups) > 1 and self.config.revision > 1
+
     def exchanged(self, round_: int) -> tuple[Net, ...]:
         """Networks whose exchange is due after that round (counted from 1); 0: all, which begin."""
         return tuple(net for net in NETS if round_ % self.period(net) == 0)

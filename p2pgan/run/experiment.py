@@ -454,9 +454,11 @@ class Experiment(Design):
 
         Of all training images, also where `images` leaves the nodes fewer.
         """
-        rng = stream(self.config.seed, EVERYONE, "sample")
-        chosen = _choose(self.whole.images, self.config.score.samples, rng)
-        return score(self.scorer, self.reference, chosen)
+        return score(self.scorer, self.reference, self.real_images(self.config.score.samples))
+
+    def real_images(self, count: int) -> Tensor:
+        """So many of all training images, the same every time, `(K, C, H, W)` in [-1, 1]."""
+        return _choose(self.whole.images, count, stream(self.config.seed, EVERYONE, "sample"))
 
     @property
     def measured_nodes(self) -> list[str]:

@@ -52,7 +52,7 @@ class Parties:
         """k: batches generated in an iteration."""
         if self.judge_together:
             return 2
-        return batch_count(self.config.md.batches, self.discriminators)
+        return batch_count(self.config.md.batches, self.discriminators, self.config.md.logarithm)
 
     def batches_of(self, slot: int) -> tuple[int, int]:
         """The batches that a discriminator judges and learns from; the same for all, where they

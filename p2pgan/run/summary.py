@@ -28,6 +28,7 @@ from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.run.collapse import collapse_warnings
 from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
 from p2pgan.types import Net
@@ -204,7 +205,7 @@ def summary(directory: RunDirectory, design: Design, outcome: Outcome) -> dict[s
     the discriminators know of the classes, or `null`; `privacy`, what the
     run has cost the images of the node that paid most, or `null`; in `traffic`
     the `kinds`; and in `speed` the `Costs`, left out where nobody measured them: daemons train,
-    send and log side by side.
+    send and log side by side. `warnings` name generators that have collapsed or diverged.
     """
     config = design.config
     real, everybody = design.score_real(), Together.of(design, directory)
@@ -226,6 +227,7 @@ def summary(directory: RunDirectory, design: Design, outcome: Outcome) -> dict[s
         "exchange_every": config.exchange_every,
         "seed": config.seed,
         "interrupted": outcome.interrupted,
+        "warnings": collapse_warnings(design, directory, outcome.iterations),
         "unheld": _unheld(design),
         "hostile": [node for node in design.nodes if node in design.attackers],
         "scores": after["scores"],

@@ -98,7 +98,7 @@ SYSTEMS = {"fl", "md", "coordinator", "swap", "judges"}
 @pytest.mark.parametrize(
     ("name", "read"),
     [
-        ("fl-gan", {"fl.fraction", "fl.weighting", "fl.momentum"}),
+        ("fl-gan", {"fl.fraction", "fl.weighting", "fl.momentum", "fl.step_size"}),
         (
             "md-gan",
             {key for key in keys() if key.startswith(("md.", "coordinator."))}

@@ -25,7 +25,7 @@ ROWS: Final = [row.groups() for line in PAGE.splitlines() if (row := ROW.fullmat
 FACING: Final = ("protocol/**/*.py", "node/sending.py", "daemon/desk.py")
 """Modules that what others say reaches."""
 
-OWN: Final = {"MAX_TIMES", "MAX_HERD", "MAX_FACTOR", "HEALTH_MAX"}
+OWN: Final = {"MAX_TIMES", "MAX_HERD", "MAX_FACTOR", "HEALTH_MAX", "COPIES_MAX"}
 """Bounds of what a node does by itself."""
 
 

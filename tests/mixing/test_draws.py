@@ -242,3 +242,37 @@ def test_every_edge_is_drawn_for_a_pair() -> None:
     neighbors, stream = [[1, 2], [0, 2], [0, 1]], rng()
     pairs = {tuple(map(tuple, matching(1.0)(neighbors, stream))) for _ in range(100)}
     assert len(pairs) == 3
+
+
+@pytest.mark.parametrize(("degree", "fanout"), [(1, 1), (2, 1), (3, 2), (4, 2), (3, 5)])
+def test_the_second_network_is_pushed_to_other_neighbors_as_far_as_there_are_any(degree, fanout):
+    rng, count = np.random.default_rng(0), min(degree, fanout)
+    for _ in range(30):
+        first = push_targets(range(degree), fanout, rng)
+        second = push_targets(range(degree), fanout, rng, taken=first)
+        assert len(second) == len({*second}) == count
+        assert len({*first, *second}) == min(degree, 2 * count)
+
+
+@pytest.mark.parametrize(
+    ("graph", "fixed_points", "forced"),
+    [
+        *((nx.complete_graph(n), stays, 0) for n in (2, 3, 10) for stays in (True, False)),
+        *((nx.cycle_graph(n), stays, 0) for n in (7, 8) for stays in (True, False)),
+        (nx.star_graph(4), True, 0),
+        (nx.petersen_graph(), True, 0),
+        (nx.path_graph(4), False, 2),  # it has one permutation
+    ],
+)
+def test_the_second_permutation_avoids_the_receivers_of_the_first(graph, fixed_points, forced):
+    rng, around, sent = np.random.default_rng(0), [list(graph[n]) for n in graph], np.zeros(2)
+    for _ in range(100):
+        first = permutation(fixed_points=fixed_points)(around, rng)
+        second = permutation(fixed_points=fixed_points, taken=first)(around, rng)
+        sources = [heard[0] if heard else node for node, heard in enumerate(second)]
+        assert sorted(sources) == list(graph)
+        assert all({*heard} <= {*around[node]} for node, heard in enumerate(second))
+        twice = [a for a, b in zip(first, second, strict=True) if a and a == b]
+        assert sum(len(around[sender]) > 1 for (sender,) in twice) == forced
+        sent += [sum(map(len, first)), sum(map(len, second))]
+    assert sent[1] == pytest.approx(sent[0], rel=0.25), "both networks travel about as often"

@@ -173,3 +173,15 @@ def test_a_server_that_is_restored_goes_on_as_if_nothing_had_happened() -> None:
 def test_a_velocity_of_another_size_is_refused() -> None:
     with pytest.raises(AssertionError):
         Server(vectors(1)[0], 0.9, 5, torch.zeros(6))
+
+
+@pytest.mark.parametrize("momentum", [0.0, 0.5])
+@pytest.mark.parametrize("deltas", [False, True])
+def test_the_step_size_scales_the_step_of_what_is_trained(momentum, deltas):
+    server = Server(torch.zeros(2), momentum, trained=1, step_size=0.25)
+    x = v = buffer = 0.0
+    for change in (1.0, -3.0, 2.0):
+        server.step(torch.full((2,), change) + (0 if deltas else server.model_P), deltas=deltas)
+        v = momentum * v + change
+        x, buffer = x + 0.25 * v, buffer + change
+        assert server.model_P.tolist() == pytest.approx([x, buffer])

@@ -30,8 +30,8 @@ def check_places(places: Places, workers: list[str], slots: int) -> None:
     ("discriminators", "batches"),
     [(1, 1), (2, 1), (7, 1), (8, 2), (10, 2), (20, 2), (21, 3), (100, 4), (500, 6)],
 )
-def test_log_is_the_whole_part_of_the_natural_logarithm(discriminators: int, batches: int) -> None:
-    assert batch_count("log", discriminators) == batches
+def test_log_may_be_the_natural_logarithm(discriminators: int, batches: int) -> None:
+    assert batch_count("log", discriminators, "natural") == batches
     assert batches == max(1, math.floor(math.log(discriminators)))
 
 
@@ -175,3 +175,8 @@ def test_without_another_of_its_architecture_it_begins_anew() -> None:
     source, idle = found
     assert source is None
     assert idle in ("w1", "w3")
+
+
+def test_log_is_the_whole_part_of_the_binary_logarithm():
+    for count in range(1, 1100):
+        assert batch_count("log", count) == max(1, count.bit_length() - 1)

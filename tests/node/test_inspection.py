@@ -204,3 +204,27 @@ def test_feedback_passes_the_gate(share: float, rule: Any) -> None:
         for said in (gradient, 1000 * gradient)
     )
     assert refused(of_feedback(parties), honest, hostile)
+
+
+@pytest.mark.parametrize("purpose", ["gift", "mix", "swap", "model"])
+def test_a_new_node_takes_networks_that_have_grown_with_their_age(purpose):
+    experiment = experiment_of(iterations=4_000_000)
+    inspect = of_networks(experiment, SEAT)
+    grown = arrival(scaled(own(experiment), 20.0), purpose=purpose)
+    assert inspect(grown, 0) == NORM
+    assert inspect(replace(grown, round=100_000), 0) == ""
+    assert inspect(replace(grown, round=100_000, data=scaled(grown.data, 100.0)), 0) == NORM
+
+
+def test_no_vector_counts_as_older_than_the_run():
+    experiment = experiment_of()
+    grown = replace(arrival(scaled(own(experiment), 20.0)), round=10**9)
+    assert of_networks(experiment, SEAT)(grown, 0) == NORM
+
+
+def test_a_coordinator_that_resumes_while_gradients_vanish_takes_later_ones():
+    parties = Parties(experiment_of(algorithm="md-gan"))
+    inspect, values = of_feedback(parties), Payloads.of(parties).values
+    for round_, (norm, verdict) in enumerate([(5e-5, ""), (0.6, ""), (600, NORM)], 200):
+        data = words(torch.full((values,), norm / math.sqrt(values)))
+        assert inspect(replace(arrival(data, (), "feedback"), round=round_), 0) == verdict

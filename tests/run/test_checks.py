@@ -175,7 +175,7 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
         (
             "md-gan",
             {"robust": RobustConfig(generator="krum:2")},
-            r"at least 7 discriminators that judge the same batch, got `5`",
+            r"at least 7 discriminators that judge the same batch, got `3`",
         ),
         (
             "md-gan",

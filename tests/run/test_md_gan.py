@@ -52,7 +52,7 @@ def test_there_is_one_discriminator_per_worker_unless_somebody_says() -> None:
 
 
 def test_batches_are_counted_on_the_discriminators() -> None:
-    assert parties(nodes=10).batches == 2
+    assert parties(nodes=10).batches == 3
     assert parties(nodes=10, md=SplitConfig(discriminators=3)).batches == 1
     assert parties(md=SplitConfig(batches=4)).batches == 4
 

@@ -100,6 +100,7 @@ class ModelWork(NodeWork):
                 experiment.config.fl.momentum,
                 self._networks[net].parameters,
                 velocity.get(f"{net}.velocity"),
+                experiment.config.fl.step_size,
             )
             for net in NETS
         }

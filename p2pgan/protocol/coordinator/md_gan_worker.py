@@ -14,6 +14,8 @@ ways: it waits in the inbox, one of each sender at most, until it is expected, o
 from collections import deque
 from typing import Final
 
+from msgspec import UNSET, UnsetType
+
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.roster import Roster
@@ -33,7 +35,8 @@ from p2pgan.protocol.messages import (
     Rumors,
 )
 from p2pgan.protocol.phases import SPLIT_WORKER, Cause, Phase
-from p2pgan.protocol.vectors.exchanges import Parcel
+from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
+from p2pgan.protocol.vectors.receipts import REPEATED
 
 MAX_ORDERS: Final = 64
 """Orders that wait; a coordinator has a handful under way to one worker."""
@@ -49,8 +52,8 @@ class SplitWorker(WorkerMachine):
     TRANSITIONS = SPLIT_WORKER
 
     __slots__ = ("_batches", "_expected", "_held", "_is_strange", "_is_void",
-                 "_judging", "_losses", "_orders", "_owed", "_playing", "_read", "_roster",
-                 "_sending", "_system", "_taking", "_there", "_train_s")  # fmt: skip
+                 "_judging", "_losses", "_orders", "_owed", "_playing", "_read", "_refusers",
+                 "_roster", "_sending", "_system", "_taking", "_there", "_train_s")  # fmt: skip
 
     def __init__(self, settings: WorkerSettings) -> None:
         assert isinstance(settings.system, Split)
@@ -79,6 +82,8 @@ class SplitWorker(WorkerMachine):
         """
         self._taking: tuple[int, Arrival | None] | None = None
         """The discriminator that is made, or taken from an arrival."""
+        self._refusers: list[str] = []
+        """Workers that have refused a discriminator of ours, until the coordinator is told."""
         self._playing = 0
         self._losses: list[tuple[float, float]] = []
         """Of the discriminator and of what it judged, since the round began."""
@@ -114,6 +119,11 @@ class SplitWorker(WorkerMachine):
             self._exchanges.refuse(link, arrival, "busy")
         else:
             self._batches = arrival
+
+    def _returned(self, out: Outgoing, reason: str) -> None:
+        super()._returned(out, reason)
+        if out.purpose == "move" and reason != REPEATED and self._system.replaces_refused:
+            self._refusers.append(out.peer)
 
     # -- the coordinator's word --------------------------------------------------------------------
 
@@ -159,9 +169,11 @@ class SplitWorker(WorkerMachine):
         """Whether we could say who that is: workers that knew us before may call at once."""
         return node in self._neighborhood.links or bool(self._there) or not self._is_strange
 
-    def _report(self) -> None:
+    def _report(self, refused_by: str | UnsetType = UNSET) -> None:
         if self._coordinator.is_ready and not self._is_strange:
-            message = Holding(clock=self._core.tick(), slot=self._held, order=self._read)
+            message = Holding(
+                clock=self._core.tick(), slot=self._held, order=self._read, refused_by=refused_by
+            )
             self._core.emit(do.Send(peer=self._coordinator.peer, message=message))
 
     def _met(self, *, is_new: bool) -> None:
@@ -180,12 +192,15 @@ class SplitWorker(WorkerMachine):
 
     def _void(self) -> None:
         self._orders.clear()
+        self._refusers.clear()
         self._expected = self._batches = self._owed = None
         self._is_void = True
 
     # -- one thing at a time -----------------------------------------------------------------------
 
     def _next(self) -> None:
+        while self._refusers and self.phase is Phase.WAITING:  # amid an order a report misleads
+            self._report(self._refusers.pop())
         while self._orders and self.phase is Phase.WAITING:
             self._carry_out(self._orders.popleft())
         if self.phase is Phase.WAITING and self._owed is not None:

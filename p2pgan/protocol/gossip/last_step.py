@@ -56,7 +56,7 @@ class LastStep:
     ) -> None:
         assert settings.last_step is not None
         self._core, self._neighborhood, self._exchanges = core, neighborhood, exchanges
-        self._draw = settings.draw
+        self._draw = settings.targets
         self.settings = settings.last_step
         self.members = frozenset(self.settings.around)
         """All nodes of the run."""
@@ -191,8 +191,10 @@ class LastStep:
         self.round += 1
         ready = self._neighborhood.ready()
         if self.settings.voter is None:
+            peers: Sequence[str] = ()
             for nets in self.settings.groups:
-                for peer in self._draw(ready) if ready else ():
+                peers = self._draw(ready, peers) if ready else ()
+                for peer in peers:
                     candidate = Parcel(purpose="average")
                     self._exchanges.send(peer, nets, round=round, parcel=candidate)
         elif self.settings.stage(self.round) == "judging":

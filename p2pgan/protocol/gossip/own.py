@@ -27,9 +27,11 @@ class OwnPush(Push):
         self._seen: object = None
         """The members' view that went into it last."""
 
-    def targets(self, ready: Sequence[str], round: int, nets: Nets) -> Sequence[str]:
+    def targets(
+        self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
+    ) -> Sequence[str]:
         if self._own.draw is None:
-            return self.drawn(ready)
+            return self.drawn(ready, taken)
         return self._own.draw(round, nets, ready, self._overlay_with(ready))
 
     def take(self, round: int) -> Mix | None:

@@ -41,9 +41,9 @@ class Trade(ABC):
         self.core, self.settings = core, settings
         self.neighborhood, self.exchanges = neighborhood, exchanges
 
-    def drawn(self, ready: Sequence[str]) -> Sequence[str]:
+    def drawn(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
         """Whom to send to; `ready` are those who may be drawn, one at least."""
-        peers = self.settings.draw(ready)
+        peers = self.settings.targets(ready, taken)
         assert {*peers} <= {*ready}, f"the draw chose {peers}, some of whom are not ready"
         return peers
 
@@ -156,16 +156,19 @@ class Push(Trade):
 
     def send(self, ready: Sequence[str], round: int) -> None:
         rule = self.settings.weighting
+        peers: Sequence[str] = ()
         for nets in self.settings.groups:
-            peers = self.targets(ready, round, nets)
+            peers = self.targets(ready, round, nets, taken=peers)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
             for peer in peers:
                 self.exchanges.send(peer, nets, round=round, parcel=Parcel(weight=weight))
 
-    def targets(self, ready: Sequence[str], round: int, nets: Nets) -> Sequence[str]:
-        """The peers that a group of networks goes to in a round."""
+    def targets(
+        self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
+    ) -> Sequence[str]:
+        """The peers that a group of networks goes to in a round; `taken` get the other group."""
         del round, nets
-        return self.drawn(ready)
+        return self.drawn(ready, taken)
 
     def take(self, round: int) -> Mix | None:
         return weighted(self.settings, self.exchanges.take("mix"), round)

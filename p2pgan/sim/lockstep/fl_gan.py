@@ -53,9 +53,14 @@ class Federation:
         self._networks = experiment.model.networks
         self._rules = {net: rule_for(experiment.config.robust, net) for net in NETS}
         self._servers = {
-            net: Server(matrix_OP[0].clone(), settings.momentum, self._networks[net].parameters)
+            net: Server(
+                matrix_OP[0].clone(),
+                settings.momentum,
+                self._networks[net].parameters,
+                step_size=settings.step_size,
+            )
             for net, matrix_OP in exchanged.items()
-            if settings.momentum or self._rules[net]
+            if settings.momentum or settings.step_size != 1 or self._rules[net]
         }
 
     def select(self) -> Weights:

@@ -66,6 +66,8 @@ class Lockstep(Simulation):
         )
         self._draw = experiment.algorithm.draw(experiment.config.exchange, lockstep=True)
         self._rng = stream(experiment.config.seed, EVERYONE, "draws")
+        self._drawn: Arrivals = ()
+        """The latest draw."""
         self._weights = _travelling_weights(experiment)
         self._iterations_N = np.zeros(len(experiment.nodes), dtype=np.int64)
         is_random = experiment.config.swap.draw == "random"
@@ -422,10 +424,14 @@ class Lockstep(Simulation):
     def _arrivals(self, nets: tuple[Net, ...] = NETS) -> Arrivals:
         """Who hears from whom next; in the last step everybody sends."""
         drawn: Arrivals
-        if self.experiment.algorithm.has_own_draw and not self.last_rounds:
+        algorithm, draw = self.experiment.algorithm, self._draw
+        if algorithm.has_own_draw and not self.last_rounds:
             drawn = self.experiment.own_exchange.arrivals(self.round, nets)
         else:
-            drawn = self._draw(self.experiment.overlay.neighbor_indices(), self._rng)
+            if self.experiment.sends_apart and nets == algorithm.groups[1]:
+                exchange = self.experiment.config.exchange
+                draw = algorithm.draw(exchange, lockstep=True, taken=self._drawn)
+            drawn = self._drawn = draw(self.experiment.overlay.neighbor_indices(), self._rng)
         if not self._silent or self.last_rounds:
             return drawn
         return [[source for source in sources if source not in self._silent] for sources in drawn]

@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.stored import as_replayed
 from p2pgan.config.toml import RUN_TABLE, config_from, read_settings
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.record.parts import Lines
@@ -48,7 +49,7 @@ def first_play(path: Path) -> tuple[RunConfig, str]:
             got="one that was interrupted, which no seed repeats",
             at=str(directory.summary),
         )
-    config = config_from(read_settings(directory.run_toml), at=str(directory.run_toml))
+    config = config_from(as_replayed(read_settings(directory.run_toml)), at=str(directory.run_toml))
     engine = config.engine
     if engine.threads is None:  # bits depend on it
         engine = msgspec.structs.replace(engine, threads=about.get("threads"))
@@ -88,7 +89,7 @@ def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
 def _without_machine(record: dict[str, Any]) -> dict[str, Any]:
     """The first record without what tells of machine and version alone. Keys that a version does
     not know yet have their defaults."""
-    config = msgspec.to_builtins(config_from(record["config"], at="run_started"))
+    config = msgspec.to_builtins(config_from(as_replayed(record["config"]), at="run_started"))
     config.pop("engine")
     kept = {key: value for key, value in record.items() if key not in OWN_TO_A_VERSION}
     return {**kept, "config": config}

@@ -14,6 +14,7 @@ from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
+from p2pgan.gan.checkpoint import load
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.rules import distances_from_mean
 from p2pgan.node.results import sum_up
@@ -48,7 +49,7 @@ from p2pgan.sim.virtual.standin import StandIn, StandInCohort, stand_in
 from p2pgan.sim.virtual.worker import Together, one_by_one, together
 from p2pgan.sim.virtual.world import Cast, Moment, Physics, Surfaces, Watch, World
 from p2pgan.text.escaping import shell_word
-from p2pgan.types import NETS, Net
+from p2pgan.types import COORDINATOR, NETS, Net
 
 RECORDS_AT_ONCE: Final = 1000
 """Records that may wait in memory."""
@@ -331,8 +332,7 @@ class Stage:
                 on_progress(self.progress())
         if self.checkers is not None:
             self.checkers.finish()
-        if not self.design.algorithm.has_coordinator:
-            self._write_consensus(self._standing())
+        self._look_at_end()
         self.busy_s = time.monotonic() - begun_s - self._looked_s
         return is_interrupted
 
@@ -398,34 +398,67 @@ class Stage:
         standing = self._standing()
         fids = []
         for node in spread_out(list(standing), self.design.config.virtual.score_nodes):
-            machine = self.world.members[node].machine
-            totals = machine.totals() if machine is not None else ()
-            everybody = self.design.everybody((len(one.nodes), one.data) for one in totals)
-            real = None if everybody is None else everybody.real
-            scores = self.design.score(standing[node]["G"], node, real)
-            fids.append(scores.fid)
-            told = self.world.members[node].statistics()
-            body = schema.Scores(
-                round=told.round,
-                iterations=told.iterations,
-                fid=scores.fid,
-                ms=scores.ms,
-                samples=scores.samples,
-                fid_all=scores.fid_all,
-                nodes_all=None if everybody is None else everybody.nodes,
-                images_all=None if real is None else real.samples,
-                epsilon=self.design.epsilon(told.iterations, node),
-            )
-            self._write(body, node, told.clock)
-            known = recognition_of(self.design, standing[node], node, told.iterations)
-            if known is not None:
-                self._write(known, node, told.clock)
+            fids.append(self._score(node, standing[node]["G"]))
+            self._recognise(node, standing[node])
         self._fid = sum(fids) / len(fids) if fids else None
         self._save_samples(standing)
         self._write_consensus(standing)
         if self.records is not None:
             self.records.flush()  # who watches the run sees it move
         self._looked_s += time.monotonic() - begun_s
+
+    def _look_at_end(self) -> None:
+        """Scores of what nodes have saved that stopped before their last iteration, which score
+        nothing themselves, and the consensus of all."""
+        begun_s, design = time.monotonic(), self.design
+        has_hub = design.algorithm.has_coordinator
+        standing = {} if has_hub else self._standing()
+        is_told = self.records is not None and design.config.revision > 1
+        for node in filter(self._is_cut_short, self.survivors) if is_told else ():
+            saved = load(self.directory.checkpoint(node), design.model)
+            self._score(node, saved.generator)
+            self._save_samples({node: {"G": saved.generator}})
+            if not has_hub:
+                standing[node] = dict(saved.vectors)
+                self._recognise(node, saved.vectors)
+        self._write_consensus({node: standing[node] for node in design.nodes if node in standing})
+        self._looked_s += time.monotonic() - begun_s
+
+    def _is_cut_short(self, node: str) -> bool:
+        """Whether a node has stopped early, and has saved a generator that counts."""
+        design, ended = self.design, self.world.members[node].ended
+        has_hub = design.algorithm.has_coordinator
+        counts = node == COORDINATOR if has_hub else node not in design.attackers
+        is_early = ended is not None and ended.reason != "finished"
+        return counts and is_early and self.directory.checkpoint(node).is_file()
+
+    def _score(self, node: str, generator_P: Tensor) -> float:
+        """Records the scores of a node's generator; its FID."""
+        machine = self.world.members[node].machine
+        totals = machine.totals() if machine is not None else ()
+        everybody = self.design.everybody((len(one.nodes), one.data) for one in totals)
+        real = None if everybody is None else everybody.real
+        scores = self.design.score(generator_P, node, real)
+        told = self.world.members[node].statistics()
+        body = schema.Scores(
+            round=told.round,
+            iterations=told.iterations,
+            fid=scores.fid,
+            ms=scores.ms,
+            samples=scores.samples,
+            fid_all=scores.fid_all,
+            nodes_all=None if everybody is None else everybody.nodes,
+            images_all=None if real is None else real.samples,
+            epsilon=self.design.epsilon(told.iterations, None if node == COORDINATOR else node),
+        )
+        self._write(body, node, told.clock)
+        return scores.fid
+
+    def _recognise(self, node: str, vectors: Mapping[Net, Tensor]) -> None:
+        told = self.world.members[node].statistics()
+        known = recognition_of(self.design, vectors, node, told.iterations)
+        if known is not None:
+            self._write(known, node, told.clock)
 
     def _save_samples(self, standing: Mapping[str, Mapping[Net, Tensor]]) -> None:
         for node, vectors in standing.items():

@@ -1,0 +1,61 @@
+"""Generators that are of no use at the end of a run: they make one image only, or none."""
+
+import math
+from typing import Final
+
+from torch import Tensor
+
+from p2pgan.gan.checkpoint import load
+from p2pgan.inspect.text import names_text
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.design import Design
+from p2pgan.run.experiment import Experiment
+from p2pgan.seeds import EVERYONE
+from p2pgan.types import COORDINATOR
+
+IMAGES: Final = 32
+"""That are looked at of each generator."""
+
+COLLAPSED: Final = 0.1
+"""Share of the real images' `variety` below which a generator has collapsed. On digits, collapsed
+ones have 0.04 or less, and one that has learned a single class has 0.5."""
+
+SHORT_ITERATIONS: Final = 500
+"""Many networks begin with little variety. In a shorter run they must have lost half of it too."""
+
+
+def variety(images_KCHW: Tensor) -> float:
+    """How much images differ: the root of the mean variance of a pixel."""
+    return float(images_KCHW.var(0, correction=0).mean().sqrt())
+
+
+def collapse_warnings(design: Design, directory: RunDirectory, iterations: int) -> list[str]:
+    """A line for saved generators that have diverged, and one for those that have collapsed.
+
+    Pixels decide, so that it needs neither classes nor a scorer.
+    """
+    if not isinstance(design, Experiment):
+        return []
+    has_hub = design.algorithm.has_coordinator and directory.checkpoint(COORDINATOR).is_file()
+    found = {
+        node: variety(design.part_of_all(load(path, design.model).generator, node, IMAGES))
+        for node in ((COORDINATOR,) if has_hub else design.generators)
+        if node not in design.attackers and (path := directory.checkpoint(node)).is_file()
+    }
+    least = COLLAPSED * variety(design.real_images(IMAGES))
+    if iterations < SHORT_ITERATIONS:
+        untrained_KCHW = design.part_of_all(design.first_vectors["G"], EVERYONE, IMAGES)
+        least = min(least, variety(untrained_KCHW) / 2)
+    lines = []
+    if diverged := [node for node, value in found.items() if not math.isfinite(value)]:
+        lines.append(f"diverged, with scores that are not finite: {names_text(diverged)}")
+    if collapsed := [node for node, value in found.items() if value < least]:
+        lines.append(f"collapsed, making nearly one image only: {names_text(collapsed)}")
+    return [*lines, _remedy(design)] if lines else []
+
+
+def _remedy(design: Design) -> str:
+    fl = design.config.fl
+    if design.algorithm.is_federated and fl.step_size + fl.momentum > 1:
+        return f"the coordinator steps beyond the mean: try `fl.step_size={1 - fl.momentum:g}`"
+    return "a lower `train.learning_rate_g` and `train.learning_rate_d` may help"
