@@ -68,6 +68,8 @@ def print_results(
             print_line(console, line)
     else:
         print_line(console, "not scored: the run ended before the first scores were due")
+    for line in summary.get("warnings", ()):
+        print_line(console, f"warning: {line}")
     if summary["quality"]:
         _print_quality(console, summary["quality"], summary["scorer"])
     for line in _privacy_lines(summary):

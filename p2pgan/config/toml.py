@@ -12,6 +12,7 @@ import tomli_w
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
+from p2pgan.config.stored import as_continued
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.text.decoding import decode, syntax_hint
 from p2pgan.text.numbers import GROUPED
@@ -69,7 +70,7 @@ def config_from(tables: Mapping[str, Any], *, at: str) -> RunConfig:
 
 LOCAL_KEYS: Final = (
     *("daemon", "data", "device", "engine", "gate", "keys", "log", "membership", "overlay"),
-    *("privacy", "samples", "score", "site", "virtual"),
+    *("privacy", "revision", "samples", "score", "site", "virtual"),
 )
 """What two nodes of one run may have different: how they wait and watch each other, what they take,
 where they compute, how they score, what images they save, where their images, their keys and their
@@ -78,7 +79,7 @@ copy of the overlay lie, how private their data are, and what virtual time makes
 CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "robust.discriminator")
 """The keys that take a user's code."""
 
-ADDED: Final = ("classes", "exchange.weighting")
+ADDED: Final = ("classes", "exchange.weighting", "fl.step_size")
 """Common keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""
 
@@ -89,13 +90,30 @@ def common_settings(config: RunConfig) -> dict[str, Any]:
     own networks as such alone: handshakes and checkpoints tell how they differ."""
     tables: dict[str, Any] = msgspec.to_builtins(config)
     tables["dataset"] = config.dataset.partition(":")[0]
+    del tables["md"]["logarithm"]  # a worker gets two batches, however many are generated
     for key, name in own_code(config).items():
         tables = merge(tables, nested(key, OWN if key == "model" else identity(name)))
-    for key in ADDED:
+    _drop_unset(tables, config, ADDED)
+    return {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
+
+
+def told_settings(config: RunConfig) -> str:
+    """What newcomers are told, as TOML. One of 0.1.0 refuses keys that it does not know, so later
+    ones are there only where they count."""
+    tables = to_tables(without_places(config))
+    _drop_unset(tables, config, ADDED)
+    for key in ("revision", "site"):
+        del tables[key]
+    if config.algorithm != "md-gan":
+        del tables["md"]["logarithm"]
+    return tomli_w.dumps(tables)
+
+
+def _drop_unset(tables: dict[str, Any], config: RunConfig, keys: tuple[str, ...]) -> None:
+    for key in keys:
         if value_of(config, key) == value_of(RunConfig(), key):
             *table, name = key.split(".")
-            del (tables[table[0]] if table else tables)[name]
-    return {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
+            (tables[table[0]] if table else tables).pop(name, None)
 
 
 def own_code(config: RunConfig) -> dict[str, str]:
@@ -239,8 +257,7 @@ def read_settings(path: Path) -> dict[str, Any]:
         ConfigError: if the file cannot be read or is not TOML.
     """
     tables = read_tables(path)
-    tables.pop(RUN_TABLE, None)
-    return tables
+    return tables if tables.pop(RUN_TABLE, None) is None else as_continued(tables)
 
 
 def to_toml(config: RunConfig, **extra: Any) -> str:

@@ -234,6 +234,8 @@ def resumed_config(
     was, wanted = config_from(tables, at=at), config_from(merge(tables, given), at="options")
     before, after = common_settings(was), common_settings(wanted)
     unlike = [key for key in before if before[key] != after.get(key)]
+    if was.md.logarithm != wanted.md.logarithm:
+        unlike.append("md.logarithm")
     # Other test images would have been trained on. Nodes that share a directory may differ in it.
     if was.site != wanted.site and (has_its_overlay or len(directory.event_files()) == 1):
         unlike.append("site")

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.stored import as_continued
 from p2pgan.config.toml import LOCAL_KEYS, read_settings, tables_of
 from p2pgan.daemon.doctor import reach
 from p2pgan.daemon.network.conversation import conversation, numeric
@@ -130,7 +131,7 @@ def any_name() -> str:
 
 def settings_of(charter: Charter) -> dict[str, Any]:
     """The settings that all nodes of the run share, as tables."""
-    tables = tables_of(charter.config, "the run's settings")
+    tables = as_continued(tables_of(charter.config, "the run's settings"))
     common = {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
     score = tables.get("score")
     if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:

@@ -20,8 +20,7 @@ import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
-    to_toml,
-    without_places,
+    told_settings,
 )
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.loop import NodeLoop
@@ -313,7 +312,7 @@ def _close(trainer: Trainer, transport: Transport, ended: Ended | None) -> None:
 
 def _company(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> Company:
     """Whom the node knows of when it starts."""
-    shared = to_toml(without_places(experiment.config))
+    shared = told_settings(experiment.config)
     address = plan.advertised or _new_address(plan, overlay)
     new = plan.newcomer
     anchors = neighbors_of(experiment, overlay, plan.node)

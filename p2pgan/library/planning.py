@@ -62,7 +62,7 @@ def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]
     config = _with_agreed_classes(config, wish)
     experiment = prepare(config, data_dir(), say, is_coordinator=is_hub)
     roles.check_algorithm(experiment)
-    if wish.id in experiment.shards:
+    if wish.id is not None and wish.id in experiment.shards:
         tell_of_shard(experiment.dataset, experiment.shards[wish.id], say)
     overlay = roles.whole_overlay(experiment)
     if wish.role is Role.coordinator and not experiment.algorithm.has_coordinator:

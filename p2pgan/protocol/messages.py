@@ -511,6 +511,8 @@ class Holding(_Message, frozen=True, kw_only=True, tag="holding"):
     slot: Count | None
     order: Count
     """Of the last order that was read; 0 if there was none."""
+    refused_by: Name | UnsetType = UNSET
+    """The worker that has just refused a discriminator from this one."""
 
 
 class Done(_Message, frozen=True, kw_only=True, tag="done"):

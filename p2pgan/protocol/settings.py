@@ -352,6 +352,9 @@ class Settings(NodeSettings):
     """Size of each network as it is exchanged."""
     draw: Callable[[Sequence[str]], Sequence[str]]
     """Whom to send to, among the peers that are ready (sorted, never empty)."""
+    draw_apart: Callable[[Sequence[str], Sequence[str]], Sequence[str]] | None = None
+    """As `draw`, told also which peers get the other group in this round; `None`: groups are drawn
+    for independently."""
     exchange: Literal["push", "mass", "pair", "swap", "images"] = "push"
     """How networks are exchanged during the training: what is sent may get lost; it carries a mass
     that may not; two peers move towards each other; or some change places. Or images are sent in
@@ -382,6 +385,10 @@ class Settings(NodeSettings):
         )
         if not is_whole and len(self.groups) != 1:
             raise _wrong("one group of networks, for one weight or pair", f"{self.groups}")
+
+    def targets(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
+        """Whom to send a group to; `taken` get the other group in this round."""
+        return self.draw(ready) if self.draw_apart is None else self.draw_apart(ready, taken)
 
     def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:
         """Networks that a vector may carry for that purpose; empty: there are no such vectors."""

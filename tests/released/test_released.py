@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 
 from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, read_settings
+from p2pgan.config.toml import config_from, flat, read_settings, tables_of, told_settings
 from p2pgan.daemon.directory import run_name
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.gan.models import model
@@ -107,3 +107,9 @@ def test_a_stored_daemon_goes_on(stored: Path) -> None:
     stops = [record.body for record in log if isinstance(record.body, NodeStopped)]
     assert len(stops) == 4  # of both starts
     assert max(stop.iterations for stop in stops) == Run.open(run).config.iterations
+
+
+def test_a_released_newcomer_knows_every_key_that_it_takes_over(released):
+    told = flat(tables_of(told_settings(RunConfig()), "charter"))
+    passed_over = ("daemon.", "engine.", "samples.", "score.")
+    assert {key for key in told if not key.startswith(passed_over)} <= {*released["keys"]}

@@ -381,7 +381,7 @@ def error_line(path: Path) -> str:
 def _note(child: Child, record: Record) -> None:
     match record.body:
         case NodeStarted():
-            child.is_up, child.gone_s = True, None
+            child.is_up, child.gone_s, child.scores = True, None, None
         case NodeStopped():
             child.gone_s = time.monotonic()
         case RoundFinished():

@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from p2pgan.inspect.exchanges import Edge, Tally
+from p2pgan.inspect.latest_scores import LatestScores
 from p2pgan.inspect.text import Clock
 from p2pgan.overlay.files import from_node_link, read, to_node_link
 from p2pgan.overlay.graph import Overlay
@@ -129,6 +130,7 @@ class _Story:
         self.run = ""
         self.tally = Tally()
         self._clock = Clock()
+        self._latest = LatestScores()
         self._there: dict[str, list[Spell]] = {}
         self._rounds: dict[str, dict[str, int]] = {}
         self._scores: defaultdict[str, list[tuple[float, dict[str, float | None]]]]
@@ -141,6 +143,7 @@ class _Story:
     def add(self, record: Record) -> None:
         self.run = self.run or record.run
         self.tally.add(record)
+        self._latest.add(record)
         self._clock.see(record)
         now_s = self._clock.since_s(record)
         node, body = record.node, record.body
@@ -178,8 +181,8 @@ class _Story:
             told: dict[str, Any] = msgspec.structs.asdict(row)
             del told["node"]
             told |= self._rounds.get(row.node, {})
-            if scores := self._scores.get(row.node):
-                told |= scores[-1][1]
+            if scores := self._latest.current.get(row.node):
+                told |= {"fid": scores.fid, "ms": scores.ms}
             totals[row.node] = _known(told)
         return totals
 

@@ -57,6 +57,8 @@ class Split:
     """At the beginning of the run; 0: one of each kind."""
     grows: bool = False
     """Whether every worker that comes later has a discriminator more."""
+    replaces_refused: bool = True
+    """Whether refused discriminators are reported, and new ones stand in for copies that fail."""
     is_asynchronous: bool = False
     """Whether the generator learns from each feedback as it comes. An iteration is then as many
     feedbacks as there are slots, so that equal iterations see equal amounts of data."""
