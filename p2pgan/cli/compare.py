@@ -85,8 +85,11 @@ def compare(
     if draw_only:
         _check_nothing_said(sources, axes)
     else:
+        from p2pgan.library.fresh import fresh_base
+
         base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes)
+        base = fresh_base(base, grid, sources, directory)
         if left_out := without_a_run(grid):
             typer.echo(left_out, err=True)
         interrupted = _train(base, grid, directory)

@@ -88,6 +88,9 @@ def simulate(
         return
     config = _trained(sources.config(*recipe_layers(recipe)), clock, train)
     sources.tell_unread(config)
+    from p2pgan.library.fresh import fresh
+
+    config = fresh(config, sources, "own pace" if clock == "virtual" else "lockstep")
     if clock == "virtual":
         from p2pgan.cli.virtual import run_virtual
 

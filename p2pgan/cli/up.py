@@ -101,9 +101,11 @@ def _what(
         RecordError: if there is no such run.
     """
     if resume is None:
+        from p2pgan.library.fresh import fresh
+
         config = sources.config()
         sources.tell_unread(config)
-        return config, None
+        return fresh(config, sources, "own pace"), None
     from p2pgan.daemon.up.supervisor import config_of
     from p2pgan.record.rundir import RunDirectory
 

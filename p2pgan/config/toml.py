@@ -70,7 +70,7 @@ def config_from(tables: Mapping[str, Any], *, at: str) -> RunConfig:
 
 LOCAL_KEYS: Final = (
     *("daemon", "data", "device", "engine", "gate", "keys", "log", "membership", "overlay"),
-    *("privacy", "revision", "samples", "score", "site", "virtual"),
+    *("defaults", "privacy", "revision", "samples", "score", "site", "virtual"),
 )
 """What two nodes of one run may have different: how they wait and watch each other, what they take,
 where they compute, how they score, what images they save, where their images, their keys and their
@@ -102,7 +102,7 @@ def told_settings(config: RunConfig) -> str:
     ones are there only where they count."""
     tables = to_tables(without_places(config))
     _drop_unset(tables, config, ADDED)
-    for key in ("revision", "site"):
+    for key in ("defaults", "revision", "site"):
         del tables[key]
     if config.algorithm != "md-gan":
         del tables["md"]["logarithm"]

@@ -209,7 +209,7 @@ def _published(name: str, data_dir: Path) -> Dataset:
 def _folder(
     path: str, data_dir: Path, shape: tuple[int, int, int], seed: int, reading: Reading
 ) -> Dataset:
-    place = _place(path, data_dir)
+    place = folder_at(path, data_dir)
     if not place.exists() and not archive_of(place):
         raise MissingDataError(expected="a folder of images", got="no such folder", at=str(place))
     found = read_folder(place, shape, stream(seed, EVERYONE, "test-images"), reading)
@@ -230,7 +230,7 @@ def _folder(
     )
 
 
-def _place(path: str, data_dir: Path) -> Path:
+def folder_at(path: str, data_dir: Path) -> Path:
     """The folder in the working directory, or else in that of the data sets."""
     here = Path(path).expanduser()
     return here if here.exists() or archive_of(here) else data_dir / here

@@ -7,6 +7,7 @@ Greys of more than 8 bits come with the value that stands for white in their fil
 import hashlib
 import io
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final
@@ -104,6 +105,25 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
         at=str(path),
         hint=hint or "remove it, or put a whole one in its place",
     )
+
+
+def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, int] | None:
+    """`(C, H, W)` of a file's first image; gray that is stored as color has one channel. `None`: it
+    cannot be read. Arguments as of `read_image`."""
+    with (
+        suppress(dicom.UnreadableError, dicom.PassedOverError, *_UNREADABLE),
+        path.open("rb") if content is None else io.BytesIO(content) as file,
+    ):
+        head = file.read(HEAD_BYTES)
+        file.seek(0)
+        if dicom.is_dicom(head):
+            values = next(iter(dicom.frames(file))).values
+            return 3 if values.ndim == 3 else 1, values.shape[0], values.shape[1]
+        with Image.open(file) as opened:
+            width, height = opened.size
+            is_gray = np.ptp(_page(opened, (3, 32, 32)).pixels, axis=0).max() <= 2
+        return 1 if is_gray else 3, height, width
+    return None
 
 
 def _pages(file: IO[bytes], shape: tuple[int, int, int]) -> tuple[Page, ...]:

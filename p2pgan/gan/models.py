@@ -5,7 +5,7 @@ Parameter counts that we can reproduce are tested; where a description leaves so
 """
 
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
@@ -354,6 +354,7 @@ def _residual(name: str, channels: int, side: int, widths: tuple[int, ...]) -> M
 
 RESIDUAL: Final = {
     "res-28-gray": (1, 28, (64, 32)),
+    "res-32-gray": (1, 32, (128, 64, 32)),
     "res-32": (3, 32, (128, 64, 32)),
     "res-64-gray": (1, 64, (192, 128, 64, 32)),
     "res-64": (3, 64, (192, 128, 64, 32)),
@@ -386,6 +387,15 @@ USUAL_MODEL = {
     "own": "cnn-celeba",
 }
 """The model of a data set when none is named."""
+
+
+def fitting_model(shapes: Collection[tuple[int, ...]]) -> str:
+    """The smallest model that loses neither colors nor pixels of images `(C, H, W)`; else the
+    largest that keeps their colors."""
+    is_color = any(channels >= 3 for channels, _, _ in shapes)
+    side = min(128, max((min(height, width) for _, height, width in shapes), default=128))
+    sizes = {"mlp-digits": (1, 8), **{name: size[:2] for name, size in RESIDUAL.items()}}
+    return next(name for name, (c, s) in sizes.items() if (c == 3) == is_color and s >= side)
 
 
 def model(name: str) -> Model:

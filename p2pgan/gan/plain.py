@@ -30,7 +30,9 @@ class Conditional(nn.Module):
         super().__init__()
         self.layers, self.classes = layers, classes
 
-    def forward(self, latents: Tensor, labels: Tensor) -> Tensor:
+    def forward(self, latents: Tensor, labels: Tensor | None = None) -> Tensor:
+        if labels is None:  # all classes in turn
+            labels = torch.arange(latents.shape[0], device=latents.device) % self.classes
         wanted = torch.eye(self.classes, device=latents.device)[labels]
         images: Tensor = self.layers(torch.cat([latents, wanted], dim=1))
         return images

@@ -17,6 +17,7 @@ from p2pgan.config.values import check
 from p2pgan.data.memory import Held
 from p2pgan.errors import ConfigError, P2PGanError, unknown_name
 from p2pgan.library.arguments import plain, read_arguments, with_settings
+from p2pgan.library.fresh import fresh_base
 from p2pgan.library.grid_progress import grid_progress
 from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from
 from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
@@ -132,6 +133,7 @@ def compare(
     named = recipe_named(None if recipe is None else str(recipe))
     base, usual = base_of(given.sources, named, directory)
     grid = grid_from(base, given.sources.given(), usual, axes)
+    base = fresh_base(base, grid, given.sources, directory)
     warn(without_a_run(grid))
     for name in grid.vary.get("model", [base.model]) if given.images else ():
         given.warn_of_fitting(with_model(replace(base, model=name)))

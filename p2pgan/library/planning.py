@@ -1,13 +1,14 @@
 """From settings and a wish to the plan of one daemon, with its images and its run directory."""
 
-from collections.abc import Mapping, Sequence
+import dataclasses
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code
+from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
 from p2pgan.daemon import directory as directories
 from p2pgan.daemon import joining, process
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
@@ -17,12 +18,15 @@ from p2pgan.daemon.process import NodePlan
 from p2pgan.data.memory import is_held
 from p2pgan.data.private_store import remember, remembered
 from p2pgan.errors import ConfigError, DataError, unknown_name
+from p2pgan.gan.models import model
+from p2pgan.library.fresh import open_settings
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.library.wish import Role, Wish
 from p2pgan.node import roles
 from p2pgan.overlay.parts import composed
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, tell_of_shard
 from p2pgan.run.prepare import prepare, with_model, with_worker
@@ -59,7 +63,9 @@ def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]
         wish = wish._replace(run=wish.run or directories.name_of(there), out=there.path)
     data = config.data
     is_hub = COORDINATOR in (wish.id, wish.role)
-    config = _with_agreed_classes(config, wish)
+    plain = with_model(config)
+    best = open_settings(config, sources, "one node") if there is None else {}
+    config = _with_agreed_classes(with_settings(config, best), wish)
     experiment = prepare(config, data_dir(), say, is_coordinator=is_hub)
     roles.check_algorithm(experiment)
     if wish.id is not None and wish.id in experiment.shards:
@@ -76,7 +82,7 @@ def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]
     node = _node_id(wish.id, wish.role, overlay.nodes)
     _tell_left_out(experiment, node, say)
     process.check_addresses(experiment, overlay, node, wish.address)
-    name = wish.run or directories.run_name(experiment)
+    name = wish.run or _usual_name(experiment, plain, best)
     path = wish.out or Path("runs") / name
     directory = directories.share_directory(experiment, path, name, node, resume=wish.resume)
     if data is not None:
@@ -95,6 +101,15 @@ def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]
         resume=wish.resume,
     )
     return plan, experiment
+
+
+def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str]) -> str:
+    """Made of what the user has said, so that nodes with other defaults are of one run."""
+    values = {key: value_of(plain, key) for key in best}
+    if "model" in best:
+        values["batch_size"] = plain.batch_size or model(plain.model or "").batch_size
+    config = with_settings(experiment.config, values)
+    return directories.run_name(dataclasses.replace(experiment, config=config))
 
 
 def _run_there(sources: Sources, wish: Wish) -> RunDirectory | None:

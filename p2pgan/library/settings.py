@@ -600,6 +600,10 @@ class Settings(TypedDict, total=False):
     """Folder of `p2pgan keys new`, by which daemons encrypt what they say and know each other;
     `none`: they do neither. `auto`: the folder `keys` of the run, where `up` makes a pair for every
     node; none, if there is no such folder."""
+    defaults: Literal["best", "plain"]
+    """`best`: a new run takes the best known model, loss, rates, moments and running mean where
+    they are left out, and classes where it can (`docs/results/defaults.md`). `plain`: the values
+    of this page, which are those of version 0.1.0."""
     revision: int
     """Of the rules that nodes follow. Leave it out: replays of runs and tapes of version 0.1.0 take
     1, which repeats that version's draws of `gossip-ind`, its norm gate and its records."""

@@ -5,6 +5,7 @@ from typing import Literal, Unpack
 
 from p2pgan.config.run import RunConfig
 from p2pgan.library.arguments import read_arguments, with_settings
+from p2pgan.library.fresh import fresh
 from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.library.progress import round_progress, virtual_progress
@@ -67,6 +68,7 @@ def simulate(
     wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
     check_clock(wanted, clock)
     warn(given.sources.unread(wanted))
+    wanted = fresh(wanted, given.sources, "own pace" if clock == "virtual" else "lockstep")
     if given.images is not None:
         given.warn_of_fitting(with_model(wanted))
     path = temporary(wanted.algorithm) if out is None else absolute(out)

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
 
 import msgspec
 import numpy as np
@@ -11,11 +10,10 @@ import torch
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, MissingDataError, kind_of
-from p2pgan.data.memory import Held
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.errors import ConfigError
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import USUAL_MODEL, Model, model
+from p2pgan.gan.models import USUAL_MODEL, Model, fitting_model, model
 from p2pgan.gan.scoring.sums import bytes_of, images_min
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
@@ -58,9 +56,6 @@ from p2pgan.run.images import (
 from p2pgan.run.private_data import with_noise
 from p2pgan.run.shared_scores import most_nodes
 from p2pgan.seeds import EVERYONE, stream
-
-BY_SIZE: Final = ("mlp-digits", "mlp-mnist", "cnn-cifar10", "cnn-celeba")
-"""The usual models of images in memory, from small to large."""
 
 
 def prepare(
@@ -156,7 +151,9 @@ def with_model(config: RunConfig) -> RunConfig:
     """
     given = held_images(config)
     kind = OWN if config.data is not None else kind_of(config.dataset)
-    pair = model(config.model or (USUAL_MODEL[kind] if given is None else _fitting(given)))
+    pair = model(
+        config.model or (USUAL_MODEL[kind] if given is None else fitting_model(given.shapes))
+    )
     if given is not None and pair.outline and (others := given.shapes - {pair.image_shape}):
         raise ConfigError(
             expected=f"a generator of images of {min(others)}, as in `data`",
@@ -167,15 +164,6 @@ def with_model(config: RunConfig) -> RunConfig:
     conditional = config.train.conditional or pair.needs_labels
     train = msgspec.structs.replace(config.train, conditional=conditional)
     return msgspec.structs.replace(config, model=pair.name, train=train)
-
-
-def _fitting(given: Held) -> str:
-    """The smallest usual model that loses neither colours nor pixels; else the largest."""
-    for name in BY_SIZE if given.shapes else ():
-        channels, side, _ = model(name).image_shape
-        if all(min(c, 3) <= channels and min(h, w) <= side for c, h, w in given.shapes):
-            return name
-    return BY_SIZE[-1]
 
 
 def _numbered_classes(config: RunConfig) -> tuple[str, ...]:

@@ -1,0 +1,51 @@
+"""The configuration of a run that begins: what its user says, and the best known for the rest."""
+
+from typing import TYPE_CHECKING, Any
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, value_of
+from p2pgan.library.paths import data_dir
+from p2pgan.library.sources import Sources
+from p2pgan.run.defaults import KEYS, Shell, best_settings, with_settings
+
+if TYPE_CHECKING:
+    from p2pgan.comparison.directory import ComparisonDirectory
+    from p2pgan.comparison.grid import Grid
+
+
+def open_settings(config: RunConfig, sources: Sources, shell: Shell) -> dict[str, Any]:
+    """The best values of the keys that no source names; a stored `run.toml` leaves none open."""
+    if sources.file is not None and RUN_TABLE in read_tables(sources.file):
+        return {}
+    return best_settings(config, flat(sources.given()), shell, data_dir())
+
+
+def fresh(config: RunConfig, sources: Sources, shell: Shell) -> RunConfig:
+    """The configuration with those values."""
+    return with_settings(config, open_settings(config, sources, shell))
+
+
+def fresh_base(
+    base: RunConfig, grid: "Grid", sources: Sources, directory: "ComparisonDirectory"
+) -> RunConfig:
+    """The base of a comparison with the values that are best for all its runs alike. One that is
+    there keeps those that it began with."""
+    from p2pgan.comparison.grid import plan
+
+    given = {*flat(sources.given()), *grid.vary}
+    if directory.is_there:
+        there = config_from(directory.read().base, at=str(directory.compare_toml))
+        open_keys = ("defaults", *(KEYS if base.defaults == "best" else ()))
+        return with_settings(
+            base, {key: value_of(there, key) for key in open_keys if key not in given}
+        )
+    cells = [planned for planned in plan(base, grid) if planned.cell.seed == grid.seeds[0]]
+    if not any(open_settings(planned.config, sources, "lockstep") for planned in cells):
+        return base
+    first, *others = (best_settings(cell.config, given, "lockstep", data_dir()) for cell in cells)
+    common = {
+        key: value for key, value in first.items() if all(o.get(key) == value for o in others)
+    }
+    if any(("classes" in best) != ("classes" in common) for best in (first, *others)):
+        common.pop("train.conditional", None)
+    return with_settings(base, common)

@@ -1,0 +1,113 @@
+"""The best known settings, for the keys that the user of a new run leaves open.
+
+`RunConfig` has the plain values, which stored runs, recipes and handshakes rest on. These are laid
+over it before a run begins, and `run.toml` keeps the result. `docs/results/defaults.md` has what
+was measured.
+"""
+
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Any, Final, Literal
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from, merge, nested, own_code, to_tables
+from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
+from p2pgan.data.own import site_places
+from p2pgan.data.sizes import usual_shape
+from p2pgan.gan.models import RESIDUAL, fitting_model, model
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.run.images import held_images
+from p2pgan.run.prepare import with_model
+
+Shell = Literal["lockstep", "own pace", "one node"]
+"""What runs the nodes: `simulate`; `up` or virtual time; `node start`, beside other machines."""
+
+SEARCHED: Final = ("standalone", "centralised", "gossip", "gossip-ind", "fl-gan")
+"""Algorithms whose nodes train as those of the search did."""
+
+GAMMA: Final = 0.1
+"""Of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
+
+
+def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, Any]:
+    rates = {"train.learning_rate_g": rate_g, "train.learning_rate_d": rate_d}
+    return {"train.loss": loss, **rates, "train.beta1": beta1, "train.beta2": 0.99}
+
+
+OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
+    "mlp-digits": _adam("nonsaturating", 4e-3, 4e-3, 0.5),
+    "mlp-mnist-small": _adam("hinge", 2e-3, 2e-3, 0.0),
+    "cnn-mnist-small": _adam("nonsaturating", 8e-3, 4e-3, 0.5),
+    **{
+        name: _adam("relativistic", rate, rate, 0.0)
+        for name, (_, side, _) in RESIDUAL.items()
+        for rate in [2e-3 if side <= 32 else 4e-4]
+    },
+}
+"""A loss, and the rates and moments that go with it; other models keep the thesis's."""
+
+KEYS: Final = (
+    *("model", "classes", "train.conditional", "train.ema", "train.gradient_penalty"),
+    *OPTIMISERS["mlp-digits"],
+)
+"""All that may be set here."""
+
+
+def best_settings(
+    config: RunConfig, given: Collection[str], shell: Shell, data_dir: Path
+) -> dict[str, Any]:
+    """Values by key, of keys that are not `given`.
+
+    Raises:
+        P2PGanError: for a model, an algorithm or images that are not there.
+    """
+    if not _is_searched(config, shell):
+        return {}
+    best = _sized(config, shell, data_dir)
+    pair = model(best.get("model") or with_model(config).model or "")
+    optimiser = OPTIMISERS.get(pair.name, {})
+    if "train.loss" not in given or config.train.loss == optimiser.get("train.loss"):
+        best |= optimiser
+    if best.get("train.loss", config.train.loss) == "relativistic":
+        best["train.gradient_penalty"] = round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
+    if shell == "lockstep" or not algorithm(config.algorithm).has_coordinator:
+        best["train.ema"] = 0.99
+    # A node of 0.1.0 would refuse a conditional neighbor; names of own classes are told to peers.
+    is_public = config.dataset in DATASETS and config.data is None
+    is_usual = is_public and config.partition == "iid" and shell != "one node"
+    if config.train.conditional if "train.conditional" in given else is_usual:
+        best["train.conditional"] = True
+        if is_public and not pair.classes:
+            best["classes"] = [str(label) for label in range(10)]
+    return {key: value for key, value in best.items() if key not in given}
+
+
+def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
+    """The configuration with other values of some keys."""
+    changes = (nested(key, value) for key, value in values.items())
+    return config_from(merge(to_tables(config), *changes), at="defaults")
+
+
+def _is_searched(config: RunConfig, shell: Shell) -> bool:
+    if config.defaults == "plain" or config.algorithm not in SEARCHED or own_code(config):
+        return False
+    if config.privacy.is_on or config.virtual.train != "networks":
+        return False
+    # The handshake of a coordinator holds all settings, whatever version a worker runs.
+    return shell != "one node" or not algorithm(config.algorithm).has_coordinator
+
+
+def _sized(config: RunConfig, shell: Shell, data_dir: Path) -> dict[str, Any]:
+    """The model that fits a user's files, where none is named."""
+    if config.model is not None or held_images(config) is not None:
+        return {}
+    kind, path = kind_of(config.dataset), config.dataset.partition(":")[2]
+    places = []
+    if config.data is not None:
+        places = [Path(config.data).expanduser()]
+    elif kind == SITES:
+        places = [place for _, place in site_places(Path(path).expanduser())]
+    elif kind == FOLDER and shell != "one node":  # there, 0.1.0 takes `cnn-celeba`
+        places = [folder_at(path, data_dir)]
+    shapes = [shape for place in places if (shape := usual_shape(place))]
+    return {"model": fitting_model(shapes)} if shapes else {}
