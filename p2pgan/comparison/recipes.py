@@ -2,7 +2,8 @@
 
 `recipes/NAME.toml` in the package, or any such file: `about` in the table `[recipe]`, the axes in
 `[recipe.grid]` (`algorithms`, `nodes`, `seeds`, `vary`), algorithms with settings of their own in
-`[recipe.grid.variants]`, and the rest is configuration as in any file.
+`[recipe.grid.variants]`, and the rest is configuration as in any file. What a recipe leaves out has
+the plain value, so that its results stay, unless it says `defaults = "best"`.
 """
 
 from functools import cached_property
@@ -34,7 +35,7 @@ class Recipe:
     """
 
     def __init__(self, path: Path) -> None:
-        self.name, self.settings = path.stem, read_tables(path)
+        self.name, self.settings = path.stem, {"defaults": "plain", **read_tables(path)}
         try:
             table = msgspec.convert(self.settings.pop("recipe", {}), _Table)
         except msgspec.ValidationError as error:

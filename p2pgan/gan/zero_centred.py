@@ -14,7 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.convolutions import Conv
-from p2pgan.gan.layers import Activation, Layer, Linear, Reshape
+from p2pgan.gan.layers import Activation, Layer, Linear, Pullback, Reshape
 from p2pgan.gan.residual import Residual, around, dealt
 
 
@@ -35,7 +35,7 @@ class Trace:
         self._layers = list(dealt(layers, tensors))
         self._branches: dict[int, Trace] = {}
         self._from_above: dict[int, Tensor] = {}
-        self.tape = []
+        self.tape: list[Pullback] = []
         for number, (layer, own) in enumerate(self._layers):
             if isinstance(layer, Residual):
                 branch = self._branches[number] = Trace(layer.branch, own, x)

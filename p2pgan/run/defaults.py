@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Final, Literal
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, merge, nested, own_code, to_tables
+from p2pgan.config.toml import config_from, merge, nested, own_code, to_tables, value_of
 from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
 from p2pgan.data.own import site_places
 from p2pgan.data.sizes import usual_shape
@@ -41,7 +41,7 @@ OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
     **{
         name: _adam("relativistic", rate, rate, 0.0)
         for name, (_, side, _) in RESIDUAL.items()
-        for rate in [2e-3 if side <= 32 else 4e-4]
+        for rate in [4e-3 if side == 28 else 2e-3 if side == 32 else 4e-4]
     },
 }
 """A loss, and the rates and moments that go with it; other models keep the thesis's."""
@@ -63,6 +63,7 @@ def best_settings(
     """
     if not _is_searched(config, shell):
         return {}
+    given = {*given, *(key for key in KEYS if value_of(config, key) != value_of(RunConfig(), key))}
     best = _sized(config, shell, data_dir)
     pair = model(best.get("model") or with_model(config).model or "")
     optimiser = OPTIMISERS.get(pair.name, {})
