@@ -1,0 +1,50 @@
+"""Better defaults reach new runs, and move nothing that exists."""
+
+import json
+
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.grid import Grid
+from p2pgan.comparison.recipes import names, recipe
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import to_toml
+from p2pgan.library.fresh import fresh, fresh_base
+from p2pgan.library.planning import _plan
+from p2pgan.library.sources import Sources
+from p2pgan.library.wish import Role, Wish
+
+NOTHING = Sources({})
+
+
+def test_a_stored_run_as_a_file_of_settings_is_the_same_run(tmp_path):
+    (tmp_path / "run.toml").write_text(to_toml(RunConfig(), run={"name": "old"}))
+    sources = Sources({}, tmp_path / "run.toml")
+    assert fresh(sources.config(), sources, "lockstep") == RunConfig()
+    assert fresh(RunConfig(), NOTHING, "lockstep") != RunConfig()
+
+
+def test_recipes_stay_as_they_are_but_the_quick_start():
+    configs = {name: recipe(name).config for name in names()}
+    changed = [name for name, c in configs.items() if fresh(c, NOTHING, "lockstep") != c]
+    assert changed == ["quickstart"]
+
+
+def test_a_comparison_takes_what_is_best_for_all_its_runs(tmp_path):
+    def base(**axes):
+        return fresh_base(RunConfig(), Grid(**axes), NOTHING, ComparisonDirectory(tmp_path))
+
+    assert base() == fresh(RunConfig(), NOTHING, "lockstep")
+    assert base(algorithms=("gossip", "md-gan")) == RunConfig()
+    assert not base(vary={"partition": ("iid", "by-class")}).train.conditional
+
+
+def test_a_node_with_plain_defaults_is_of_the_same_run(tmp_path):
+    nodes = [{"id": node, "address": f"ipc://{node}"} for node in "ab"]
+    overlay = tmp_path / "two.json"
+    overlay.write_text(json.dumps({"nodes": nodes, "edges": [{"source": "a", "target": "b"}]}))
+    found = []
+    for defaults in ("best", "plain"):
+        wish = Wish("a", Role.auto, None, None, None, tmp_path / defaults, False, None, False, None)
+        sources = Sources({"overlay": str(overlay), "defaults": defaults})
+        plan, experiment = _plan(sources, wish, lambda line: None)
+        found.append((plan.run, experiment.architecture, plan.config.train))
+    assert [one == other for one, other in zip(*found, strict=True)] == [True, True, False]

@@ -1,0 +1,83 @@
+"""Which settings a new run gets where its user says nothing."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from p2pgan.config.toml import config_from, flat
+from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.node.roles import check_algorithm
+from p2pgan.run.defaults import KEYS, SEARCHED, best_settings, with_settings
+from p2pgan.run.prepare import prepare
+
+
+def best(shell="lockstep", **tables):
+    return best_settings(config_from(tables, at="test"), flat(tables), shell, Path("nowhere"))
+
+
+@pytest.mark.parametrize("shell", ["lockstep", "own pace", "one node"])
+@pytest.mark.parametrize("algorithm", SEARCHED)
+def test_no_default_is_refused(algorithm, shell):
+    values = best(shell, algorithm=algorithm)
+    assert values.keys() <= {*KEYS}
+    config = with_settings(config_from({"algorithm": algorithm}, at="test"), values)
+    experiment = prepare(config, Path("nowhere"))
+    assert experiment.config.train.conditional == (shell != "one node")
+    if shell != "lockstep" and algorithm != "centralised":
+        check_algorithm(experiment)
+
+
+@pytest.mark.parametrize(
+    "tables",
+    [
+        {"defaults": "plain"},
+        {"privacy": {"noise": 1.0}},
+        *({"algorithm": name} for name in ALGORITHMS if name not in SEARCHED),
+    ],
+    ids=str,
+)
+def test_what_was_not_searched_stays_plain(tables):
+    assert best(**tables) == {}
+
+
+def test_what_is_said_counts_even_where_it_is_the_plain_value():
+    left = best(train={"ema": 0.0, "conditional": False}).keys()
+    assert best().keys() - left == {"train.ema", "train.conditional", "classes"}
+
+
+def test_rates_go_with_their_loss():
+    assert "train.learning_rate_g" in best().keys() - best(train={"loss": "wgan-gp"}).keys()
+    assert best(train={"loss": "relativistic"})["train.gradient_penalty"] < 1
+
+
+def test_a_node_is_not_asked_for_classes_that_it_may_lack():
+    assert "train.conditional" not in best(partition="by-class")
+
+
+@pytest.mark.parametrize(
+    ("size", "color", "model"),
+    [
+        ((8, 8), (9, 9, 9), "mlp-digits"),
+        ((28, 28), (9, 9, 9), "res-28-gray"),
+        ((28, 28), (9, 99, 9), "res-32"),
+        ((90, 60), (9, 99, 9), "res-64"),
+        ((900, 700), (9, 9, 9), "res-128-gray"),
+    ],
+)
+def test_the_model_fits_the_usual_image(tmp_path, size, color, model):
+    scans = tmp_path / "ward"
+    scans.mkdir()
+    for number in range(4):
+        Image.new("RGB", size, color).save(scans / f"{number}.png")
+    Image.new("L", (300, 300)).save(scans / "logo.png")
+    (scans / "broken.png").write_bytes(b"no image")
+    assert best("one node", data=str(scans))["model"] == model
+    assert best(dataset=f"sites:{tmp_path}")["model"] == model
+    assert "model" not in best(data=str(scans), model="cnn-celeba")
+
+
+def test_arrays_tell_their_size(tmp_path):
+    np.save(tmp_path / "x.npy", np.full((6, 64, 64), 200, np.uint8))
+    assert best(data=str(tmp_path / "x.npy"))["model"] == "res-64-gray"
