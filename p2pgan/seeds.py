@@ -25,6 +25,8 @@ Purpose = Literal[
     "quality",
     "sample",
     "saved-samples",
+    "interpolation",
+    "utility",
     "judgement",
     "judges",
     "rehearsal",

@@ -5,8 +5,7 @@ from typing import Annotated
 
 import typer
 
-from p2pgan.cli.results import ModelOption, RunArgument
-from p2pgan.run.admission import admit
+from p2pgan.cli.results import CheckpointOption, ModelOption, NodeOption, RunArgument, open_run
 from p2pgan.user_code import is_own
 
 
@@ -20,9 +19,8 @@ def export(
             "FILE.safetensors: tensors, and the code of the layers."
         ),
     ],
-    node: Annotated[
-        str | None, typer.Option(help="Whose generator.  [default: the best score]")
-    ] = None,
+    node: NodeOption = None,
+    checkpoint: CheckpointOption = "last",
     data: Annotated[
         Path | None,
         typer.Option(
@@ -40,12 +38,7 @@ def export(
     Example: p2pgan export runs/demo --out generator.pt2
     """
     from p2pgan.library.generators import check_export, write_export
-    from p2pgan.run.saved import Run
 
     check_export(out, is_own=is_own(model or ""), force=force)
-    opened = Run.open(run, admit("model", model))
-    typer.echo(write_export(opened, node, out, data, _say), nl=False)
-
-
-def _say(line: str) -> None:
-    typer.echo(line, err=True)
+    opened = open_run(run, model, checkpoint)
+    typer.echo(write_export(opened, node, out, data, opened.say), nl=False)

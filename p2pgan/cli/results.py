@@ -2,18 +2,16 @@
 
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan.cli.options import check_free
 from p2pgan.config.training import SAMPLES_MAX
-from p2pgan.errors import ConfigError, RecordError
+from p2pgan.errors import ConfigError
 from p2pgan.run.admission import admit
 
 if TYPE_CHECKING:
-    import numpy as np
-
+    from p2pgan.gan.sampler import Sampler
     from p2pgan.run.saved import Run
 
 RunArgument = Annotated[Path, typer.Argument(metavar="RUN", help="A run directory.")]
@@ -24,30 +22,106 @@ ModelOption = Annotated[
         help="Your copy of the networks, if the run has trained networks of its own.",
     ),
 ]
+CheckpointOption = Annotated[
+    str,
+    typer.Option(
+        metavar="last|best", help="Each node's latest networks, or those with its best score."
+    ),
+]
+NodeOption = Annotated[str | None, typer.Option(help="Whose generator.  [default: the best score]")]
+EverybodyOption = Annotated[
+    bool, typer.Option("--everybody", help="All nodes' generators, with equally many images each.")
+]
+OutOption = Annotated[
+    Path,
+    typer.Option(
+        help="A folder for PNG images, FILE.npy (float32 [K, C, H, W]), FILE.png: all images side "
+        "by side, or FILE.gif: the same in motion, from latent to latent."
+    ),
+]
+ClassOption = Annotated[
+    str | None,
+    typer.Option(
+        "--class",
+        metavar="NAME",
+        help="The class of all images, if the generator knows any.  [default: a folder has a "
+        "subfolder for each, with equally many; a file has any]",
+    ),
+]
+InterpolateOption = Annotated[
+    int | None,
+    typer.Option(
+        min=2,
+        metavar="LATENTS",
+        help="Move each image through so many latents and back to the first; for FILE.gif, or "
+        "FILE.npy with an axis of frames in front.  [default: 4 for FILE.gif]",
+    ),
+]
+QualityOption = Annotated[
+    bool,
+    typer.Option(
+        "--quality",
+        help="Measure precision, recall, classes and nearest training images as well; on "
+        "10,000 images unless the run or `--samples` says otherwise.",
+    ),
+]
+UtilityOption = Annotated[
+    bool,
+    typer.Option(
+        "--utility",
+        help="Train a small classifier on the real training images and another on as many "
+        "generated ones, and test both on real images.",
+    ),
+]
+CopiesOption = Annotated[
+    bool,
+    typer.Option(
+        "--copies",
+        help="Whether images were learned by heart: count generated ones that lie nearer to a "
+        "training image than held-out ones do.",
+    ),
+]
+PictureOption = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE.png", help="Draw the closest pairs of `--copies`. It shows real images."
+    ),
+]
+DataOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="PATH",
+        help="Images of your own to score against.  [the run's, or those of its nodes]",
+    ),
+]
+
+
+def open_run(path: Path, model: str | None, checkpoint: str) -> "Run":
+    """The run that a command names, with its remarks on stderr."""
+    from p2pgan.run.saved import Run
+
+    opened = Run.open(path, admit("model", model)).at_checkpoint(checkpoint)
+    return replace(opened, say=lambda line: typer.echo(line, err=True))
 
 
 def sample(
     run: RunArgument,
     *,
-    node: Annotated[
-        str | None, typer.Option(help="Whose generator.  [default: the best score]")
+    node: NodeOption = None,
+    everybody: EverybodyOption = False,
+    checkpoint: CheckpointOption = "last",
+    out: OutOption,
+    count: Annotated[
+        int | None, typer.Option(min=1, help="K: number of images.  [default: 64; in motion 16]")
     ] = None,
-    out: Annotated[
-        Path,
-        typer.Option(
-            help="A folder for PNG images, FILE.npy (float32 [K, C, H, W]), or FILE.png: all "
-            "images side by side."
-        ),
-    ],
-    count: Annotated[int, typer.Option(min=1, help="K: number of images.")] = 64,
-    only: Annotated[
-        str | None,
-        typer.Option(
-            "--class",
-            metavar="NAME",
-            help="The class of all images, if the generator knows any.  [default: a folder has a "
-            "subfolder for each, with equally many; a file has any]",
-        ),
+    only: ClassOption = None,
+    truncation: Annotated[
+        float,
+        typer.Option(help="Factor of the latents, 0 to 1: less gives typical, less varied images."),
+    ] = 1.0,
+    interpolate: InterpolateOption = None,
+    frames: Annotated[
+        int | None, typer.Option(min=1, help="From one latent to the next.  [default: 20]")
     ] = None,
     model: ModelOption = None,
     seed: Annotated[int, typer.Option(help="Decides the latents.")] = 0,
@@ -56,45 +130,60 @@ def sample(
         typer.Option("--force", help="Replace an existing file; in a folder, those of equal name."),
     ] = False,
 ) -> None:
-    """Save images that a node's generator makes.
+    """Save images of a node's generator or of all, or an animation.
 
     Example: p2pgan sample runs/demo --count 10000 --out samples
     """
-    from p2pgan.library.generators import label_of
-    from p2pgan.run.best import taken
-    from p2pgan.run.saved import Run
+    import numpy as np
 
-    is_folder = out.is_dir() or not out.suffix
-    _check_place(out, is_folder=is_folder, force=force)
-    if not is_folder and count > SAMPLES_MAX:
+    from p2pgan.inspect.pictures import image_grid
+    from p2pgan.library import sampling
+    from p2pgan.library.generators import label_of
+
+    kind = "" if out.is_dir() else out.suffix
+    is_animated = kind == ".gif" or interpolate is not None or frames is not None
+    if is_animated and kind not in (".gif", ".npy"):
+        expected = "a file named `.gif` or `.npy` for an interpolation"
+        raise ConfigError(expected=expected, got=f"`{out}`", at="--out")
+    _check_place(out, is_folder=not kind, force=force)
+    count = count or (sampling.ANIMATED if is_animated else 64)
+    if kind and count > SAMPLES_MAX:
         raise typer.BadParameter(
             f"{count} is more than {SAMPLES_MAX:,}, the most in a file; a folder takes more.",
             param_hint="--count",
         )
-    opened = Run.open(run, admit("model", model))
+    opened = open_run(run, model, checkpoint)
     label = None if only is None else label_of(opened, only)
-    chosen = taken(opened, None) if node is None else None
-    whose = node if chosen is None else chosen.node
-    assert whose is not None
-    if is_folder:
-        _write_folder(opened, whose, (count, label, seed), out)
+    choice = sampling.choose(opened, node, everybody=everybody)
+    sampler, made = opened.sampler(choice.nodes, seed, truncation), f"{count} images"
+    if is_animated:
+        latents, frames = interpolate or sampling.LATENTS, frames or sampling.FRAMES
+        animation = sampling.interpolation(sampler, count, latents, frames, label)
+        made = f"{latents * frames} frames of {made}"
+        if kind == ".gif":
+            sampling.write_gif(animation, out)
+        else:
+            sampling.write_array(np.stack([*animation]), out)
+    elif kind:
+        write = sampling.write_array if kind == ".npy" else image_grid
+        write(sampler.images(count, label), out)
     else:
-        _write_file(out, opened.images(whose, count, seed, label))
-    typer.echo(f"{count} images of {chosen or f'node {whose}'}: {out}")
+        _write_folder(sampler, count, label, out)
+    typer.echo(f"{made} of {choice.text}: {out}")
 
 
 def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
+    from p2pgan.library.sampling import check_file
+
     if not is_folder:
-        if out.suffix not in (".npy", ".png"):
+        if out.suffix not in (".npy", ".png", ".gif"):
             raise ConfigError(
-                expected="a folder, or a file named `.npy` or `.png`",
+                expected="a folder, or a file named `.npy`, `.png` or `.gif`",
                 got=f"`{out}`",
                 at="--out",
                 hint="a new folder has no dot in its name",
             )
-        check_free(out, ConfigError, force=force)
-        if not out.parent.is_dir():
-            raise ConfigError(expected="an existing folder", got="none", at=str(out.parent))
+        check_file(out, out.suffix, "--out", force=force)
     elif out.exists() and not out.is_dir():
         raise ConfigError(expected="a folder", got="a file", at=str(out))
     elif out.is_dir() and any(out.iterdir()) and not force:
@@ -106,36 +195,19 @@ def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
         )
 
 
-def _write_file(out: Path, images: "np.ndarray") -> None:
-    import io
-
-    import numpy as np
-
-    from p2pgan.files import write_atomic
-    from p2pgan.inspect.pictures import image_grid
-
-    if out.suffix == ".npy":
-        data = io.BytesIO()
-        np.save(data, images)
-        write_atomic(out, data.getvalue(), RecordError)
-    else:
-        image_grid(images, out)
-
-
-def _write_folder(run: "Run", node: str, asked: tuple[int, int | None, int], out: Path) -> None:
-    """Count, label and seed are asked for; a bar on stderr shows how far it is."""
+def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) -> None:
+    """A bar on stderr shows how far it is."""
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
     from p2pgan.run.image_folder import shares, write_folder
 
-    count, label, seed = asked
     console = Console(stderr=True)
     columns = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("images", total=count)
-        wanted = shares(run, count, label)
-        write_folder(run, node, wanted, seed, out, lambda more: bar.advance(task, more))
+        wanted = shares(sampler.class_names, count, label)
+        write_folder(sampler, wanted, out, lambda more: bar.advance(task, more))
 
 
 def score(
@@ -145,21 +217,14 @@ def score(
         int | None,
         typer.Option(min=2, max=SAMPLES_MAX, help="Images per generator.  [as in the run]"),
     ] = None,
-    quality: Annotated[
-        bool,
-        typer.Option(
-            "--quality",
-            help="Measure precision, recall, classes and nearest training images as well; on "
-            "10,000 images unless the run or `--samples` says otherwise.",
-        ),
-    ] = False,
-    data: Annotated[
-        str | None,
-        typer.Option(
-            metavar="PATH",
-            help="Images of your own to score against.  [the run's, or those of its nodes]",
-        ),
-    ] = None,
+    quality: QualityOption = False,
+    utility: UtilityOption = False,
+    copies: CopiesOption = False,
+    picture: PictureOption = None,
+    node: NodeOption = None,
+    everybody: EverybodyOption = False,
+    checkpoint: CheckpointOption = "last",
+    data: DataOption = None,
     scorer: Annotated[
         str | None,
         typer.Option(metavar="NAME", help="As `score.scorer`, such as `resnet18`.  [the run's]"),
@@ -168,86 +233,47 @@ def score(
         str | None, typer.Option(help="auto, cpu or cuda.  [the run's, if this machine has it]")
     ] = None,
     model: ModelOption = None,
+    force: Annotated[bool, typer.Option("--force", help="Replace an existing picture.")] = False,
     json: Annotated[bool, typer.Option("--json", help="Print one JSON document.")] = False,
 ) -> None:
     """Score the saved generators of a run, one row per node.
 
+    `--utility` and `--copies` measure what `p2pgan sample` would make, with its `--node` and
+    `--everybody`; `--samples` is then the number of all generated images.
+
     Example: p2pgan score runs/demo --samples 10000 --quality
     """
-    from p2pgan.run.saved import Run
+    from p2pgan.cli.score_tables import print_document
+    from p2pgan.library.evaluation import Evaluation, quality_document, scores_document
+    from p2pgan.library.sampling import check_file, choose
 
-    opened = Run.open(run, admit("model", model))
-    if missing := opened.unsaved_nodes:
-        typer.echo(f"without saved networks, and not scored: {', '.join(missing)}", err=True)
-    opened = replace(opened, say=lambda line: typer.echo(line, err=True))
+    copies = copies or picture is not None
+    has_rows = quality or scorer is not None or not (utility or copies)
+    if (node is not None or everybody) and not (utility or copies):
+        raise ConfigError(
+            expected="`--utility` or `--copies` with it",
+            got="neither",
+            at="--everybody" if everybody else "--node",
+            hint="other scores have a row for every node",
+        )
+    if picture is not None:
+        check_file(picture, ".png", "--picture", force=force)
+    opened = open_run(run, model, checkpoint)
+    if has_rows and (missing := opened.unsaved_nodes):
+        opened.say(f"without saved networks, and not scored: {', '.join(missing)}")
     if device is not None:
         opened = opened.on_device(device)
     if scorer is not None:
         opened = opened.scored_by(scorer)
-    if quality:
-        _print_quality(opened, samples, data, as_json=json)
-    else:
-        _print_scores(opened, samples, data, as_json=json)
-
-
-def _print_scores(run: "Run", samples: int | None, data: str | None, *, as_json: bool) -> None:
-    import dataclasses
-    import sys
-
-    from rich.console import Console
-    from rich.table import Table
-
-    from p2pgan.cli.options import data_dir
-    from p2pgan.cli.show import says
-    from p2pgan.inspect.summary import score_statistics
-    from p2pgan.record.rundir import to_json
-
-    scores, scorer = run.scores(data_dir(), samples, data), run.config.scorer
-    taken = next(iter(scores.values())).samples
-    statistics = score_statistics([(s.fid, s.ms) for s in scores.values()], taken)
-    if as_json:
-        by_node = {node: dataclasses.asdict(s) for node, s in scores.items()}
-        about = {"run": run.directory.path.name, "scorer": scorer}
-        sys.stdout.write(to_json({**about, "scores": statistics, "nodes": by_node}))
-        return
-    told = [name for name in ("fid", "ms") if says(name, scorer)]
-    table = Table("node", *map(str.upper, told), box=None, pad_edge=False)
-    for node, s in scores.items():
-        table.add_row(node, *(f"{getattr(s, name):.2f}" for name in told))
-    for row in ("mean", "std"):
-        table.add_row(row, *(f"{statistics[name][row]:.2f}" for name in told))
-    console = Console(markup=False, emoji=False)
-    console.print(table)
-    console.print(f"{taken} samples per generator, scored by `{scorer}`", highlight=False)
-
-
-def _print_quality(run: "Run", samples: int | None, data: str | None, *, as_json: bool) -> None:
-    import dataclasses
-    import sys
-
-    from rich.console import Console
-    from rich.table import Table
-
-    from p2pgan.cli.options import data_dir
-    from p2pgan.cli.show import fixed_text, says
-    from p2pgan.inspect.summary import QUALITY_FIGURES
-    from p2pgan.inspect.tables import quality_head
-    from p2pgan.record.rundir import to_json
-
-    measured, summary = run.quality(data_dir(), samples, data)
-    scorer = run.config.scorer
-    by_node = {node: dataclasses.asdict(quality) for node, quality in measured.items()}
-    if as_json:
-        about = {"run": run.directory.path.name, "scorer": scorer}
-        sys.stdout.write(to_json({**about, "quality": summary, "nodes": by_node}))
-        return
-    told = [name for name in QUALITY_FIGURES if says(name, scorer)]
-    statistics = {row: {name: summary[name][row] for name in told} for row in ("mean", "std")}
-    rows = by_node | statistics | {"real data": summary["real"]}
-    table = Table("node", *told, box=None, pad_edge=False)
-    for title, figures in rows.items():
-        table.add_row(title, *(fixed_text(figures[name], "{:.3f}") for name in told))
-    console = Console(markup=False, emoji=False)
-    console.print(table)
-    head = f"{quality_head(summary)}, scored by `{scorer}`"
-    console.print(head, highlight=False, soft_wrap=True)
+    document: dict[str, Any] = {"run": opened.directory.path.name, "checkpoint": checkpoint}
+    whose = ""
+    if utility or copies:
+        evaluation = Evaluation(opened, choose(opened, node, everybody=everybody), samples, data)
+        whose = evaluation.choice.text
+        if utility:
+            document["utility"] = evaluation.utility()
+        if copies:
+            document["copies"] = evaluation.copies(picture)
+    if has_rows:
+        document |= (quality_document if quality else scores_document)(opened, samples, data)
+    print_document(document, whose, as_json=json)

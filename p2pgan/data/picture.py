@@ -2,7 +2,7 @@
 
 import io
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import numpy as np
@@ -89,4 +89,14 @@ def png_sheet(images_KCHW: npt.NDArray[np.float32], columns: int) -> bytes:
     pixels = grid.reshape(rows * height, columns * width, channels)
     file = io.BytesIO()
     Image.fromarray(pixels[..., 0] if channels == 1 else pixels).save(file, "PNG")
+    return file.getvalue()
+
+
+def gif(frames_HW3: Iterable[npt.NDArray[np.uint8]], frame_ms: int) -> bytes:
+    """One or more frames as a GIF file that loops; each has 256 colours, so greys are exact."""
+    frames = map(Image.fromarray, frames_HW3)
+    file = io.BytesIO()
+    next(frames).save(
+        file, "GIF", save_all=True, append_images=frames, duration=frame_ms, loop=0, optimize=False
+    )
     return file.getvalue()

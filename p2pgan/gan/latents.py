@@ -157,7 +157,6 @@ def images(
     )
 
 
-@torch.no_grad()
 def image_parts(
     model: Model,
     vector_P: Tensor,
@@ -169,16 +168,30 @@ def image_parts(
 ) -> Iterator[Tensor]:
     """The same images, at most `IMAGES_AT_ONCE` at a time."""
     classes = model.classes if conditional else 0
+    for z_KZ in latent_parts(model.latent, count, rng, classes, label):
+        yield from generated(model, vector_P, z_KZ)
+
+
+def latent_parts(
+    latent: int, count: int, rng: np.random.Generator, classes: int, label: int | None
+) -> Iterator[Tensor]:
+    """The latents of those images, `(K, Z)` on the CPU."""
     streams = LatentStreams(latents=rng, labels=rng, proportions=rng)
-    source = LatentSource([streams], model.latent, classes=classes, device=vector_P.device)
-    views = model.generator.views(vector_P.unsqueeze(0))
-    at_once = max(1, PIXELS_AT_ONCE // math.prod(model.image_shape))
+    source = LatentSource([streams], latent, classes=classes)
     for part in _parts(count):
         for latents in source.draws(range(1), 1, part):
             if label is not None:
                 ask_for(torch.full_like(latents.labels_NB, label), latents.z_NBZ, classes)
-            for z_NBZ in torch.split(latents.z_NBZ, at_once, dim=1):
-                yield model.generator.apply(views, z_NBZ, training=False)[0].cpu()
+            yield latents.z_NBZ[0]
+
+
+@torch.no_grad()
+def generated(model: Model, vector_P: Tensor, z_KZ: Tensor) -> Iterator[Tensor]:
+    """A generator's images of these latents, on the CPU, some at a time."""
+    views = model.generator.views(vector_P.unsqueeze(0))
+    at_once = max(1, PIXELS_AT_ONCE // math.prod(model.image_shape))
+    for z_BZ in torch.split(z_KZ.to(vector_P.device), at_once):
+        yield model.generator.apply(views, z_BZ[None], training=False)[0].cpu()
 
 
 def _parts(count: int) -> list[int]:

@@ -41,6 +41,8 @@ _GAP_PX = 4
 """Between two images of a grid."""
 _IMAGE_PX = 48
 """Images are enlarged by a whole factor to about this size."""
+_SHEET_MAX = 1024
+"""Images of a saved sheet that is enlarged."""
 
 
 def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> None:
@@ -132,10 +134,15 @@ def image_rows(
     Raises:
         RecordError: if the file cannot be written.
     """
+    save(rows_figure(images_by_label, title), path)
+
+
+def rows_figure(images_by_label: Mapping[str, npt.NDArray[Any]], title: str) -> "Figure":
+    """The figure of `image_rows`; rows may differ in length."""
     from matplotlib.figure import Figure
 
-    labels = list(images_by_label)
-    rows = [tiles(images, len(images)) for images in images_by_label.values()]
+    labels, columns = list(images_by_label), max(map(len, images_by_label.values()))
+    rows = [tiles(images, columns) for images in images_by_label.values()]
     grid = np.concatenate([rows[0], *(row[_GAP_PX:] for row in rows[1:])])
     height_px, width_px = grid.shape[:2]
     left_px = 24 + 8 * max(len(label) for label in labels)
@@ -154,7 +161,7 @@ def image_rows(
     axes.spines[:].set_visible(False)
     left, top = np.array([8, 8]) / total_px
     figure.text(left, 1 - top, "\n".join(lines), va="top", fontsize=11)
-    save(figure, path)
+    return figure
 
 
 def image_grid(images_KCHW: npt.NDArray[Any], path: Path) -> None:
@@ -166,16 +173,40 @@ def image_grid(images_KCHW: npt.NDArray[Any], path: Path) -> None:
     Raises:
         RecordError: if the file cannot be written.
     """
+    columns = math.ceil(math.sqrt(len(images_KCHW)))
+    write_atomic(path, _grid_png(images_KCHW, columns), RecordError)
+
+
+def smoothed_sheet(file: bytes, count: int, columns: int) -> bytes:
+    """A node's PNG file of small samples as `tiles` draws them; any other file as it is."""
+    from matplotlib.image import imread
+
+    if not 0 < columns <= count <= _SHEET_MAX:
+        return file
+    rows = math.ceil(count / columns)
+    width, height = int.from_bytes(file[16:20]) // columns, int.from_bytes(file[20:24]) // rows
+    if max(width, height) >= _IMAGE_PX:
+        return file
+    try:
+        pixels = np.atleast_3d(imread(io.BytesIO(file)))
+        channels = 3 if pixels.shape[2] >= 3 else 1
+        grid = pixels[..., :channels].reshape(rows, height, columns, width, channels)
+    except (OSError, SyntaxError, ValueError):  # Pillow's for a damaged file; no such grid
+        return file
+    images_KCHW = grid.transpose(0, 2, 4, 1, 3).reshape(-1, channels, height, width)
+    return _grid_png(2 * images_KCHW[:count] - 1, columns)
+
+
+def _grid_png(images_KCHW: npt.NDArray[Any], columns: int) -> bytes:
     from matplotlib.image import imsave
 
     file = io.BytesIO()
-    grid = tiles(images_KCHW, math.ceil(math.sqrt(len(images_KCHW))))
-    imsave(file, np.ascontiguousarray(grid), format="png", vmin=0, vmax=1)
-    write_atomic(path, file.getvalue(), RecordError)
+    imsave(file, tiles(images_KCHW, columns), format="png", vmin=0, vmax=1)
+    return file.getvalue()
 
 
 def tiles(images_KCHW: npt.NDArray[Any], columns: int) -> Pixels:
-    """The images side by side, enlarged by a whole factor, on white.
+    """The images side by side, smoothly enlarged by a whole factor, on white.
 
     Args:
         images_KCHW: images in [-1, 1]; values beyond are cut, what is no number is black.
@@ -186,17 +217,27 @@ def tiles(images_KCHW: npt.NDArray[Any], columns: int) -> Pixels:
     assert count >= 1
     assert channels in (1, 3)
     scale = max(1, round(_IMAGE_PX / max(height, width)))
-    images = images.clip(-1, 1).repeat(scale, axis=2).repeat(scale, axis=3)
+    images = images.clip(-1, 1)
+    down, across = _enlargement(height, scale), _enlargement(width, scale).T
     step_y, step_x = height * scale + _GAP_PX, width * scale + _GAP_PX
     rows = math.ceil(count / columns)
     canvas = np.ones((rows * step_y + _GAP_PX, columns * step_x + _GAP_PX, 3))
     for index, image_CHW in enumerate(images):
         y = index // columns * step_y + _GAP_PX
         x = index % columns * step_x + _GAP_PX
+        large_CHW = (down @ image_CHW @ across).round(12).clip(-1, 1)  # flat areas keep their level
         canvas[y : y + height * scale, x : x + width * scale] = (
-            image_CHW.transpose(1, 2, 0) + 1
+            large_CHW.transpose(1, 2, 0) + 1
         ) / 2
     return canvas
+
+
+def _enlargement(side: int, scale: int) -> npt.NDArray[np.float64]:
+    """Bicubic interpolation along one side as a matrix `(side * scale, side)` (Keys 1981)."""
+    centres = (np.arange(side * scale) + 0.5) / scale - 0.5
+    x = np.abs(centres[:, None] - np.arange(side)).clip(max=2)
+    weights = np.where(x < 1, (1.5 * x - 2.5) * x**2 + 1, ((2.5 - 0.5 * x) * x - 4) * x + 2)
+    return np.asarray(weights / weights.sum(1, keepdims=True))
 
 
 def _band(
@@ -327,7 +368,12 @@ def save(figure: "Figure", path: Path) -> None:
     Raises:
         RecordError: if it cannot be written.
     """
+    write_atomic(path, png(figure), RecordError)
+
+
+def png(figure: "Figure") -> bytes:
+    """The figure as a PNG file."""
     file = io.BytesIO()
     without_mathtext(figure)
     figure.savefig(file, format="png")
-    write_atomic(path, file.getvalue(), RecordError)
+    return file.getvalue()

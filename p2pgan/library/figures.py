@@ -34,7 +34,7 @@ def run_figure(summary: RunSummary, images: Mapping[str, npt.NDArray[Any]]) -> F
         every = np.concatenate([*images.values()])
         grid = tiles(every, len(every) // len(images))
         axes = parts[1].subplots()
-        axes.imshow(grid, interpolation="nearest")
+        axes.imshow(grid, interpolation="bilinear")
         axes.set_yticks((np.arange(len(images)) + 0.5) * len(grid) / len(images), [*images])
         axes.set_xticks([])
         axes.set_title("Generated images, by node", loc="left", fontsize=11)

@@ -1,6 +1,9 @@
 """What is asked of a saved generator: images of one class, and files that need no p2pgan."""
 
 from pathlib import Path
+from typing import Final
+
+import torch
 
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
@@ -8,9 +11,25 @@ from p2pgan.gan.exports import KINDS, endings
 from p2pgan.gan.scoring.copies import Copies
 from p2pgan.library.paths import check_free, data_dir
 from p2pgan.run.best import taken
+from p2pgan.run.evaluation import memorisation
 from p2pgan.run.images import Say
 from p2pgan.run.saved import Run
-from p2pgan.run.taking_home import compared, export, training_images
+from p2pgan.run.taking_home import export, training_images
+
+COPIES_WARNING: Final = (
+    "warning: the generator makes training images again; whoever gets it can see them"
+)
+
+
+def check_conditional(run: Run, at: str) -> None:
+    """Refuses a run whose generators cannot be asked for a class."""
+    if not run.class_names:
+        raise ConfigError(
+            expected="a run whose generators know classes",
+            got="an unconditional one, whose images have no labels",
+            at=at,
+            hint="train on images with classes, with `--set train.conditional=true`",
+        )
 
 
 def label_of(run: Run, name: str) -> int:
@@ -19,12 +38,7 @@ def label_of(run: Run, name: str) -> int:
     Raises:
         ConfigError: if its generators know none of that name.
     """
-    if not run.class_names:
-        raise ConfigError(
-            expected="a run whose generators know classes (`train.conditional=true`)",
-            got="another",
-            at="--class",
-        )
+    check_conditional(run, "--class")
     if name not in run.class_names:
         raise unknown_name(ConfigError, "a class of the run", name, run.class_names, "--class")
     return run.class_names.index(name)
@@ -60,7 +74,7 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
 
 def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None:
     """What a comparison with training images finds; `None`: there are none here."""
-    run.checkpoint(node).generator  # noqa: B018 - fails before anybody waits for images
+    sampler = run.sampler([node], run.config.seed)
     try:
         images = training_images(run, node, data, data_dir(), say)
     except DataError as error:
@@ -68,11 +82,11 @@ def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None
             raise
         say(f"not compared with training images: {error}")
         return None
-    found = compared(run, node, images)
+    found = memorisation(sampler, images, None, torch.device("cpu")).copies
     say(
         f"compared with {found.training:,} training images: {found.near} of {found.images} "
         "generated ones lie nearer to one than 99 % of test images do"
     )
     if found.are_many:
-        say("warning: the generator makes training images again; whoever gets it can see them")
+        say(COPIES_WARNING)
     return found

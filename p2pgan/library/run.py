@@ -2,11 +2,14 @@
 
 import shutil
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, Unpack
 
 import msgspec
+import numpy as np
 import torch
 from torch import Tensor, nn
 
@@ -16,12 +19,17 @@ from p2pgan.config.values import check
 from p2pgan.data.memory import Held
 from p2pgan.errors import RecordError
 from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.text import count_text, number_text
+from p2pgan.library import sampling
 from p2pgan.library.arguments import plain
+from p2pgan.library.data import settings_of
+from p2pgan.library.evaluation import Evaluation, check_samples, quality_document, scores_document
 from p2pgan.library.generators import check_export, label_of, write_export
-from p2pgan.library.kinds import ModelLike
+from p2pgan.library.kinds import Images, ModelLike
 from p2pgan.library.paths import PathLike, absolute
+from p2pgan.pixels import Floats
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Scores
 from p2pgan.run import saved
@@ -36,6 +44,16 @@ if TYPE_CHECKING:
 
 PLOTTED_SAMPLES: Final = 18
 """Of each node: as wide as the curves above them."""
+
+
+class Sampling(TypedDict, total=False):
+    """The keyword arguments of `Run.sample`."""
+
+    node: str | int | None
+    everybody: bool
+    label: str | int | None
+    truncation: float
+    seed: int
 
 
 class Run:
@@ -123,6 +141,14 @@ class Run:
         """Whether Ctrl-C has cut a simulation, or `p2pgan up`, short."""
         return bool(self.summary.get("interrupted"))
 
+    def at_checkpoint(self, checkpoint: Literal["last", "best"]) -> "Run":
+        """The same run with each node's `"last"` networks, or those with its `"best"` score.
+
+        Raises:
+            CheckpointError: if no node has kept its best.
+        """
+        return Run(self._saved.at_checkpoint(checkpoint), self._images, self._own)
+
     def generator(self, node: str | int | None = None) -> nn.Module:
         """A node's generator: on the CPU, frozen, in evaluation mode. By default that of `best`.
 
@@ -140,7 +166,9 @@ class Run:
         count: int = 64,
         *,
         node: str | int | None = None,
+        everybody: bool = False,
         label: str | int | None = None,
+        truncation: float = 1.0,
         seed: int = 0,
     ) -> Tensor:
         """Generated images, `(count, C, H, W)` in [-1, 1].
@@ -148,17 +176,110 @@ class Run:
         Args:
             count: how many.
             node: whose generator; that of `best` if none is named.
+            everybody: all nodes' generators instead, one after the other, with equal shares.
             label: the class of all of them, by its name or its place in `classes`.
+            truncation: factor of the latents, 0 to 1: less gives typical, less varied images.
             seed: decides the latents: the same seed gives the same images.
         """
-        count, label, seed = plain("count", count), plain("label", label), plain("seed", seed)
-        check(type(count) is int and count > 0, "count", "a whole number of at least 1", count)
-        if isinstance(label, int) and self.classes:
-            last = len(self.classes) - 1
-            check(0 <= label <= last, "label", f"a name, or a number from 0 to {last}", label)
-            label = self.classes[label]
-        place = None if label is None else label_of(self._saved, str(label))
-        return torch.from_numpy(self._saved.images(self._node(node), count, seed, place))
+        sampling.check_count("count", count := plain("count", count))
+        sampler, place = self._sampler(
+            node=node, everybody=everybody, label=label, truncation=truncation, seed=seed
+        )
+        return torch.from_numpy(sampler.images(count, place))
+
+    def interpolate(
+        self,
+        count: int = sampling.ANIMATED,
+        *,
+        latents: int = sampling.LATENTS,
+        frames: int = sampling.FRAMES,
+        **options: Unpack[Sampling],
+    ) -> Tensor:
+        """Images that move from latent to latent in a loop, `(latents * frames, count, C, H, W)`.
+
+        Args:
+            count: images in a frame. Each keeps its class; without `label`, the classes in turn.
+            latents: that each image passes through.
+            frames: from one latent to the next.
+            options: as for `sample`.
+        """
+        return torch.from_numpy(np.stack([*self._frames(count, latents, frames, options)]))
+
+    def animate(
+        self,
+        out: PathLike,
+        count: int = sampling.ANIMATED,
+        *,
+        latents: int = sampling.LATENTS,
+        frames: int = sampling.FRAMES,
+        force: bool = False,
+        **options: Unpack[Sampling],
+    ) -> Path:
+        """Writes the frames of `interpolate` as `FILE.gif`; its path. `force` replaces a file."""
+        sampling.check_file(path := absolute(out), ".gif", "out", force=force)
+        sampling.write_gif(self._frames(count, latents, frames, options), path)
+        return path
+
+    def score(
+        self, samples: int | None = None, *, quality: bool = False, data: Images | None = None
+    ) -> dict[str, Any]:
+        """Scores every saved generator anew, as `p2pgan score --json` does.
+
+        Args:
+            samples: generated images each; by default as in the run.
+            quality: measure what `--quality` does.
+            data: real images of your own, as `Node` takes them; by default the run's.
+        """
+        check_samples(samples := plain("samples", samples))
+        with self._real(data) as place:
+            return (quality_document if quality else scores_document)(self._saved, samples, place)
+
+    def utility(
+        self,
+        samples: int | None = None,
+        *,
+        node: str | int | None = None,
+        everybody: bool = False,
+        data: Images | None = None,
+    ) -> dict[str, Any]:
+        """Trains a classifier on generated images and one on real ones, and tests both on real
+        ones: `["generated"]["accuracy"]`, `["real"]["accuracy"]` and more, as `score --utility`.
+
+        Args:
+            samples: generated images; by default as many as there are real training images.
+            node, everybody: as for `sample`.
+            data: as for `score`.
+        Raises:
+            ConfigError: if the run has no `classes`.
+        """
+        with self._real(data) as place:
+            return self._evaluation(samples, place, node, everybody=everybody).utility()
+
+    def copies(
+        self,
+        samples: int | None = None,
+        *,
+        node: str | int | None = None,
+        everybody: bool = False,
+        data: Images | None = None,
+        picture: PathLike | None = None,
+        force: bool = False,
+    ) -> dict[str, Any]:
+        """Whether images were learned by heart, as `score --copies`: `["near"]` of `["images"]`
+        lie nearer to a training image than 99 % of held-out ones, and `["many"]` is the verdict.
+
+        Args:
+            samples: generated images; by default up to 1,000.
+            node, everybody: as for `sample`.
+            data: as for `score`.
+            picture: `FILE.png` for the closest pairs. It shows real images.
+            force: replace that file.
+        """
+        path = None if picture is None else absolute(picture)
+        if path is not None:
+            sampling.check_file(path, ".png", "picture", force=force)
+        with self._real(data) as place:
+            return self._evaluation(samples, place, node, everybody=everybody).copies(path)
 
     def plot(self) -> "Figure":
         """Score curves above images of some nodes. A notebook shows it; `savefig` writes it."""
@@ -179,8 +300,8 @@ class Run:
         """
         path, config = absolute(out), self._saved.config
         check_export(path, is_own=is_own(config.model or ""), force=force)
-        own = Path(self._images.name) if self._images and config.dataset == "own" else None
-        write_export(self._saved, self._node(node), path, own, _say)
+        with self._real(None) as own:
+            write_export(self._saved, self._node(node), path, Path(own) if own else None, _say)
         return path
 
     def save(self, out: PathLike) -> "Run":
@@ -218,6 +339,52 @@ class Run:
         name = config.model or ""
         return config.virtual.train == "networks" and (not is_own(name) or name in OWN_MODELS)
 
+    def _choice(self, node: str | int | None, *, everybody: bool) -> sampling.Choice:
+        named = None if everybody and node is None else self._node(node)
+        return sampling.choose(replace(self._saved, say=_say), named, everybody=everybody)
+
+    def _sampler(
+        self,
+        *,
+        node: str | int | None = None,
+        everybody: bool = False,
+        label: str | int | None = None,
+        truncation: float = 1.0,
+        seed: int = 0,
+    ) -> tuple[Sampler, int | None]:
+        """The generators that `Sampling` names, and the label."""
+        label, seed = plain("label", label), plain("seed", seed)
+        if isinstance(label, int) and self.classes:
+            last = len(self.classes) - 1
+            check(0 <= label <= last, "label", f"a name, or a number from 0 to {last}", label)
+            label = self.classes[label]
+        place = None if label is None else label_of(self._saved, str(label))
+        nodes = self._choice(node, everybody=everybody).nodes
+        return self._saved.sampler(nodes, seed, plain("truncation", truncation)), place
+
+    def _frames(self, count: int, latents: int, frames: int, options: Sampling) -> Iterator[Floats]:
+        sampler, label = self._sampler(**options)
+        count, latents, frames = (plain("size", size) for size in (count, latents, frames))
+        return sampling.interpolation(sampler, count, latents, frames, label)
+
+    def _evaluation(
+        self, samples: int | None, data: str | None, node: str | int | None, *, everybody: bool
+    ) -> Evaluation:
+        check_samples(samples := plain("samples", samples))
+        choice = self._choice(node, everybody=everybody)
+        return Evaluation(replace(self._saved, say=_say), choice, samples, data)
+
+    @contextmanager
+    def _real(self, data: Images | None) -> Iterator[str | None]:
+        """Where a node's own images lie; the name of such in memory is valid within the block."""
+        if data is None:
+            has_own = self._saved.config.dataset == "own"
+            yield self._images.name if self._images and has_own else None
+        else:
+            named, _held = settings_of(data, is_own=True)
+            check("data" in named, "data", "images, or their path", named.get("dataset"))
+            yield named["data"]
+
     def _node(self, node: str | int | None) -> str:
         if node is not None:
             return str(node)
@@ -227,7 +394,9 @@ class Run:
         return self.best if self.scores or not nodes else nodes[0]  # stopped before any score
 
 
-def open(path: PathLike, *, model: ModelLike | None = None) -> Run:
+def open(
+    path: PathLike, *, model: ModelLike | None = None, checkpoint: Literal["last", "best"] = "last"
+) -> Run:
     """The run in a directory: simulated or of daemons, over or under way.
 
     >>> import p2pgan
@@ -239,11 +408,12 @@ def open(path: PathLike, *, model: ModelLike | None = None) -> Run:
         path: the run directory.
         model: your copy of the networks, if the run has trained a user's. Generators and images
             need it; scores and curves do not. Code that the directory names is never loaded.
+        checkpoint: as for `Run.at_checkpoint`.
     Raises:
         RecordError: if it is no run directory.
         CheckpointError: if `model` is not the run's, with what differs.
     """
-    return Run(saved.Run.open(absolute(path), admit("model", model)))
+    return Run(saved.Run.open(absolute(path), admit("model", model)).at_checkpoint(checkpoint))
 
 
 def _say(line: str) -> None:

@@ -1,14 +1,20 @@
-"""Which generator of a run is taken when nobody names one: the one with the best score."""
+"""Which generators of a run are taken when no node is named: the best one, or all."""
 
-from collections.abc import Sequence
+import math
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+
+import numpy as np
 
 from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.inspect.latest_scores import LatestScores
 from p2pgan.inspect.text import number_text, printable
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.mixing.attacks import attackers
 from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import Scores
 from p2pgan.run.saved import Run
+from p2pgan.user_code import is_own
 
 
 @dataclass(frozen=True)
@@ -26,12 +32,16 @@ class Taken:
     scorer: str
     fid_all: float | None = None
     """Against the test images of all nodes, where they share statistics of them."""
+    best_at: int | None = None
+    """Iterations of the node's best checkpoint, if that is taken."""
 
     def __str__(self) -> str:
         """Who it is, and why, for a line of text."""
         who = f"node {printable(self.node)}"
         if self.among > 1:
             who += f", the best of {self.among}"
+        if self.best_at is not None:
+            who += f", best checkpoint after {self.best_at:,} iterations"
         if self.fid is None:
             return who
         fid = number_text(self.fid)
@@ -48,12 +58,9 @@ def taken(run: Run, node: str | None) -> Taken:
         RecordError: if nobody has saved networks, or several have and the log has no scores.
         CheckpointError: if all generators have diverged.
     """
-    saved = run.saved_nodes if node is None else [node]
-    if not saved:
-        raise RecordError(
-            expected="saved networks", got="none", at=str(run.directory.path / "nodes")
-        )
-    known = _scores(run, saved)
+    saved = _saved(run) if node is None else [node]
+    best_at = {each: run.checkpoint(each).iterations for each in saved if run.kept == "best"}
+    known = _scores_at(run, best_at) if best_at else _scores(run, saved)
     finite = {each: score for each, score in known.items() if score.fid is not None}
     if len(saved) > 1 and not finite:
         raise _without_best(run, has_scores=bool(known))
@@ -61,11 +68,55 @@ def taken(run: Run, node: str | None) -> Taken:
     if None in fids.values():
         fids = {each: score.fid for each, score in finite.items()}
     best = min(fids, key=lambda each: fids[each] or 0.0) if len(saved) > 1 else saved[0]
+    scorer, at = run.config.scorer, best_at.get(best)
     if (score := known.get(best)) is None:
-        return Taken(best, len(saved), None, None, 0, run.config.scorer)
-    return Taken(
-        best, len(saved), score.fid, score.ms, score.samples, run.config.scorer, score.fid_all
-    )
+        return Taken(best, len(saved), None, None, 0, scorer, best_at=at)
+    return Taken(best, len(saved), score.fid, score.ms, score.samples, scorer, score.fid_all, at)
+
+
+def ensemble(run: Run) -> list[str]:
+    """All honest nodes with a saved generator that makes images; `run.say` is told of the others.
+
+    Raises:
+        RecordError: if no node has saved networks.
+        CheckpointError: if none is left.
+    """
+    config, saved = run.config, _saved(run)
+    is_attacked = is_own(config.algorithm) or algorithm(config.algorithm).reads("attack.kind")
+    hostile = attackers(config.attack, run.overlay.nodes, config.seed) if is_attacked else ()
+    left_out = {
+        "without saved networks": run.unsaved_nodes,
+        "hostile": [node for node in saved if node in hostile],
+        "diverged": [node for node in saved if not np.isfinite(run.images(node, 2, 0)).all()],
+    }
+    for reason, nodes in left_out.items():
+        if nodes:
+            run.say(printable(f"{reason}, and left out: {', '.join(nodes)}"))
+    unfit = {node for nodes in left_out.values() for node in nodes}
+    if unfit.issuperset(saved):
+        expected = "an honest node whose generator makes images"
+        raise CheckpointError(expected=expected, got="none", at=str(run.directory.path))
+    return [node for node in saved if node not in unfit]
+
+
+def _saved(run: Run) -> list[str]:
+    if saved := run.saved_nodes:
+        return saved
+    raise RecordError(expected="saved networks", got="none", at=str(run.directory.path / "nodes"))
+
+
+def _scores_at(run: Run, iterations: Mapping[str, int]) -> dict[str, Scores]:
+    """After so many iterations of each node; of several, as around a last step, the lowest."""
+    found: dict[str, Scores] = {}
+    for record in skimmed(run.directory) if run.directory.event_files() else ():
+        node, body = record.node, record.body
+        if isinstance(body, Scores) and body.iterations == iterations.get(node):
+            found[node] = min(found.get(node, body), body, key=_rank)
+    return found
+
+
+def _rank(score: Scores) -> list[float]:
+    return [math.inf if fid is None else fid for fid in (score.fid_all, score.fid)]
 
 
 def _scores(run: Run, nodes: Sequence[str]) -> dict[str, Scores]:

@@ -1,6 +1,7 @@
 """Generated images as a folder of PNG files, with a subfolder for each class."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,29 +12,23 @@ import numpy as np
 from p2pgan.data.picture import png_sheet
 from p2pgan.errors import RecordError
 from p2pgan.files import made_whole
-from p2pgan.gan.checkpoint import diverged
-from p2pgan.run.saved import Run
-
-Shares = Mapping[int | None, int]
-"""Images of each class, by label; of no class in particular, where generators know none."""
+from p2pgan.gan.sampler import Sampler, Shares, even_shares
 
 NAME_BYTES_MAX: Final = 200
 """Of a folder's name; file systems take 255."""
 
 
-def shares(run: Run, count: int, label: int | None) -> Shares:
+def shares(names: tuple[str, ...], count: int, label: int | None) -> Shares:
     """How many images of each class make `count`: as many of all, or one more of the first.
 
     Args:
-        run: whose generators make them.
+        names: of the classes that the generators know.
         count: of all together.
         label: the only class, if it is one.
     """
-    names = run.class_names
     if label is not None or not names:
         return {label: count}
-    each, more = divmod(count, len(names))
-    return {place: each + (place < more) for place in range(len(names)) if each or place < more}
+    return dict(enumerate(even_shares(count, len(names))))
 
 
 def folder_names(classes: tuple[str, ...]) -> tuple[str, ...]:
@@ -50,39 +45,32 @@ def _names_folder(name: str) -> bool:
     return is_plain and 0 < len(name.encode()) <= NAME_BYTES_MAX
 
 
-def write_folder(
-    run: Run, node: str, wanted: Shares, seed: int, out: Path, made: Callable[[int], None]
-) -> None:
-    """Writes images of a node's generator, some hundred at a time.
+def write_folder(sampler: Sampler, wanted: Shares, out: Path, made: Callable[[int], None]) -> None:
+    """Writes generated images, some hundred at a time.
 
     A new folder is there once it is complete. In one that has something in it, files of the same
     names are replaced, and others stay.
 
     Args:
-        run: whose.
-        node: who has the generator.
+        sampler: the generators.
         wanted: how many images.
-        seed: decides the latents.
         out: the folder.
         made: told how many more are there.
     Raises:
-        CheckpointError: if the node has no generator, or one that has diverged.
+        CheckpointError: if a generator has diverged.
         RecordError: if the disk refuses.
     """
     digits = len(str(max(wanted.values()) - 1))
-    names = folder_names(run.class_names)
+    names = folder_names(sampler.class_names)
+    written = Counter[int | None]()
     with _place(out) as folder, ThreadPoolExecutor() as pool:
-        for label, count in wanted.items():
+        for label, part in sampler.labelled(wanted):
             below = folder if label is None else folder / names[label]
             below.mkdir(parents=True, exist_ok=True)
-            start = 0
-            for part in run.image_parts(node, count, seed, label):
-                if not np.isfinite(part).all():
-                    raise diverged(f"node `{node}`")
-                paths = (below / f"{start + place:0{digits}}.png" for place in range(len(part)))
-                list(pool.map(_write, paths, part))
-                start += len(part)
-                made(len(part))
+            numbers = range(written[label], written[label] + len(part))
+            list(pool.map(_write, (below / f"{number:0{digits}}.png" for number in numbers), part))
+            written[label] += len(part)
+            made(len(part))
 
 
 def _write(path: Path, image_CHW: np.ndarray) -> None:

@@ -3,7 +3,7 @@
 Everything is read from the directory alone, so that simulated runs and those of real daemons are
 looked at in the same way."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, cached_property
 from pathlib import Path
@@ -16,14 +16,15 @@ from torch import nn
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, read_settings, without_code
 from p2pgan.config.training import ScoreConfig
+from p2pgan.config.values import check
 from p2pgan.data.catalog import LABELS
 from p2pgan.data.datasets import OWN
 from p2pgan.data.private_store import remembered
 from p2pgan.errors import CheckpointError, ConfigError, RecordError, unknown_name
 from p2pgan.gan.checkpoint import Checkpoint, load
-from p2pgan.gan.latents import image_parts
 from p2pgan.gan.models import Model
 from p2pgan.gan.plain import plain_generator
+from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.recognition import Recognitions
@@ -37,7 +38,6 @@ from p2pgan.run.experiment import Experiment, spread_out
 from p2pgan.run.images import Say, unheard
 from p2pgan.run.prepare import prepare
 from p2pgan.run.summary import quality_summary
-from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -48,6 +48,9 @@ PICTURED_SAMPLES = 12
 
 QUALITY_SAMPLES = 10_000
 """Images per generator when nobody says: as many as MNIST and CIFAR-10 have test images."""
+
+CHECKPOINTS = ("last", "best")
+"""What a node keeps: its latest networks, and those with its best score."""
 
 
 @dataclass(frozen=True)
@@ -61,6 +64,8 @@ class Run:
     """The user's, held since later modules of the same structure take their name."""
     say: Say = unheard
     """Told what is read of the images that it is scored against."""
+    kept: str = "last"
+    """Which of each node's `CHECKPOINTS` is read."""
 
     @classmethod
     def open(cls, path: Path, model: str | None = None) -> "Run":
@@ -89,6 +94,24 @@ class Run:
             expected = f"the run's networks, `{one_line(config.model or '')}`"
             raise CheckpointError(expected=expected, got=f"`{run.model.name}`", at=run.model.place)
         return run
+
+    def at_checkpoint(self, kept: str) -> "Run":
+        """The same with each node's `last` networks, or its `best` ones.
+
+        Raises:
+            ConfigError: for any other.
+            CheckpointError: if no node has kept its best.
+        """
+        if kept not in CHECKPOINTS:
+            raise unknown_name(ConfigError, "a checkpoint", str(kept), CHECKPOINTS, "--checkpoint")
+        run = replace(self, kept=kept)
+        if kept == "best" and not run.saved_nodes:
+            raise _without_best(self.directory.path / "nodes")
+        return run
+
+    def _file(self, node: str) -> Path:
+        last = self.directory.checkpoint(node)
+        return last.with_name("best.safetensors") if self.kept == "best" else last
 
     def scored_by(self, scorer: str) -> "Run":
         """The same with another scorer than during the run."""
@@ -125,11 +148,11 @@ class Run:
         alone: its generator is the run's."""
         name = self.config.algorithm
         has_coordinator = not is_own(name) and algorithm(name).has_coordinator
-        if has_coordinator and self.directory.checkpoint(COORDINATOR).is_file():
+        if has_coordinator and self._file(COORDINATOR).is_file():
             return [COORDINATOR]
         told = self.directory.path.glob(f"nodes/*/{self.directory.overlay_json.name}")
         nodes = dict.fromkeys([*self.overlay.nodes, *sorted(path.parent.name for path in told)])
-        return [node for node in nodes if self.directory.checkpoint(node).is_file()]
+        return [node for node in nodes if self._file(node).is_file()]
 
     @property
     def unsaved_nodes(self) -> list[str]:
@@ -150,7 +173,10 @@ class Run:
         if node not in known:
             at = str(self.directory.path)
             raise unknown_name(RecordError, "a node of the run", node, sorted(known), at)
-        return load(self.directory.checkpoint(node), self.model)
+        path = self._file(node)
+        if self.kept == "best" and not path.is_file():
+            raise _without_best(path.parent)
+        return load(path, self.model)
 
     @property
     def class_names(self) -> tuple[str, ...]:
@@ -180,20 +206,18 @@ class Run:
         Raises:
             as `checkpoint`.
         """
-        return np.concatenate(list(self.image_parts(node, count, seed, label)))
+        return self.sampler([node], seed).images(count, label)
 
-    def image_parts(
-        self, node: str, count: int, seed: int, label: int | None = None
-    ) -> Iterator[np.ndarray]:
-        """The same images, some hundred at a time."""
-        vector = self.checkpoint(node).generator
-        whose = node if label is None else f"{node}/{label}"  # no node's name has a slash
-        rng = stream(seed, whose, "sample")
-        conditional = self.config.train.conditional
-        for part in image_parts(
-            self.model, vector, count, rng, conditional=conditional, label=label
-        ):
-            yield part.numpy()
+    def sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
+        """The generators of these nodes.
+
+        Raises:
+            ConfigError: for a truncation outside [0, 1]; or as `checkpoint`.
+        """
+        is_factor = type(truncation) in (int, float) and 0 <= truncation <= 1
+        check(is_factor, "--truncation", "a number from 0 to 1", truncation)
+        generators = {node: self.checkpoint(node).generator for node in nodes}
+        return Sampler(self.model, generators, self.class_names, seed, truncation)
 
     def scores(
         self, data_dir: Path, samples: int | None = None, data: str | None = None
@@ -299,6 +323,15 @@ class Run:
         if recognitions.last:
             draw_recognition(recognitions, discriminators, title)
         return [path for path in (samples, curves, overlay, discriminators) if path.is_file()]
+
+
+def _without_best(at: Path) -> CheckpointError:
+    return CheckpointError(
+        expected="the best networks, in `best.safetensors`",
+        got="none",
+        at=str(at),
+        hint="only a node that is scored keeps them; `--checkpoint last` takes the latest",
+    )
 
 
 def _make_folder(path: Path) -> None:

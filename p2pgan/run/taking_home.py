@@ -1,13 +1,8 @@
 """A generator of a run as files that its owner keeps, and what is to be known of it."""
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
-
-import numpy as np
-import torch
-from torch import Tensor
+from typing import Any
 
 from p2pgan import __version__
 from p2pgan.config.run import RunConfig
@@ -16,9 +11,7 @@ from p2pgan.data.private_store import remembered
 from p2pgan.errors import DataError
 from p2pgan.gan.exports import encode, usage
 from p2pgan.gan.plain import plain_generator
-from p2pgan.gan.scoring.copies import Copies, copies
-from p2pgan.gan.scoring.quality import NEAREST_MAX
-from p2pgan.pixels import to_float
+from p2pgan.gan.scoring.copies import Copies
 from p2pgan.record.rundir import to_json
 from p2pgan.run.best import Taken
 from p2pgan.run.images import Say, has_own, own_images, shared_images
@@ -60,6 +53,7 @@ def export(run: Run, taken: Taken, out: Path, found: Copies | None) -> Export:
         "model": run.model.name,
         "run": run.directory.path.resolve().name,
         "node": taken.node,
+        "checkpoint": run.kept,
         "iterations": checkpoint.iterations,
         "latent": generator.latent,
         "image_shape": run.model.image_shape,
@@ -73,48 +67,9 @@ def export(run: Run, taken: Taken, out: Path, found: Copies | None) -> Export:
     return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, note=note))
 
 
-# --------------------------------------------------------------------------------------------------
-# Whether it makes training images again, as far as those are here.
-
-COMPARED_MIN: Final = 100
-"""Generated images that are held against training images, however many and large those are."""
-
-PRODUCTS_MAX: Final = 100_000_000_000
-"""Of pixels, in a comparison of more images than that: some seconds on a processor."""
-
-VALUES_AT_ONCE: Final = 20_000_000
-"""Of training images as floats: 80 MB."""
-
-
-def compared(run: Run, node: str, data: Dataset) -> Copies:
-    """How many of a generator's images are next to training images.
-
-    Args:
-        run: whose.
-        node: who has the generator.
-        data: images that nodes have trained on, and such that they have not.
-    Raises:
-        CheckpointError: if the node has no generator.
-    """
-    pixels = data.images[0].size
-    affordable = PRODUCTS_MAX // (2 * pixels * len(data.images))
-    count = min(NEAREST_MAX, max(COMPARED_MIN, affordable))
-    images = torch.from_numpy(run.images(node, count, run.config.seed))
-    tests = np.random.default_rng(run.config.seed).permutation(len(data.test_images))[:count]
-    return copies(
-        images,
-        torch.from_numpy(to_float(data.test_images[np.sort(tests)])),
-        _parts(data.images, max(1, VALUES_AT_ONCE // pixels)),
-        torch.device("cpu"),
-    )
-
-
-def _parts(images: np.ndarray, count: int) -> Iterator[Tensor]:
-    for start in range(0, len(images), count):
-        yield torch.from_numpy(to_float(images[start : start + count]))
-
-
-def training_images(run: Run, node: str, path: Path | None, data_dir: Path, say: Say) -> Dataset:
+def training_images(
+    run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...] = ()
+) -> Dataset:
     """Images that the run has trained on, as far as this machine has them.
 
     Args:
@@ -123,6 +78,7 @@ def training_images(run: Run, node: str, path: Path | None, data_dir: Path, say:
         path: where they lie; `None`: where the run or this machine's memory says.
         data_dir: folder of the data sets.
         say: told of a node's own images, for their owner alone.
+        classes: names by which a node's own images get their labels, if the run has agreed on none.
     Raises:
         DataError: if they are not here, or cannot be read.
     """
@@ -138,7 +94,9 @@ def training_images(run: Run, node: str, path: Path | None, data_dir: Path, say:
                 hint="such as `--data ./scans`",
             )
     if place is not None:
-        own = RunConfig(dataset=OWN, data=place, classes=config.classes, site=config.site)
+        own = RunConfig(
+            dataset=OWN, data=place, classes=config.classes or classes, site=config.site
+        )
         return own_images(own, shape, say).dataset
     if has_own(config):
         return own_images(config, shape, say).dataset

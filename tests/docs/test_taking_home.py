@@ -25,7 +25,7 @@ def test_commands_print_the_lines_of_the_page_and_those_work(
     config = RunConfig(nodes=2, iterations=20, device="cpu", score=ScoreConfig(samples=50))
     simulate(config, Path("nowhere"), Path("runs/demo"), lambda simulation: None)
     steps = STEP.findall(PAGE.read_text("utf-8"))
-    assert len(steps) == 4
+    assert len(steps) == 6
     for command, lines in steps:
         result = CliRunner().invoke(app, [*shlex.split(command), "--force"])
         assert result.exit_code == 0, result.output

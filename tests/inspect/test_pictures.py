@@ -8,9 +8,18 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 import pytest
+from PIL import Image
 
+from p2pgan.data.picture import png_sheet
 from p2pgan.errors import RecordError
-from p2pgan.inspect.pictures import image_grid, image_rows, sample_grid, score_curves, tiles
+from p2pgan.inspect.pictures import (
+    image_grid,
+    image_rows,
+    sample_grid,
+    score_curves,
+    smoothed_sheet,
+    tiles,
+)
 from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint, spread, summarise
 from p2pgan.record.rundir import RunDirectory
 
@@ -50,6 +59,23 @@ def test_tiles_are_enlarged_by_a_whole_factor_and_set_apart() -> None:
     assert (canvas[56:104, 4:52] == 0).all()
     assert (canvas[56:104, 56:104] == 1).all()
     assert (canvas[52:56] == 1).all()
+
+
+def test_small_images_are_enlarged_bicubically() -> None:
+    image = np.random.default_rng(0).random((8, 6), np.float32)
+    wanted = np.asarray(Image.fromarray(image).resize((36, 48), Image.Resampling.BICUBIC))
+    drawn = tiles(2 * image[None, None] - 1, 1)[4:-4, 4:-4, 0]
+    np.testing.assert_allclose(drawn, wanted.clip(0, 1), atol=1e-5)
+
+
+@pytest.mark.parametrize("channels", [1, 3])
+def test_a_saved_sheet_is_smoothed_image_by_image(tmp_path: Path, channels: int) -> None:
+    images = 2 * np.random.default_rng(0).random((5, channels, 8, 8), np.float32) - 1
+    sheet = png_sheet(images, 3)
+    (tmp_path / "x.png").write_bytes(smoothed_sheet(sheet, 5, 3))
+    np.testing.assert_allclose(pixels(tmp_path / "x.png"), tiles(images, 3), atol=0.01)
+    for file, count, columns in [(sheet[:60], 5, 3), (sheet, 5, 5), (sheet, 5, 0)]:
+        assert smoothed_sheet(file, count, columns) == file
 
 
 def test_colors_keep_their_channels_and_rows_their_order() -> None:

@@ -3,17 +3,13 @@
 Images that nobody has trained on lie at some distance from their nearest training images. Generated
 ones that lie nearer than nearly all of those are copies, or next to it.
 
-Shape letters: K generated images, M test images, C H W image.
+Shape letters: K generated images, M test images.
 """
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-import torch
 from torch import Tensor
-
-from p2pgan.gan.scoring.quality import nearest_distances
 
 NEAR: Final = 0.01
 """Share of test images that lie as near to a training image as what is counted here."""
@@ -35,6 +31,20 @@ class Copies:
     """Training images that they were compared with."""
     tests: int
     """Test images that say how near is near."""
+    threshold: float = 0.0
+    """The distance below which an image is near."""
+
+    @classmethod
+    def of(cls, generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
+        """By the distances of generated and of test images to the nearest of `training` images.
+
+        A test image that is a training image too is not held out, and left out while there are
+        others: with a few of them the threshold would be 0, and no copy would be found.
+        """
+        held_out = tests_M[tests_M > 0] if tests_M.any() else tests_M
+        threshold = float(held_out.quantile(NEAR))
+        near = int((generated_K < threshold).sum())
+        return cls(len(generated_K), near, training, len(held_out), threshold)
 
     @property
     def are_many(self) -> bool:
@@ -43,29 +53,3 @@ class Copies:
         `exp(5)`."""
         by_chance = min(5 / (self.tests + 1), 0.9)
         return self.near > max(TOO_MANY, by_chance) * self.images
-
-
-def copies(
-    images_KCHW: Tensor, tests_MCHW: Tensor, training: Iterable[Tensor], device: torch.device
-) -> Copies:
-    """Compares generated images with training images.
-
-    Args:
-        images_KCHW: generated images in [-1, 1], float32.
-        tests_MCHW: images of the same kind that were not trained on, at least one.
-        training: all training images, some thousands at a time.
-        device: where it is computed.
-    """
-    count = 0
-
-    def counted() -> Iterable[Tensor]:
-        nonlocal count
-        for part in training:
-            count += len(part)
-            yield part
-
-    both = torch.cat([images_KCHW, tests_MCHW])
-    distances = nearest_distances(both, counted(), device)
-    generated_K, tests_M = torch.split(distances, [len(images_KCHW), len(tests_MCHW)])
-    near = int((generated_K < tests_M.quantile(NEAR)).sum())
-    return Copies(images=len(images_KCHW), near=near, training=count, tests=len(tests_MCHW))

@@ -108,6 +108,13 @@ def _less_own_square(vectors_KF: Tensor, others_MF: Tensor, squares_M: Tensor) -
 def nearest_distances(
     images_KCHW: Tensor, training: Iterable[Tensor], device: torch.device
 ) -> Tensor:
+    """The distances of `nearest_neighbors`."""
+    return nearest_neighbors(images_KCHW, training, device)[0]
+
+
+def nearest_neighbors(
+    images_KCHW: Tensor, training: Iterable[Tensor], device: torch.device
+) -> tuple[Tensor, Tensor]:
     """Euclidean distance of each image to the nearest training image, over all its pixels.
 
     It is not divided by the number of pixels, as is usual: it compares within one data set only.
@@ -120,11 +127,12 @@ def nearest_distances(
             memory.
         device: where it is computed.
     Returns:
-        Distances, float64, shape `(K,)`, on the CPU.
+        Distances, float64, and places among the training images; shape `(K,)`, on the CPU.
     """
     images_KD = images_KCHW.flatten(1).to(device)
     least_K = torch.full((len(images_KD),), torch.inf, device=device)
     distance_K = least_K.double()
+    place_K, start = torch.zeros_like(least_K, dtype=torch.int64), 0
     for part in training:
         part_MD = part.flatten(1).to(device)
         squares_M = part_MD.square().sum(1)
@@ -132,8 +140,10 @@ def nearest_distances(
         found_K, index_K = torch.addmm(squares_M, images_KD, part_MD.mT, alpha=-2.0).min(1)
         exact_K = (images_KD.double() - part_MD[index_K].double()).square().sum(1).sqrt()
         distance_K = torch.where(found_K < least_K, exact_K, distance_K)
+        place_K = torch.where(found_K < least_K, start + index_K, place_K)
         least_K = torch.minimum(found_K, least_K)
-    return distance_K.cpu()
+        start += len(part)
+    return distance_K.cpu(), place_K.cpu()
 
 
 COMPARED_MAX = 5_000

@@ -13,6 +13,7 @@ from statistics import fmean
 from typing import TYPE_CHECKING, Final
 
 from p2pgan.inspect.exports.tables import check_library
+from p2pgan.inspect.pictures import smoothed_sheet
 from p2pgan.record.rundir import Log, RunDirectory, check_node_id, skimmed
 from p2pgan.record.schema import Consensus, Record, RoundFinished, SamplesSaved, Scores
 
@@ -71,7 +72,7 @@ class _Values:
     def __init__(self) -> None:
         self._points: defaultdict[str, dict[str, array[float]]] = defaultdict(dict)
         """Steps, wall times and values in turn, by run and name."""
-        self._pictures: defaultdict[str, list[tuple[int, float, str]]] = defaultdict(list)
+        self._pictures: defaultdict[str, list[tuple[int, float, SamplesSaved]]] = defaultdict(list)
         self._iterations = 0
 
     def add(self, record: Record) -> None:
@@ -92,7 +93,7 @@ class _Values:
                     self._put(_run_of(node), step, wall_s, {"consensus/generator": distance})
                 return
             case SamplesSaved():
-                picture = body.iterations, wall_s, body.path
+                picture = body.iterations, wall_s, body
                 self._pictures[_run_of(record.node)].append(picture)
                 return
             case _:
@@ -130,8 +131,9 @@ class _Values:
             for step, wall_s, value in self._triples(run, name):
                 of = Summary.Value(tag=name, simple_value=value)
                 yield step, wall_s, Summary(value=[of])
-        for step, wall_s, path in self._pictures[run]:
-            if data := _picture(log, path):
+        for step, wall_s, saved in self._pictures[run]:
+            if file := _picture(log, saved.path):
+                data = smoothed_sheet(file, saved.count, saved.columns)
                 image = Summary.Image(
                     width=int.from_bytes(data[16:20]),
                     height=int.from_bytes(data[20:24]),

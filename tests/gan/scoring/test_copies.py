@@ -5,7 +5,8 @@ import pytest
 import torch
 from torch import Tensor
 
-from p2pgan.gan.scoring.copies import Copies, copies
+from p2pgan.gan.scoring.copies import Copies
+from p2pgan.gan.scoring.quality import nearest_distances
 
 CPU = torch.device("cpu")
 
@@ -15,10 +16,21 @@ def images(count: int, seed: int) -> Tensor:
     return torch.from_numpy(values).float()
 
 
+def copies(generated: Tensor, tests: Tensor, training: Tensor) -> Copies:
+    distances = [nearest_distances(each, [training], CPU) for each in (generated, tests)]
+    return Copies.of(distances[0], distances[1], len(training))
+
+
+def test_training_images_among_the_tests_hide_no_copies() -> None:
+    training = images(300, 0)
+    found = copies(training[:50], torch.cat([images(90, 2), training[:10]]), training)
+    assert (found.near, found.tests) == (50, 90)
+
+
 def test_copies_are_counted_among_others() -> None:
     training = images(300, 0)
     generated = torch.cat([images(70, 1), training[:30] + 0.01])
-    found = copies(generated, images(200, 2), torch.split(training, 100), CPU)
+    found = copies(generated, images(200, 2), training)
     assert (found.images, found.training, found.tests) == (100, 300, 200)
     assert 30 <= found.near <= 33  # of the others one in 100, as of test images
     assert found.are_many
@@ -26,7 +38,7 @@ def test_copies_are_counted_among_others() -> None:
 
 @pytest.mark.parametrize("tests", [2, 20, 500])
 def test_images_like_test_images_are_no_copies(tests: int) -> None:
-    found = copies(images(500, 1), images(tests, 2), [images(300, 0)], CPU)
+    found = copies(images(500, 1), images(tests, 2), images(300, 0))
     assert not found.are_many
 
 

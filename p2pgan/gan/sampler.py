@@ -1,0 +1,109 @@
+"""Images of finished generators: of one or an ensemble, truncated, or along a path of latents.
+
+Shape letters: K images, L latents on a path, Z latent, C H W image.
+"""
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.gan.checkpoint import diverged
+from p2pgan.gan.latents import ask_for, generated, latent_parts
+from p2pgan.gan.models import Model
+from p2pgan.pixels import Floats
+from p2pgan.seeds import EVERYONE, stream
+
+Shares = Mapping[int | None, int]
+"""Images of each class, by label; `None`: of no class in particular."""
+
+
+def even_shares(count: int, among: int, first: int = 0) -> list[int]:
+    """`count` in `among` parts; what is left over goes to those from `first` on, in a circle."""
+    each, more = divmod(count, among)
+    return [each + ((place - first) % among < more) for place in range(among)]
+
+
+@dataclass(frozen=True, eq=False)
+class Sampler:
+    """Generators that make equally many images each, float32 in [-1, 1]."""
+
+    model: Model
+    generators: Mapping[str, Tensor]
+    """Vectors on the CPU, by node."""
+    class_names: tuple[str, ...] = ()
+    """By label; none if the generators are unconditional."""
+    seed: int = 0
+    truncation: float = 1.0
+    """Factor of the latents, not of the class's code in them: below 1, images are more typical and
+    less varied. It is the ψ of Karras et al. 2019, on `z` since there is no mapping network."""
+
+    def images(self, count: int, label: int | None = None) -> Floats:
+        """`(K, C, H, W)`, node after node; without a `label`, each has a class that is drawn."""
+        return np.concatenate([part for _, part in self._parts(count, label)])
+
+    def labelled(self, shares: Shares) -> Iterator[tuple[int | None, Floats]]:
+        """So many images of each class, some hundred at a time, with their label.
+
+        Raises:
+            CheckpointError: if a generator has diverged.
+        """
+        made = 0
+        for label, count in shares.items():
+            for node, part in self._parts(count, label, first=made):
+                yield label, _finite(part, node)
+            made += count
+
+    def interpolation(
+        self, count: int, latents: int, frames: int, label: int | None = None
+    ) -> Iterator[Floats]:
+        """`latents * frames` frames `(K, C, H, W)`, of which the last leads back to the first.
+
+        From latent `a` to `b` the path is `a cos t + b sin t`, on which every point is as normal as
+        the ends. A straight line would pass shorter latents than training has shown.
+
+        Args:
+            count: K. Each image has a path of its own, and keeps its generator and its class.
+            latents: L, on each path.
+            frames: from one latent to the next.
+            label: the class of all images; `None`: the classes in turn.
+        Raises:
+            CheckpointError: if a generator has diverged.
+        """
+        rng, classes = stream(self.seed, EVERYONE, "interpolation"), len(self.class_names)
+        z_KLZ = torch.from_numpy(rng.standard_normal((count, latents, self.model.latent), "f"))
+        in_turn_K = torch.arange(count) % max(classes, 1)
+        labels_K = in_turn_K if label is None else torch.full((count,), label)
+        counts = even_shares(count, len(self.generators))
+        for frame in range(latents * frames):
+            start, step = divmod(frame, frames)
+            t = math.pi / 2 * step / frames
+            z_KZ = math.cos(t) * z_KLZ[:, start] + math.sin(t) * z_KLZ[:, (start + 1) % latents]
+            ask_for(labels_K, z_KZ, classes)
+            dealt = zip(self.generators, torch.split(z_KZ, counts), strict=True)
+            yield np.concatenate(
+                [_finite(part, node) for node, z in dealt if len(z) for part in self._of(node, z)]
+            )
+
+    def _parts(self, count: int, label: int | None, first: int = 0) -> Iterator[tuple[str, Floats]]:
+        counts = even_shares(count, len(self.generators), first)
+        for node, share in zip(self.generators, counts, strict=True):
+            name = node if label is None else f"{node}/{label}"  # no node's name has a slash
+            rng = stream(self.seed, name, "sample")
+            for z_KZ in latent_parts(self.model.latent, share, rng, len(self.class_names), label):
+                yield from ((node, part) for part in self._of(node, z_KZ))
+
+    def _of(self, node: str, z_KZ: Tensor) -> Iterator[Floats]:
+        factors_Z = torch.ones(self.model.latent, dtype=z_KZ.dtype)
+        factors_Z[: self.model.latent - len(self.class_names)] = self.truncation
+        for part in generated(self.model, self.generators[node], z_KZ * factors_Z):
+            yield part.numpy()
+
+
+def _finite(images: Floats, node: str) -> Floats:
+    if not np.isfinite(images).all():
+        raise diverged(f"node `{node}`")
+    return images

@@ -1,0 +1,149 @@
+"""What `p2pgan score` and `Run` tell of saved generators, as the documents that `--json` prints."""
+
+from dataclasses import asdict, dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+import torch
+
+from p2pgan.config.training import SAMPLES_MAX
+from p2pgan.config.values import check
+from p2pgan.data.datasets import OWN, Dataset
+from p2pgan.data.image_cache import private
+from p2pgan.data.private_store import remembered
+from p2pgan.errors import ConfigError, RecordError
+from p2pgan.files import made_whole
+from p2pgan.gan.sampler import Sampler
+from p2pgan.inspect.pictures import png, rows_figure
+from p2pgan.inspect.summary import score_statistics
+from p2pgan.inspect.text import printable
+from p2pgan.library.generators import check_conditional
+from p2pgan.library.paths import data_dir
+from p2pgan.library.sampling import Choice
+from p2pgan.run.evaluation import Memorisation, memorisation, utility
+from p2pgan.run.prepare import _device as device_of
+from p2pgan.run.saved import Run
+from p2pgan.run.taking_home import training_images
+from p2pgan.types import COORDINATOR
+
+Document = dict[str, Any]
+
+_ARRAYS: Final = ("images", "labels", "test_images", "test_labels")
+
+
+def scores_document(run: Run, samples: int | None, data: str | None) -> Document:
+    """FID and MS of every saved generator."""
+    scores = run.scores(data_dir(), samples, data)
+    taken = next(iter(scores.values())).samples
+    statistics = score_statistics([(s.fid, s.ms) for s in scores.values()], taken)
+    by_node = {node: asdict(s) for node, s in scores.items()}
+    return {"scorer": run.config.scorer, "scores": statistics, "nodes": by_node}
+
+
+def quality_document(run: Run, samples: int | None, data: str | None) -> Document:
+    """The quality of every saved generator."""
+    measured, summary = run.quality(data_dir(), samples, data)
+    by_node = {node: asdict(quality) for node, quality in measured.items()}
+    return {"scorer": run.config.scorer, "quality": summary, "nodes": by_node}
+
+
+def check_samples(samples: object) -> None:
+    """Refuses a number of generated images that `score --samples` would."""
+    is_right = samples is None or (type(samples) is int and 2 <= samples <= SAMPLES_MAX)
+    check(is_right, "samples", f"a whole number from 2 to {SAMPLES_MAX:,}", samples)
+
+
+@dataclass(frozen=True)
+class Evaluation:
+    """Some generators of a run, and the real images that they are held against."""
+
+    run: Run
+    choice: Choice
+    samples: int | None = None
+    """Generated images; `None`: as many as is usual for each figure."""
+    data: str | None = None
+    """Images of one's own; `None`: those of the run, as far as they are here."""
+
+    def utility(self) -> Document:
+        """The accuracy of classifiers trained on generated images, and on real ones.
+
+        Raises:
+            ConfigError: if the generators know no classes.
+            DataError: if there are no real images of several classes here.
+        """
+        check_conditional(self.run, "--utility")
+        found = utility(self._sampler, self._real, self.samples, self._device)
+        return {"nodes": self.choice.nodes, **asdict(found)}
+
+    def copies(self, picture: Path | None = None) -> Document:
+        """How many generated images are next to training images; `picture` shows the closest.
+
+        Raises:
+            DataError: if the training images are not here.
+        """
+        if self.run.config.dataset == OWN and self.choice.nodes == [COORDINATOR] and not self.data:
+            raise ConfigError(
+                expected="images that a worker has trained on",
+                got="none: a coordinator's are for scores alone",
+                at="--data",
+                hint="such as `--data ./scans`",
+            )
+        found = memorisation(self._sampler, self._real, self.samples, self._device)
+        if picture is not None:
+            _write_picture(found, picture)
+            self.run.say(f"{picture} shows real images: share it only as you would share them")
+        return {
+            "nodes": self.choice.nodes,
+            **asdict(found.copies),
+            "copied": found.copied,
+            "many": found.copies.are_many,
+            "median": float(found.generated.distances.quantile(0.5)),
+            "tests_median": float(found.tests.distances.quantile(0.5)),
+        }
+
+    @cached_property
+    def _sampler(self) -> Sampler:
+        return self.run.sampler(self.choice.nodes, self.run.config.seed)
+
+    @property
+    def _device(self) -> torch.device:
+        return torch.device(device_of(self.run.config))
+
+    @cached_property
+    def _real(self) -> Dataset:
+        path = None if self.data is None else Path(self.data)
+        parts = [
+            training_images(self.run, node, path, data_dir(), self.run.say, self.run.class_names)
+            for node in self._owners
+        ]
+        if len(parts) == 1:
+            return parts[0]
+        joined = {name: np.concatenate([getattr(part, name) for part in parts]) for name in _ARRAYS}
+        return replace(parts[0], **joined)
+
+    @property
+    def _owners(self) -> list[str]:
+        """A node for each set of images that is to be read."""
+        run, nodes = self.run, self.choice.nodes
+        if self.data is not None or run.config.dataset != OWN:
+            return nodes[:1]
+        places = {node: remembered(run.directory.path, node) for node in nodes}
+        here = {place: node for node, place in places.items() if place is not None}
+        if here and (away := [node for node in nodes if places[node] is None]):
+            run.say(printable(f"the real images of these nodes are not here: {', '.join(away)}"))
+        return [*here.values()] or nodes[:1]
+
+
+def _write_picture(found: Memorisation, path: Path) -> None:
+    """A file that only its owner can read."""
+    labels = ("generated", "nearest training image", "held out", "its nearest training image")
+    rows = (*found.generated.closest(found.training), *found.tests.closest(found.training))
+    copies = found.copies
+    title = (
+        f"The closest pairs; {copies.near:,} of {copies.images:,} generated images count as near"
+    )
+    content = png(rows_figure(dict(zip(labels, rows, strict=True)), title))
+    with made_whole(path, RecordError) as part, private(part) as file:
+        file.write(content)

@@ -1,0 +1,75 @@
+"""Utility and copies against images of one's own, by command and in Python."""
+
+import json
+import sys
+
+import msgspec
+import numpy as np
+import pytest
+
+import p2pgan
+from p2pgan.data.private_store import remember
+from p2pgan.errors import ConfigError, DataError
+from p2pgan.record.rundir import to_json
+from tests.cli.saved_runs import CLASSES, initial, save_run
+from tests.cli.test_results import complaint, output
+from tests.library.given import QUICK
+
+CONFIG = msgspec.structs.replace(CLASSES, model="mlp-digits", nodes=2, device="cpu")
+
+
+def site(seed):
+    """Dark images of the first class, and bright ones of the third."""
+    labels = 2 * (np.arange(100) % 2)
+    images = np.random.default_rng(seed).integers(100, size=(100, 1, 8, 8), dtype=np.uint8)
+    images[labels == 2] += 150
+    return images, labels
+
+
+@pytest.fixture
+def run(tmp_path):
+    """Of two daemons on this machine."""
+    path = save_run(tmp_path / "run", CONFIG, {node: {"G": initial(CONFIG)} for node in "01"})
+    for node in "01":
+        images, labels = site(int(node))
+        np.savez(tmp_path / f"{node}.npz", images=images, labels=labels)
+        remember(path, node, str(tmp_path / f"{node}.npz"))
+    return p2pgan.open(path)
+
+
+def test_everybody_is_held_against_the_images_of_all(run):
+    printed = json.loads(
+        output("score", run.path, "--utility", "--copies", "--everybody", "--json")
+    )
+    for name, measure in {"utility": run.utility, "copies": run.copies}.items():
+        assert printed[name] == json.loads(to_json(measure(everybody=True)))
+        assert printed[name]["training"] + printed[name]["tests"] == 200
+    assert printed["utility"]["real"]["by_class"] == [1, None, 1]
+    assert (printed["copies"]["near"], printed["copies"]["many"]) == (0, False)
+
+
+def test_real_images_go_into_the_named_file_alone(run, tmp_path):
+    before, picture = {*tmp_path.rglob("*")}, tmp_path / "pairs.png"
+    asked = ("score", run.path, "--node", 1, "--picture", picture)
+    assert "0 of 1,000 generated images" in output(*asked)
+    assert {*tmp_path.rglob("*")} - before == {picture}
+    assert sys.platform == "win32" or picture.stat().st_mode & 0o077 == 0
+    assert "`--force`" in complaint(ConfigError, *asked)
+
+
+def test_a_run_from_elsewhere_needs_images(run, tmp_path):
+    moved = run.save(tmp_path / "moved")
+    assert "--data" in complaint(DataError, "score", moved.path, "--node", 0, "--utility")
+    assert moved.utility(node=0, data=site(3))["real"]["accuracy"] == 1
+    assert moved.score(20, quality=True, data=site(3))["nodes"]["1"]["samples"] == 20
+    with pytest.raises(ConfigError, match="images, or their path"):
+        moved.copies(node=0, data="mnist")
+
+
+def test_an_unconditional_run_has_copies_and_no_utility():
+    run = p2pgan.simulate(nodes=2, data=site(0), train={"conditional": False}, **QUICK)
+    assert run.copies(30)["images"] == 30
+    assert run.score(20)["nodes"].keys() == {"0", "1"}
+    with pytest.raises(ConfigError, match=r"no labels.*train.conditional=true"):
+        run.utility()
+    assert "`--utility` or `--copies`" in complaint(ConfigError, "score", run.path, "--everybody")
