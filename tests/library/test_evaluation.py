@@ -32,7 +32,7 @@ def run(tmp_path):
     path = save_run(tmp_path / "run", CONFIG, {node: {"G": initial(CONFIG)} for node in "01"})
     for node in "01":
         images, labels = site(int(node))
-        np.savez(tmp_path / f"{node}.npz", images=images, labels=labels)
+        np.savez(tmp_path / f"{node}.npz", images=images, labels=labels, classes=CONFIG.classes)
         remember(path, node, str(tmp_path / f"{node}.npz"))
     return p2pgan.open(path)
 
