@@ -61,8 +61,8 @@ QualityOption = Annotated[
     bool,
     typer.Option(
         "--quality",
-        help="Measure precision, recall, classes and nearest training images as well; on "
-        "10,000 images unless the run or `--samples` says otherwise.",
+        help="Measure precision, recall, classes, nearest training images and the share that the "
+        "scorer is sure of as well; on 10,000 images unless the run or `--samples` says otherwise.",
     ),
 ]
 UtilityOption = Annotated[

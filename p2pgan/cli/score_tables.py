@@ -96,6 +96,8 @@ def _print(heads: Sequence[str], rows: Iterable[Sequence[str]], *lines: str) -> 
     for row in rows:
         table.add_row(*row)
     console = Console(markup=False, emoji=False)
+    whole = console.measure(table, options=console.options.update_width(sys.maxsize)).maximum
+    console.width = max(console.width, whole)  # no figure is cut short
     console.print(table)
     for line in lines:
         console.print(line, highlight=False, soft_wrap=True)

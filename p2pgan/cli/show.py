@@ -32,7 +32,7 @@ QUALITY_TITLES = {
 }
 """What people read for each figure of a quality."""
 
-NEED_CLASSES: Final = ("ms", "classes", "class_kl")
+NEED_CLASSES: Final = ("ms", "classes", "class_kl", "sure")
 """Figures that say nothing where the scorer sorts images into no classes."""
 
 

@@ -42,7 +42,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.types import COORDINATOR
 
-QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest")
+QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest", "sure")
 """Of a `quality` record, those with a spread over nodes."""
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed")
@@ -292,7 +292,7 @@ def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
         "compared": first["compared"],
         "nearest_samples": first["nearest_samples"],
         **{
-            name: msgspec.structs.asdict(spread([row[name] for row in rows.values()]))
+            name: msgspec.structs.asdict(spread([row.get(name) for row in rows.values()]))
             for name in QUALITY_FIGURES
         },
         "histogram": [spread(of_class).mean for of_class in zip(*shares, strict=True)],

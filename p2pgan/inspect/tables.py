@@ -152,7 +152,7 @@ def _communication_facts(communication: Mapping[str, Any]) -> Iterator[str]:
 def quality_lines(quality: Mapping[str, Any]) -> Iterator[str]:
     """`quality_statistics` for a reader."""
     yield f"{quality_head(quality)}:"
-    for name in QUALITY_FIGURES:
+    for name in (name for name in QUALITY_FIGURES if name in quality):
         row = quality[name]
         yield (
             f"  {name} {number_text(row['mean'])} ± {number_text(row['std'])} over nodes, "

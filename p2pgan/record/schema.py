@@ -387,6 +387,8 @@ class Quality(Body, frozen=True, kw_only=True):
     class_kl: float | None = None
     """KL divergence of the histogram from the shares of the training labels, in nats; 0 if every
     class has its share."""
+    sure: float | None = None
+    """Share of generated images whose likeliest class has 90 % or more, by the scorer."""
     nearest: float | None = None
     """Mean Euclidean distance to the nearest training image, over the pixels in [-1, 1]."""
     nearest_samples: int

@@ -225,7 +225,7 @@ def test_the_quality_is_a_row_per_node_and_one_of_real_data(run: Path) -> None:
     lines = output("score", run, "--quality", "--samples", 40).splitlines()
     assert lines[0].split() == [
         *("node", "fid", "ms", "precision", "recall"),
-        *("classes", "class_kl", "nearest"),
+        *("classes", "class_kl", "nearest", "sure"),
     ]
     assert [line.split()[0] for line in lines[1:6]] == ["0", "1", "mean", "std", "real"]
     assert lines[-1] == (

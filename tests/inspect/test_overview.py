@@ -99,7 +99,7 @@ def test_the_quality_comes_with_its_numbers_of_images(tmp_path: Path, write: Any
         "(precision and recall on 90, nearest training images of 80):"
     )
     assert lines[start + 1] == "  fid 0.5 ± 0 over nodes, 0.5 to 0.5"
-    assert lines[start + 8] == "  shares of the classes: 0.25 0.75"
+    assert lines[start + 9] == "  shares of the classes: 0.25 0.75"
 
 
 def test_the_summary_of_an_empty_log(tmp_path: Path) -> None:

@@ -160,6 +160,9 @@ SEEN_SHARE = 1 / 1000
 images, so a class that is never generated gets about 0.04 % of them by mistake: less than this,
 while a fair share is a hundred times as much."""
 
+SURE = 0.9
+"""Probability of one class from which the scorer counts as sure of an image."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class Quality:
@@ -179,9 +182,11 @@ class Quality:
     """Share of test images that look like some of the images, in [0, 1]."""
     classes: float
     """Classes that at least one image in 1,000 belongs to, by the scorer. NaN if the scorer knows
-    other classes than the data's; so are the two below."""
+    other classes than the data's; so are `class_kl`, `sure` and `histogram`."""
     class_kl: float
     """`KL(histogram || data)` against the training labels, in nats; 0 at best."""
+    sure: float = math.nan
+    """Share of the images whose likeliest class has a probability of at least `SURE`."""
     nearest: float
     """Mean Euclidean distance to the nearest training image, over the pixels in [-1, 1]."""
     nearest_samples: int
@@ -248,6 +253,7 @@ class Yardstick:
             recall=recall,
             classes=classes_seen(histogram_C),
             class_kl=class_divergence(histogram_C, self.shares_C),
+            sure=self._sure(probabilities_KC),
             nearest=float(nearest_K.mean()),
             nearest_samples=len(probes_KCHW),
             histogram=tuple(histogram_C.tolist()),
@@ -285,6 +291,11 @@ class Yardstick:
         if probabilities_KC.shape[1] != classes:
             return torch.full((classes,), math.nan, dtype=torch.float64)
         return class_histogram(probabilities_KC)
+
+    def _sure(self, probabilities_KC: Tensor) -> float:
+        if not 1 < probabilities_KC.shape[1] == len(self.shares_C):
+            return math.nan
+        return float((probabilities_KC.amax(1) >= SURE).double().mean())
 
     def _diverged(self, samples: int, compared: int, nearest_samples: int) -> Quality:
         return Quality(

@@ -67,6 +67,15 @@ def test_training_images_are_copies(yardstick: Yardstick, train: Tensor) -> None
     )
 
 
+def test_the_scorer_is_less_sure_of_blends(yardstick: Yardstick, train: Tensor) -> None:
+    blends = (train[:50] + train[50:100]) / 2
+    naive = sum(max(row) >= 0.9 for row in yardstick.scorer(blends)[0].tolist()) / 50
+    assert yardstick.quality(blends).sure == pytest.approx(naive)
+    assert naive < 0.9 < yardstick.quality(train[:50]).sure
+    blind = dataclasses.replace(yardstick, scorer=load_scorer("random"), shares_C=torch.ones(1))
+    assert math.isnan(blind.quality(blends).sure)
+
+
 def test_fid_and_ms_are_those_of_score(yardstick: Yardstick, train: Tensor) -> None:
     images = train[:300]
     plain = score(yardstick.scorer, reference(yardstick.scorer, yardstick.test_MCHW), images)
@@ -160,9 +169,9 @@ numbers = st.floats(allow_nan=False)
 counts = st.integers(2, 10**5)
 
 
-@given(st.lists(numbers, min_size=7, max_size=7), counts, st.lists(numbers, max_size=12))
+@given(st.lists(numbers, min_size=8, max_size=8), counts, st.lists(numbers, max_size=12))
 def test_numbers_in_a_row_and_back(figures: list[float], count: int, shares: list[float]) -> None:
-    names = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest")
+    names = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest", "sure")
     quality = Quality(
         **dict(zip(names, figures, strict=True)),
         samples=count,
