@@ -77,6 +77,7 @@ def compare(
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import without_a_run
     from p2pgan.comparison.results import write_results
+    from p2pgan.library.fresh import fresh_base
 
     named = recipe_named(recipe)
     place = out or Path("runs") / "-".join(["compare", *([named.name] if named else [])])
@@ -85,8 +86,6 @@ def compare(
     if draw_only:
         _check_nothing_said(sources, axes)
     else:
-        from p2pgan.library.fresh import fresh_base
-
         base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes)
         base = fresh_base(base, grid, sources, directory)

@@ -23,7 +23,7 @@ from p2pgan.library.generators import check_conditional
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sampling import Choice
 from p2pgan.run.evaluation import Memorisation, memorisation, utility
-from p2pgan.run.prepare import _device as device_of
+from p2pgan.run.prepare import device_of
 from p2pgan.run.saved import Run
 from p2pgan.run.taking_home import training_images
 from p2pgan.types import COORDINATOR

@@ -22,8 +22,17 @@ from p2pgan.run.prepare import with_model
 Shell = Literal["lockstep", "own pace", "one node"]
 """What runs the nodes: `simulate`; `up` or virtual time; `node start`, beside other machines."""
 
-SEARCHED: Final = ("standalone", "centralised", "gossip", "gossip-ind", "fl-gan")
-"""Algorithms whose nodes train as those of the search did."""
+SEARCHED: Final = (
+    "standalone",
+    "centralised",
+    "gossip",
+    "gossip-ind",
+    "fl-gan",
+    "gosgd",
+    "push-sum",
+    "ad-psgd",
+)
+"""Algorithms whose nodes train as those of the search did; so do those of a user's algorithm."""
 
 GAMMA: Final = 0.1
 """Of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
@@ -35,13 +44,15 @@ def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, An
 
 
 OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
-    "mlp-digits": _adam("nonsaturating", 4e-3, 4e-3, 0.5),
-    "mlp-mnist-small": _adam("hinge", 2e-3, 2e-3, 0.0),
+    "mlp-digits": _adam("hinge", 3e-3, 3e-3, 0.0),
+    "mlp-mnist-small": _adam("hinge", 4e-3, 4e-3, 0.0),
+    "mlp-mnist": _adam("hinge", 2e-3, 2e-3, 0.0),
+    "cnn-cifar10-small": _adam("nonsaturating", 4e-3, 2e-3, 0.5),
     "cnn-mnist-small": _adam("nonsaturating", 8e-3, 4e-3, 0.5),
     **{
         name: _adam("relativistic", rate, rate, 0.0)
         for name, (_, side, _) in RESIDUAL.items()
-        for rate in [4e-3 if side == 28 else 2e-3 if side == 32 else 4e-4]
+        for rate in [3e-3 if side == 28 else 2e-3 if side == 32 else 4e-4]
     },
 }
 """A loss, and the rates and moments that go with it; other models keep the thesis's."""
@@ -90,7 +101,8 @@ def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
 
 
 def _is_searched(config: RunConfig, shell: Shell) -> bool:
-    if config.defaults == "plain" or config.algorithm not in SEARCHED or own_code(config):
+    is_averaging = config.algorithm in SEARCHED or "algorithm" in own_code(config)
+    if config.defaults == "plain" or not is_averaging or "model" in own_code(config):
         return False
     if config.privacy.is_on or config.virtual.train != "networks":
         return False

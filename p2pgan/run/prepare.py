@@ -103,7 +103,7 @@ def prepare(
         nodes=len(overlay.nodes),
         exchange_every=_exchange_every(config, batch_size, shards),
         exchange_epochs=None,
-        device=_device(config),
+        device=device_of(config),
         train=train,
     )
     if config.privacy.is_on:
@@ -318,7 +318,7 @@ def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndar
     return max(1, round(config.exchange_epochs * mean_size / batch_size))
 
 
-def _device(config: RunConfig) -> str:
+def device_of(config: RunConfig) -> str:
     if config.device == "cuda" and not torch.cuda.is_available():
         raise ConfigError(
             expected="a CUDA device", got="none", at="--device", hint="`--device cpu` runs anywhere"
