@@ -68,11 +68,12 @@ def test_a_run_that_was_stopped_twice_ends_as_one_that_was_not(
     )
     experiment = dataclasses.replace(experiment, overlay=overlay)
     whole, cut = (plan_of(experiment, path) for path in paths)
-    assert process.run_node(whole, lambda line: None, experiment) == process.EXIT_DONE
+    status = process.EXIT_DONE if algorithm == "standalone" else process.EXIT_ALONE
+    assert process.run_node(whole, lambda line: None, experiment) == status
     stopped_after(cut, experiment, 1)
     again = dataclasses.replace(cut, resume=True)
     stopped_after(again, experiment, 2)  # the first may be of the round that it came with
-    assert process.run_node(again, lambda line: None, experiment) == process.EXIT_DONE
+    assert process.run_node(again, lambda line: None, experiment) == status
     restored = [body.iterations for body in bodies(paths[1], CheckpointRestored)]
     assert len(restored) == 2
     assert 0 < restored[0] < restored[1] <= 230

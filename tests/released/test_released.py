@@ -109,7 +109,7 @@ def test_a_stored_daemon_goes_on(stored: Path) -> None:
     assert max(stop.iterations for stop in stops) == Run.open(run).config.iterations
 
 
-def test_a_released_newcomer_knows_every_key_that_it_takes_over(released):
+def test_a_released_newcomer_knows_every_key_that_it_takes_over():
     told = flat(tables_of(told_settings(RunConfig()), "charter"))
     passed_over = ("daemon.", "engine.", "samples.", "score.")
-    assert {key for key in told if not key.startswith(passed_over)} <= {*released["keys"]}
+    assert {key for key in told if not key.startswith(passed_over)} <= {*RELEASED["0.1.0"]["keys"]}
