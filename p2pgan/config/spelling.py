@@ -19,7 +19,7 @@ def toml_value(text: str) -> Any:
     """A value as TOML has it; whatever is none is taken as text."""
     try:
         return tomllib.loads(f"value = {text}")["value"]
-    except tomllib.TOMLDecodeError:
+    except ValueError:
         return text
 
 
@@ -32,13 +32,23 @@ def typed_value(key: str, text: str, at: str) -> Any:
     text = text.strip()
     check_number(key, text, at)
     value = toml_value(text)
+    if _types().get(key) == {tuple}:
+        return _listed(text, value)
     return text if _types().get(key) == {str} and not isinstance(value, str) else value
+
+
+def _listed(text: str, value: Any) -> Any:
+    """The value for a list of texts, in which `+1` and `1_0` keep their spelling."""
+    if isinstance(value, list) and all(type(item) is int for item in value):
+        return re.findall(r"[^][,\s]+", re.sub("#.*", "", text))
+    return value if isinstance(value, str | list | dict) else text
 
 
 def variable_value(key: str, text: str) -> Any:
     """The value of a variable, without the line end and the quotes that a `.env` file may leave."""
     text = re.sub(r"""^(["'])(.*)\1$""", r"\2", text.strip())
-    return toml_value(text) if text.startswith("[") and _types().get(key) == {tuple} else text
+    is_list = text.startswith("[") and _types().get(key) == {tuple}
+    return _listed(text, toml_value(text)) if is_list else text
 
 
 def check_number(key: str, text: str, at: str) -> None:
@@ -78,6 +88,9 @@ def _fitted(key: str, value: Any) -> Any:
     types = _types().get(key)
     if isinstance(value, str):
         check_number(key, value, key)
+        if re.match(r"(\w+:)?[A-Za-z]:[\b\t\n\f\r]", value):
+            hint = "write `/` or two backslashes in a path"
+            raise ConfigError(expected="a path", got=repr(value), at=key, hint=hint)
     if types == {tuple}:
         if type(value) in (str, int) and not re.search(r"[][\"]", str(value)):
             return [item.strip() for item in str(value).split(",") if item.strip()]

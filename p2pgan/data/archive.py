@@ -145,7 +145,9 @@ class Archive:
             if stat.S_ISLNK(entry.external_attr >> 16):
                 self.links += 1
             elif not name.endswith("/"):
-                self.members[_inside(name)] = Member((entry.file_size, entry.CRC, 0), entry)
+                member = Member((entry.file_size, entry.CRC, 0), entry)
+                if self.members.setdefault(_inside(name), member).stamp != member.stamp:
+                    raise self._refused("a name of its own for each file", f"`{name}` twice")
 
     def _list_tar(self) -> None:
         for entry in self._tar:

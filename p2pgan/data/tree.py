@@ -23,7 +23,7 @@ from p2pgan.errors import DataError, nearest, unknown_name
 from p2pgan.files import natural
 
 TRAINING: Final = ("train", "training")
-TESTS: Final = ("val", "valid", "validation", "test", "testing")
+TESTS: Final = ("val", "valid", "validation", "dev", "eval", "evaluation", "test", "testing")
 """Names of the topmost folders, where a data set comes with its parts."""
 
 DICOM: Final = ".dcm"
@@ -40,8 +40,8 @@ ADVICE: Final = {
 }
 """How images that are not read become some that are."""
 
-_SYSTEM: Final = "__MACOSX"
-"""Left in unpacked archives; a name that begins with a dot is passed over as well."""
+_SYSTEM: Final = ("__MACOSX", "@eaDir", "#recycle", "$RECYCLE.BIN", "System Volume Information")
+"""Of macOS, Synology and Windows; a name that begins with a dot is passed over as well."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,8 +133,7 @@ class _Listing:
                 self.others[f"{suffix} beside a {DISC}"] += 1
             else:
                 files.append(file)
-        levels = zip(*{file.inside[:-1] for file in files}, strict=False)
-        common = tuple(names[0] for names in takewhile(lambda names: len({*names}) == 1, levels))
+        common = _common({file.inside[:-1] for file in files})
         # Unpacking and packing again leaves `scans/scans/`.
         wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
         is_disc = bool({(), wrapping} & discs)
@@ -174,7 +173,13 @@ def images_below(root: Path) -> Tree:
 
 def is_hidden(name: str) -> bool:
     """Whether a file or folder is the operating system's, and no part of the data."""
-    return name.startswith(".") or name == _SYSTEM
+    return name.startswith(".") or name in _SYSTEM
+
+
+def _common(paths: set[tuple[str, ...]]) -> tuple[str, ...]:
+    """The folders with which all paths begin."""
+    levels = zip(*paths, strict=False)
+    return tuple(names[0] for names in takewhile(lambda names: len({*names}) == 1, levels))
 
 
 def _suffix(name: str) -> str:
@@ -307,8 +312,9 @@ def _parted(tree: Tree, agreed: Sequence[str]) -> list[Found]:
     depth = len(list(takewhile(lambda folder: plain(folder) not in names, tree.wrapping)))
     files = [replace(file, others=file.inside[depth:-1]) for file in tree.files]
     tops = {file.others[0] if file.others else "" for file in files}
-    training = {top for top in tops if top.lower() in TRAINING}
-    tests = {top for top in tops if top.lower() in TESTS}
+    parts = _part_names(tops)
+    training = {top for top in tops if parts[top] in TRAINING}
+    tests = {top for top in tops if parts[top] in TESTS}
     if not training or (training | tests) & set(agreed) or not (tests or tops == training):
         return files
     if tops - training - tests:
@@ -325,19 +331,27 @@ def _parted(tree: Tree, agreed: Sequence[str]) -> list[Found]:
     ]
 
 
+def _part_names(tops: set[str]) -> dict[str, str]:
+    """Each name without the words that all have: `train` for `train_set` beside `test_set`."""
+    words = {top: re.findall(r"[^\W\d_]+|\d+", top.lower()) for top in tops}
+    common = set.intersection(*map(set, words.values())) if len(tops) > 1 else set()
+    return {top: " ".join(word for word in words[top] if word not in common) for top in tops}
+
+
 def _check_one_folder(root: Path, tops: set[str], files: Sequence[Found]) -> None:
     """Refuses one folder with folders in it: is it the class, or are they?"""
-    below = {file.others[1] if len(file.others) > 1 else "" for file in files}
+    common = _common({file.others for file in files})
+    below = {"".join(file.others[len(common) :][:1]) for file in files}
     if len(tops) == 1 and len(below) > 1 and "" not in below:
-        (top,) = tops
+        top, folder = common[0], "/".join(common)
         some = ", ".join(f"`{name}`" for name in sorted(below, key=natural)[:3])
         more = ", …" if len(below) > 3 else ""
         raise DataError(
             expected="subfolders that are classes",
-            got=f"one, `{top}`, with {some}{more} in it",
+            got=f"one, `{folder}`, with {some}{more} in it",
             at=str(root),
-            hint=f"if those are the classes, name the folder `{top}`; if `{top}` is one, say so: "
-            f'`classes = ["{top}"]`',
+            hint=f"if those are the classes, name the folder `{folder}`; if `{top}` is one, "
+            f'say so: `classes = ["{top}"]`',
         )
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay.header import ENDS, is_connected, split_header
+from p2pgan.overlay.header import ENDS, is_connected, note_footer, split_header
 from p2pgan.overlay.parts import NUMERIC, Attributes, EdgePart, NodePart, Parts
 from p2pgan.text.notes import note
 from p2pgan.text.numbers import GROUPED, Notation, ambiguous, readings
@@ -14,7 +14,7 @@ from p2pgan.text.table import Row, Table
 
 _ARROWS: Final = frozenset({"-", "--", "->", "<->", "\u2013", "\u2192", "\u2194"})
 _MISSING: Final = frozenset({"", "-", "NA", "N/A", "n/a", "NaN", "nan", "NULL", "null", "None"})
-_NO_ID: Final = re.compile(r"""^[,;"]|[,;]$|^#[A-Z/0]+[!?]?$|^\*[Vv]ertices$""")
+_NO_ID: Final = re.compile(r"""^[,;"]|[,;]$|^#[A-Z/0]+[!?]?$|^\*[Vv]ertices$| (--|<?->) """)
 """What another separator, a failed formula or Pajek's format leaves in the place of a name."""
 
 _LAYOUTS: Final = (
@@ -51,6 +51,7 @@ def table_parts(table: Table, comments: str, literals: Mapping[int, Attributes])
         if not (is_konect or has_sizes or re.search(r"\bweight|p2pgan nodes:", comments)):
             _check_no_neighbors(rows, table)
             _check_no_numbered_names(rows, table)
+        _check_no_lists(rows, table)
     _check_no_total(rows, table)
     places: dict[str, str] = {}
     edges = list(_edges(table._replace(rows=rows), names, literals))
@@ -63,6 +64,7 @@ def table_parts(table: Table, comments: str, literals: Mapping[int, Attributes])
         ]
         places = {ids[name]: at for name, at in places.items()}
     _check_names(places)
+    note_footer(rows, table)
     return Parts({}, [NodePart(name, {}, at) for name, at in places.items()], edges)
 
 
@@ -102,6 +104,18 @@ def _check_no_numbered_names(rows: Sequence[Row], table: Table) -> None:
     if name.isalpha() and all(row.cells[1:] == [name, str(n)] for n, row in enumerate(rows, 1)):
         got = f"{table.shown(rows[0])}, where `1` may be a weight or part of a name"
         raise OverlayError(expected="two node ids", got=got, at=table.place(rows[0]), hint=_LAYOUTS)
+
+
+def _check_no_lists(rows: Sequence[Row], table: Table) -> None:
+    """Refuses a second cell that lists other nodes, such as `b;c`."""
+    sources = {row.cells[0] for row in rows}
+    for row in rows:
+        cell = "".join(row.cells[1:2])
+        words = re.split(r"[,;|\s]+", cell)
+        is_list = all if " " in cell else any  # `Paris, Texas` is a name
+        if cell not in sources and is_list(word in sources for word in words):
+            got = f"{table.shown(row)}, where `{cell[:80]}` may be one node or several"
+            raise OverlayError(expected="two node ids", got=got, at=table.place(row), hint=_LAYOUTS)
 
 
 def _check_no_total(rows: Sequence[Row], table: Table) -> None:
@@ -154,14 +168,15 @@ def _value(name: str, cell: str, notation: Notation, at: str) -> Any:
 def _whole_numbers(places: Mapping[str, str]) -> dict[str, str]:
     """Plain digits for ids that NumPy or pandas wrote as `2.0`; empty: there are none such."""
     values = {name: readings(name) for name in places}
-    if not all(values.values()):
+    has_addresses = any(name.count(".") == 3 for name in places)
+    if has_addresses or not all(values.values()):
         return {}
     if grouped := next(filter(GROUPED.fullmatch, places), None):
         raise ambiguous(OverlayError, grouped, places[grouped])
     ids = {}
     for name, found in values.items():
         value = min(found.values())
-        if not float(value).is_integer():
+        if not float(value).is_integer() or re.fullmatch("[0-9]+[eE][0-9]+", name):  # room `2E1`
             return {}
         ids[name] = name if name.isascii() and name.isdecimal() else str(int(value))
     return ids if any(name != plain for name, plain in ids.items()) else {}

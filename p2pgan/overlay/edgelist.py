@@ -21,6 +21,7 @@ from p2pgan.errors import OverlayError
 from p2pgan.overlay import adjacency
 from p2pgan.overlay.edge_table import table_parts
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.header import with_commented_header
 from p2pgan.overlay.parts import EdgePart, NodePart, Parts, composed
 from p2pgan.text.decoding import decode
 from p2pgan.text.table import is_comment, table_of
@@ -30,6 +31,9 @@ _LITERAL = re.compile(r"""(?:[^"{#]|"[^"]*")*+(?<=[\s,;|])(?=\{)""")
 
 _TUPLE = re.compile(r"\(([0-9]+(?:, [0-9]+)+)\)(?!\S)")
 """A node of networkx's grids."""
+
+_BRACKETED = re.compile(r"\s*([^\s,;]+: +)?[(\[]((?(1)|(?=.*,))[^][()]*)[)\]],?\s*")
+"""An edge as Python prints it, `('a', 'b')`, or a node and its neighbors, `a: [b, c]`."""
 
 
 def render(overlay: Overlay) -> bytes:
@@ -76,6 +80,7 @@ def parse(data: bytes, at: str) -> Parts:
     if re.search(r"(?m)^\W*adjacency list\W*$", comments) or adjacency.is_list(table):
         rest = adjacency.list_parts(table)
     else:
+        table = with_commented_header(table, lines)
         rest = adjacency.matrix_parts(table) or table_parts(table, comments, found.literals)
     nodes = [NodePart(node, about, f"{at}: node `{node}`") for node, about in found.nodes.items()]
     nodes += [node for node in rest.nodes if node.id not in found.nodes]
@@ -122,6 +127,8 @@ class _Found:
         if "{" in line and (before := _LITERAL.match(line)):
             self.literals[number] = _attributes(line[before.end() :], at)
             line = before[0]
+        if found := _BRACKETED.fullmatch(line):
+            return (found[1] or "") + found[2]
         return _TUPLE.sub(lambda node: node[1].replace(", ", "-"), line)
 
     def _read_comment(self, line: str, at: str) -> None:

@@ -12,6 +12,7 @@ from typing import Final
 import networkx as nx
 
 from p2pgan.errors import OverlayError
+from p2pgan.overlay.parts import NUMERIC
 from p2pgan.text.notes import note
 from p2pgan.text.numbers import readings
 from p2pgan.text.table import Row, Table, column_name
@@ -23,8 +24,13 @@ _END_NAMES: Final = (
     re.compile(f"{_AFFIX}(source|src|from|origin|sender|von|quelle){_AFFIX}"),
     re.compile(f"{_AFFIX}(target|tgt|dst|dest|destination|to|receiver|nach|ziel|cible){_AFFIX}"),
 )
-_PAIRED: Final = re.compile(r"(node|vertex|peer|site|host|id|v|column)_?[1a] \1_?[2b]|u v")
+_PAIRED: Final = re.compile(
+    r"(node|vertex|peer|site|host|id|v|column)_?[1a] \1_?[2b]|u v|start end"
+)
 """Names of two columns that nodes have as well."""
+
+_LEADING: Final = "(edge|link)?_?(id|no|nr|index)?|" + "|".join(sorted(NUMERIC))
+"""Names of a first column that holds no nodes."""
 
 _HEAD_MAX: Final = 20
 """Rows among which titles and the header are looked for."""
@@ -36,7 +42,7 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
     Raises:
         OverlayError: for a row that may be a header or an edge, and for a column that comes twice.
     """
-    rows = _without_index(table.rows)
+    rows = _without_index(table)
     counts = Counter(cell for cells in {tuple(row.cells) for row in rows} for cell in {*cells})
     for index, row in enumerate(rows[:_HEAD_MAX]):
         names = _known_names(row, counts)
@@ -55,7 +61,7 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
     ends = rows[0].cells[:2] if len(rows) > 1 else []
     if ends and not readings(ends[0]) and all(counts[end] == 1 for end in ends):
         first, *rest = rows
-        if re.fullmatch("(id|node|name) (label|name|address)", " ".join(ends).lower()):
+        if re.fullmatch("(id|node|name) (label|name|address|ip)", " ".join(ends).lower()):
             got = f"one of nodes: {table.shown(first)}"
             raise OverlayError(expected="a table of edges", got=got, at=table.place(first))
         if _is_header(first, rest):
@@ -68,11 +74,31 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
     return [], rows
 
 
-def _without_index(rows: list[Row]) -> list[Row]:
+def with_commented_header(table: Table, lines: Sequence[str]) -> Table:
+    """With the comment above the first row as a header, as NumPy writes one, if it tells news."""
+    if not table.rows or table.rows[0].line < 2:
+        return table
+    line, first = table.rows[0]
+    head = Row(line - 1, re.findall(r"[^\s,;|#%]+", lines[line - 2]))
+    names = _known_names(head, Counter())
+    if len(names) != len(first) or _known_names(table.rows[0], Counter()):
+        return table
+    others = {*names} - {*ENDS}
+    is_news = others and others <= {*NUMERIC, "id"} and names != [*ENDS, "weight"]
+    return table._replace(rows=[head, *table.rows]) if is_news else table
+
+
+def _without_index(table: Table) -> list[Row]:
     """pandas and R count the rows in a first column, whose header is empty or left out."""
+    rows = table.rows
     if len(rows) < 3:
         return rows
     (line, head), *rest = rows
+    if head in (["0", "1"], ["0", "1", "2"]) and not any(
+        readings(cell) for row in rest for cell in row.cells[:2]
+    ):  # columns without names, which pandas numbers
+        note(f"{table.shown(rows[0])} is taken for a header", table.place(rows[0]))
+        return [Row(line, [*ENDS, "weight"]), *rest]
     start = int(rest[0].cells[0] == "1")
     if not all(row.cells[0] == str(n) and len(row.cells) > 2 for n, row in enumerate(rest, start)):
         return rows
@@ -99,6 +125,12 @@ def is_connected(rows: Sequence[Row]) -> bool:
 
 def _known_names(row: Row, counts: Counter[str]) -> list[str]:
     names = [column_name(cell) for cell in row.cells]
+    if not any(map(_END_NAMES[0].fullmatch, names)):
+        for place in range(1, len(names) - 1):  # such as `id node1 node2`
+            pair = " ".join(names[place : place + 2])
+            if _PAIRED.fullmatch(pair) and re.fullmatch(_LEADING, names[0]):
+                names[place : place + 2] = ENDS
+                break
     for end, pattern in zip(ENDS, _END_NAMES, strict=True):
         alike = [i for i, name in enumerate(names) if pattern.fullmatch(name)]
         if not alike:
@@ -149,8 +181,22 @@ def _is_header(first: Row, rest: Sequence[Row]) -> bool:
 
 def _is_named_alike(first: Row, rest: Sequence[Row]) -> bool:
     """Whether its names differ from others in their last letter or their number alone."""
-    stems = {re.sub(r"\d+$|.$", "", cell) for row in rest[:_HEAD_MAX] for cell in row.cells[:2]}
-    return all(re.sub(r"\d+$|.$", "", cell) in stems for cell in first.cells[:2])
+    stems = {_stem(cell) for row in rest[:_HEAD_MAX] for cell in row.cells[:2]}
+    return all(_stem(cell) in stems for cell in first.cells[:2])
+
+
+def _stem(name: str) -> tuple[str, bool]:
+    return re.sub(r"\d+$|.$", "", name), name[-1:].isdecimal()
+
+
+def note_footer(rows: Sequence[Row], table: Table) -> None:
+    """Tells of a last row that stands apart while all others hang together."""
+    if len(rows) < 3:
+        return
+    *rest, last = rows
+    is_apart = {*last.cells[:2]}.isdisjoint(cell for row in rest for cell in row.cells[:2])
+    if is_apart and not _is_named_alike(last, rest) and is_connected(rest):
+        note(f"{table.shown(last)} is taken for an edge, not for a footer", table.place(last))
 
 
 def _check_is_edge(rows: Sequence[Row], table: Table) -> None:

@@ -31,6 +31,9 @@ PACKED_CHUNK_BYTES: Final = 65_536
 LINE_BYTES_MAX: Final = 64 * 1024 * 1024
 """No record is nearly as long; a small compressed file can hold a line of any length."""
 
+SEAM: Final = re.compile(rb'(?<=\})\s*(?=\{"\w)')
+"""Where a file without a last line end was joined with the next."""
+
 GZIP: Final = 16 + zlib.MAX_WBITS
 """Asks zlib for the format of gzip."""
 
@@ -177,8 +180,9 @@ def _whole(blocks: Iterator[bytes], told: int = 0) -> Iterator[bytes]:
         rest += begun
         if len(rest) > LINE_BYTES_MAX:
             raise OSError(f"a line of more than {LINE_BYTES_MAX} bytes")
-    if _is_complete(rest):
-        yield bytes(rest)
+    last = max((seam.end() for seam in SEAM.finditer(rest)), default=0)
+    if whole := rest if _is_complete(rest[last:]) else rest[:last]:
+        yield bytes(whole)
 
 
 def _is_complete(line: bytearray) -> bool:

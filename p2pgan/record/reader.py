@@ -2,7 +2,6 @@
 
 import errno
 import os
-import re
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from pathlib import Path
@@ -13,7 +12,7 @@ import msgspec
 
 from p2pgan.errors import RecordError
 from p2pgan.record.order import Gulps, Order, in_time
-from p2pgan.record.parts import Chunk, Lines, is_there, old_parts
+from p2pgan.record.parts import SEAM, Chunk, Lines, is_there, old_parts
 from p2pgan.record.schema import KINDS, LINES, SCHEMA, AnyBody, Envelope, Record, Unknown
 from p2pgan.text import decoding
 from p2pgan.text.notes import note
@@ -40,8 +39,6 @@ GULP: Final = 512
 """Records that are given at once."""
 
 _BLANK: Final = b" \t\r\n\x1a"
-_SEAM: Final = re.compile(rb'(?<=\})\s*(?=\{"\w)')
-"""Where a file without a last line end was joined with the next."""
 
 
 def read(path: Path) -> Iterator[Record]:
@@ -212,7 +209,7 @@ def _decoded(chunk: Chunk, decode: Decode, run: _OneRun | None) -> Iterable[Reco
 
 def _line_by_line(chunk: Chunk, run: _OneRun | None) -> Iterator[Record]:
     for number, line in enumerate(chunk.lines.split(b"\n"), chunk.first):
-        for data in filter(None, _SEAM.split(line.strip(_BLANK))):
+        for data in filter(None, SEAM.split(line.strip(_BLANK))):
             record = _record(_in_utf8(data, chunk.path), chunk.path, number)
             if run is not None:
                 run.check([record], chunk.path, number)

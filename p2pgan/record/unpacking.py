@@ -1,6 +1,7 @@
 """A log that was compressed, or saved in UTF-16 or with other line ends, as plain bytes."""
 
 import bz2
+import codecs
 import gzip
 import io
 import lzma
@@ -76,8 +77,11 @@ def blocks_of(path: Path, size: int) -> Iterator[bytes]:
         if is_plain(head) and not isinstance(file, io.BufferedReader):
             yield from iter(lambda: file.read1(size), b"")
         else:
-            text = io.TextIOWrapper(file, unicode_encoding(head))
-            yield from iter(lambda: text.read(size).encode(), b"")
+            # Block by block, so that a file that is cut short loses its last line alone.
+            decoder = codecs.getincrementaldecoder(unicode_encoding(head))()
+            text = io.IncrementalNewlineDecoder(decoder, translate=True)
+            while block := file.read1(size):
+                yield text.decode(block).encode()
     except EOFError:
         note("the compressed file is cut short; its last records are missing", str(path))
     except BROKEN as error:

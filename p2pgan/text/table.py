@@ -9,7 +9,8 @@ from typing import Final, NamedTuple
 
 from p2pgan.errors import P2PGanError
 
-_COMMENT: Final = re.compile(r'\s*(#(?!N/A|NV\b|[A-Z/0]+[!?])|%|//|```|"# )')
+_FAILED: Final = r"N/A|NV$|(REF|VALUE|NAME|NUM|DIV/0|BEZUG|WERT)[!?]|(NV|[A-Z/0]+[!?])[\t,;|]"
+_COMMENT: Final = re.compile(rf'\s*(#(?!{_FAILED})|%|//|```|"# )')
 """The start of a comment or a code fence; `#N/A` and `#REF!` are cells of a spreadsheet."""
 
 _QUOTED: Final = re.compile(
@@ -18,8 +19,15 @@ _QUOTED: Final = re.compile(
 _WORD: Final = re.compile(rf"{_QUOTED.pattern}|#.*|\S+")
 _SPACED: Final = re.compile(
     r"[^\s,;|]+ +[^\s,;|]+\s+[-+]?[0-9]+([-+.,eE\s]+[0-9]+)*|\w+\t\w+ [0-9]+\.[0-9]+"
+    r"|\(?[0-9]+(,[0-9]+)+\)? +\(?[0-9]+(,[0-9]+)+\)?"
 )
-"""Two words and then numbers, whose commas and tabs are not what separates columns."""
+"""Two words and then numbers, or two coordinates: their commas and tabs separate no columns."""
+
+_REMARKED: Final = re.compile(
+    r'(\s*[^\s,;|"#]+\s+[^\s,;|"#]+(\s+[-+.0-9eE]+)?)\s+'
+    rf"#(?![0-9]|[A-Z][0-9]*\b|[0-9a-fA-F]{{6}}\b|{_FAILED})[^\t]*"
+)
+"""Two words, a number or none, and a comment; `#3`, `#B` and `#ff0000` may belong to cells."""
 
 _SAMPLE: Final = 1000
 """Lines that decide on the separator."""
@@ -58,7 +66,7 @@ def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
     Raises:
         error: if a quote is not closed.
     """
-    lines = ["" if is_comment(line) else line for line in lines]
+    lines = [_without_comment(line) for line in lines]
     if lines and (told := re.fullmatch(r'"?sep=([,;|\t ])"?[,;\s]*', lines[0])):
         separator, lines = told[1], ["", *lines[1:]]
     else:
@@ -83,6 +91,12 @@ def is_comment(line: str) -> bool:
     return _COMMENT.match(line) is not None
 
 
+def _without_comment(line: str) -> str:
+    if is_comment(line):
+        return ""
+    return found[1] if "#" in line and (found := _REMARKED.fullmatch(line)) else line
+
+
 def column_name(cell: str) -> str:
     """A cell of a header as a key: `Latency (s)` is `latency_s`."""
     return re.sub(r"\W+", "_", cell.casefold()).strip("_")
@@ -93,6 +107,8 @@ def _separator(lines: Sequence[str]) -> str:
         re.split(r"\s#\s", re.sub(r"\[[^][]*\]", "q", _QUOTED.sub("q", line)))[0].strip()
         for line in lines
     ]
+    if _has_spaced_weights(bare):
+        return " "
     votes: Counter[str] = Counter()
     for line in bare:
         is_spaced = _SPACED.fullmatch(line) or (" " in line and re.fullmatch(r"[-+0-9.\s]+", line))
@@ -110,6 +126,15 @@ def _separator(lines: Sequence[str]) -> str:
         )
         return "\t" if needs_tabs else " "
     return best
+
+
+def _has_spaced_weights(lines: Sequence[str]) -> bool:
+    """Whether `b 2` after a tab is a name and a number, since `b` alone begins another line."""
+    if not all(re.fullmatch(r"[^\s,;|]+\t[^\s,;|]+( +[0-9.]+)?", line) for line in lines):
+        return False
+    rows = [line.split() for line in lines]
+    named = {row[0] for row in rows} & {row[1] for row in rows if len(row) == 3}
+    return bool(named) and all(row[0] != row[1] for row in rows)
 
 
 def _words(lines: Sequence[str]) -> Iterator[Row]:
@@ -138,11 +163,15 @@ def _fields(
 
 
 def _without_remark(line: str, separator: str) -> str:
-    """Cuts off a comment behind the last quote; `Ward #3` and `#REF!` are cells."""
+    """Cuts off a comment outside quotes; `Ward #3` and `#REF!` are cells."""
+    if found := re.match(r'((?:"[^"]*"|[^"])*?)\s#\s', line):
+        line = found[1]
     quoted, quote, rest = line.rpartition('"')
     rest = re.split(r"\s#\s", rest, maxsplit=1)[0]
     cells, mark, last = rest.rpartition(separator)
-    return quoted + quote + cells + mark + re.split(r"(?<=\S) +#[a-z]", last, maxsplit=1)[0]
+    return (
+        quoted + quote + cells + mark + re.split(r"(?<=\S) +#[A-Z]?[a-z]|^# ", last, maxsplit=1)[0]
+    )
 
 
 def _tidy(cell: str) -> str:

@@ -1,5 +1,6 @@
 import pytest
 
+from p2pgan.config.spelling import fitted, typed_value
 from p2pgan.config.toml import value_of
 from p2pgan.errors import ConfigError
 from p2pgan.library.sources import Sources
@@ -65,3 +66,13 @@ def test_a_file_names_the_line(tmp_path, text):
     (tmp_path / "c.toml").write_text(text)
     with pytest.raises(ConfigError, match=r"c\.toml: line 2: score\.samples"):
         Sources({}, tmp_path / "c.toml").config()
+
+
+def test_numbers_in_a_list_of_texts_keep_their_spelling():
+    assert typed_value("classes", "[+1, -1, 1_0]", "--set") == ["+1", "-1", "1_0"]
+    assert fitted({"classes": typed_value("classes", "1_0", "--set")}) == {"classes": ["1_0"]}
+
+
+def test_backslashes_of_a_path_are_no_escapes():
+    with pytest.raises(ConfigError, match="two backslashes"):
+        fitted({"dataset": typed_value("dataset", r'"folder:C:\new\train"', "--set")})

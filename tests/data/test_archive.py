@@ -109,3 +109,11 @@ def test_limits_hold_at_opening(pets, monkeypatch, kind, most, cause):
     monkeypatch.setattr(archive, "MEMBER_BYTES_MAX", most)
     with pytest.raises(DataError, match=cause):
         Archive(packed(pets, kind))
+
+
+def test_two_files_of_one_name_are_refused(tmp_path):
+    with zipfile.ZipFile(tmp_path / "pets.zip", "w") as zipped:
+        zipped.writestr("0.png", "cat")
+        zipped.writestr("./0.png", "dog")
+    with pytest.raises(DataError, match="twice"):
+        Archive(tmp_path / "pets.zip")

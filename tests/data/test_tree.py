@@ -117,3 +117,19 @@ def test_a_file_is_no_folder(tmp_path: Path, name: str, hint: str) -> None:
     (tmp_path / name).touch()
     with pytest.raises(DataError, match=hint):
         images_below(tmp_path / name)
+
+
+@pytest.mark.parametrize("parts", ["seg_train seg_test", "train2017 val2017", "train eval"])
+def test_parts_under_other_names(tmp_path: Path, parts: str) -> None:
+    found = classified(tree(tmp_path, *(f"{part}/cat/0.png" for part in parts.split())))
+    assert found.names == ("cat",)
+    assert [file.inside[0] for file in found.files if file.is_test] == parts.split()[1:]
+
+
+def test_thumbnails_and_deleted_images_are_no_data(tmp_path: Path) -> None:
+    found = tree(tmp_path, "cat/0.png", "cat/@eaDir/0.png/small.jpg", "$RECYCLE.BIN/1.png")
+    assert classes(classified(found)) == {"cat/0.png": "cat"}
+
+
+def test_a_chain_of_single_folders_is_no_class(tmp_path: Path) -> None:
+    assert "folder `me/pets`" in complaint(tmp_path, "me/pets/cat/0.png", "me/pets/dog/0.png")

@@ -54,3 +54,29 @@ def test_what_is_ambiguous_names_its_line(edges_in, text, cause):
 def test_two_spellings_are_noted(graph_in, caplog):
     assert len(graph_in("Oslo bern\nbern oslo")) == 3
     assert "`Oslo` and `oslo`" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("text", "edges"),
+    [
+        ("192.168.100.101 192.168.100.102", "192.168.100.101-192.168.100.102"),
+        ("1E1 2E1", "1E1-2E1"),
+        ("0,0 0,1\n0,1 1,1", "0,0-0,1 0,1-1,1"),
+        ("a b #slow,old\nb c #new,fast", "a-b b-c"),
+        ("#WHY? b\na\tb #Slow link\nb\tc\t#TODO!", "a-b b-c"),
+        ('a,b # the "slow" one\nb,c #Fast\nc,"d # e",# new', "a-b b-c c-d # e"),
+        ("a\tWard #B\na\tWard #3", "Ward #3-a Ward #B-a"),
+        ("a\tb 2\nb\tc 3", "a-b:2 b-c:3"),
+        ("Lab\tLab 2\nLab\tLab 3", "Lab-Lab 2 Lab-Lab 3"),
+        ("('a', 'b'),\n['b', 'c']", "a-b b-c"),
+        ("0: [1, 2]\n1: [0]\n3: []", "0-1 0-2 3"),
+    ],
+)
+def test_names_are_told_from_numbers_comments_and_brackets(edges_in, text, edges):
+    assert edges_in(text) == edges
+
+
+@pytest.mark.parametrize("text", ["a\tb,c\nb\tc,d", "a,b c\nb,c\nc,d", "a -> b, c\nb -> c, d"])
+def test_several_nodes_in_a_cell_are_not_one(edges_in, text):
+    with pytest.raises(OverlayError, match="line 1"):
+        edges_in(text)

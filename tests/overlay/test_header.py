@@ -66,3 +66,22 @@ def test_a_first_row_that_stands_apart_is_questioned(edges_in):
 def test_other_first_rows_that_may_be_no_edge(edges_in, text, cause):
     with pytest.raises(OverlayError, match=f"{cause}.*line 1"):
         edges_in(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "edges"),
+    [
+        ("id,node1,node2\n1,7,8\n2,8,9", "7-8 8-9"),
+        ("# weight source target\n5 1 2\n7 2 3", "1-2:5 2-3:7"),
+        ("# columns: from to\n1 2 5\n2 3 7", "1-2:5 2-3:7"),
+        ("0,1\na,b\nb,c", "a-b b-c"),
+        ("Node1,Node2\nNodeA,NodeB\nNodeB,NodeC", "NodeA-NodeB NodeB-NodeC"),
+    ],
+)
+def test_headers_of_databases_numpy_and_pandas(edges_in, text, edges):
+    assert edges_in(text) == edges
+
+
+def test_a_last_row_that_stands_apart_is_noted(edges_in, caplog):
+    edges_in("a b\nb c\n\nExported today")
+    assert "`Exported today` is taken for an edge" in caplog.text

@@ -96,3 +96,12 @@ def test_a_doubled_line_is_noted(log, caplog):
     log.write_bytes(log.read_bytes() + log.read_bytes().splitlines()[-1])
     assert len(list(read(log))) == 4
     assert "the same `seq`" in caplog.text
+
+
+@pytest.mark.parametrize("cut", [0, 21])
+@pytest.mark.parametrize(("end", "encoding"), [("", "utf-8"), (" \r", "utf-8"), ("\n", "utf-16")])
+def test_only_a_record_that_is_cut_is_lost(log, end, encoding, cut):
+    records = list(read(log))
+    data = log.read_bytes().decode().replace("\n", end).encode(encoding)
+    log.write_bytes(data[: len(data) - cut])
+    assert list(read(log)) == (records[:-1] if cut else records)
