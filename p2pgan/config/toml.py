@@ -228,7 +228,7 @@ def tables_of(text: str, at: str) -> dict[str, Any]:
     """
     try:
         tables = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+    except ValueError as error:  # of the syntax, or of a number with thousands of digits
         found = re.search(r"at line ([0-9]+)", str(error))
         line = text.split("\n")[int(found[1]) - 1 if found else -1].strip()[:80]
         got = f"{error} in `{line}`" if line else str(error)

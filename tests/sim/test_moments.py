@@ -105,7 +105,6 @@ def by_hand(algorithm: str, moments: Any) -> list[ByHand]:
     experiment = prepare(config, Path())
     inputs, own = experiment._inputs(experiment.nodes), range(NODES)
     nodes = [ByHand(experiment) for _ in own]
-    draw = experiment.algorithm.draw(config.exchange, lockstep=True)
     rng = stream(config.seed, EVERYONE, "draws")
     tours = Tours(NODES)
     for _ in range(ROUNDS):
@@ -120,7 +119,9 @@ def by_hand(algorithm: str, moments: Any) -> list[ByHand]:
                 )
             for node, z in zip(nodes, next(latents).z_NBZ.double(), strict=True):
                 node.step("G", softplus(-node.judged(node.generated(z))).mean())
+        arrivals = ()
         for group in experiment.algorithm.groups:
+            draw = experiment.algorithm.draw(config.exchange, lockstep=True, taken=arrivals)
             arrivals = draw(experiment.overlay.neighbor_indices(), rng)
             for net in group:
                 exchange(nodes, net, arrivals, moments)

@@ -44,7 +44,6 @@ def by_hand(algorithm: str, proximal: float) -> dict[str, Tensor]:
     config = RunConfig(**SETTINGS, algorithm=algorithm, device="cpu")
     experiment = prepare(config, Path())
     cohort = experiment.cohort(experiment.nodes)
-    draw = experiment.algorithm.draw(config.exchange, lockstep=True)
     rng = stream(config.seed, EVERYONE, "draws")
     corrections = {net: torch.zeros_like(cohort.vectors[net]).double() for net in NETS}
     for count in (EVERY, EVERY, EVERY - 1):
@@ -56,7 +55,9 @@ def by_hand(algorithm: str, proximal: float) -> dict[str, Tensor]:
                     cohort.vectors[net].lerp_(starts[net].float(), proximal)
                 else:
                     cohort.vectors[net].add_(corrections[net])
+        arrivals = ()
         for group in experiment.algorithm.groups:
+            draw = experiment.algorithm.draw(config.exchange, lockstep=True, taken=arrivals)
             arrivals = draw(experiment.overlay.neighbor_indices(), rng)
             for net in group:
                 moves = (cohort.vectors[net].double() - starts[net]) / count
