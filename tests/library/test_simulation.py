@@ -50,7 +50,7 @@ def test_objects_train_and_the_program_is_left_alone(clock, data, capsys):
 def test_a_model_is_chosen_that_fits():
     with pytest.warns(UserWarning, match=r"resized to \(1, 28, 28\)"):
         run = p2pgan.simulate(nodes=1, data=pixels(20, (12, 12)), **QUICK)
-    assert run.settings["model"] == "mlp-mnist"
+    assert run.settings["model"] == "res-28-gray"
 
 
 def test_a_generator_that_takes_labels_is_trained_with_them():

@@ -29,5 +29,5 @@ def test_collapsed_and_diverged_generators_are_named_and_untrained_ones_are_not(
 def test_a_coordinator_that_steps_too_far_is_warned_of(tmp_path):
     settings = {"algorithm": "fl-gan", "nodes": 2, "iterations": 1, "fl": {"step_size": 1e30}}
     with pytest.warns(UserWarning, match="try `fl.step_size=1`"):
-        run = p2pgan.simulate(**settings, out=tmp_path / "run", progress=False)
+        run = p2pgan.simulate(**settings, defaults="plain", out=tmp_path / "run", progress=False)
     assert {*run.summary["warnings"]} <= {*summarise(RunDirectory(run.path)).warnings}

@@ -71,6 +71,7 @@ def test_a_worker_that_refuses_a_discriminator_gets_another(play, monkeypatch, r
 
 def test_the_step_size_of_the_coordinator_is_the_same_in_both_clocks(play):
     settings = {"algorithm": "fl-gan", "nodes": 2, "iterations": 2, "fl": {"step_size": 0.01}}
+    settings["defaults"] = "plain"
     one, other = (Run.open(play(clock, **settings).path) for clock in ("lockstep", "virtual"))
     first = prepare(one.config, Path()).first_vectors["G"]
     moved = [float((r.checkpoint(r.saved_nodes[0]).generator - first).norm()) for r in (one, other)]
