@@ -57,6 +57,7 @@ RUN_OPTIONS: dict[str, Any] = {
         "runs mlp-mnist-small, cnn-mnist-small, cnn-cifar10-small; or your own as FILE.py:NAME.",
         default="the data set's usual one",
     ),
+    "start_from": _option(str, "A checkpoint whose networks all nodes begin with.", "--from"),
     "iterations": _option(int, "Generator steps per node.", "--iterations", "-i", default="3000"),
     "exchange_every": _option(
         int, "Iterations between exchanges.", default="20; gossip-swap 1, gossip-feedback 5"

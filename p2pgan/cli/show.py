@@ -64,6 +64,7 @@ def print_results(
             *_hostile_lines(summary),
             *_scorer_lines(summary),
             *_final_lines(summary),
+            *_best_lines(summary),
         ):
             print_line(console, line)
     else:
@@ -138,6 +139,14 @@ def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str
         if says(name, scorer)
     ]
     return [f"images of all nodes together: {', '.join(figures)}"]
+
+
+def _best_lines(summary: Mapping[str, Any]) -> list[str]:
+    """Where the best networks of the run lie."""
+    if not (best := summary.get("best")):
+        return []
+    made = count_text(best["iterations"], "iteration")
+    return [f"best networks: FID {best['fid']:.2f} after {made}, in {best['path']}"]
 
 
 def _apart_lines(summary: Mapping[str, Any]) -> list[str]:

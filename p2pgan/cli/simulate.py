@@ -15,8 +15,11 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, keys_without_code, merge, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 from p2pgan.library.sources import check_clock
+from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
+    from p2pgan.library.resuming import Resumed
+    from p2pgan.record.rundir import RunDirectory
     from p2pgan.sim.parallel.ranks import Place
 
 PROCESS_VARIABLES = ("RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE")
@@ -44,6 +47,13 @@ ReplayOption = Annotated[
         help="Play a run in virtual time once more, and compare the logs. It decides all else.",
     ),
 ]
+ResumeOption = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="RUN",
+        help="Go on with a stopped simulation. With `-i TOTAL`, a finished one is trained on.",
+    ),
+]
 
 
 @with_sources()
@@ -57,6 +67,7 @@ def simulate(
     clock: ClockOption = "lockstep",
     train: TrainOption = None,
     replay: ReplayOption = None,
+    resume: ResumeOption = None,
     out: Annotated[
         Path | None,
         typer.Option(help="Run directory, new or empty.  [default: a new one in runs/]"),
@@ -78,6 +89,15 @@ def simulate(
         print_recipes(as_json=json)
         return
     place = place_from(os.environ)
+    if resume is not None:
+        from p2pgan.library.resuming import resumed
+
+        if replay is not None or train is not None:
+            got = f"`{replay or train}`"
+            raise ConfigError(expected="neither `--replay` nor `--train`", got=got, at="--resume")
+        run = resumed(resume, sources.given(), out=out, recipe=recipe, wanted_clock=clock)
+        _resume(run, place, json=json, pictures=pictures)
+        return
     if replay is not None or clock == "virtual":
         _check_one_process(place)
     if replay is not None:
@@ -91,6 +111,34 @@ def simulate(
     from p2pgan.library.fresh import fresh
 
     config = fresh(config, sources, "own pace" if clock == "virtual" else "lockstep")
+    _play(config, clock, out, place, json=json, pictures=pictures)
+
+
+def _resume(run: "Resumed", place: "Place | None", *, json: bool, pictures: bool) -> None:
+    from p2pgan.cli.show import print_results
+
+    if run.clock == "virtual":
+        _check_one_process(place)
+    is_first = place is None or place.rank == 0
+    for note in run.notes if is_first else ():
+        typer.echo(note, err=True)
+    if not run.is_over:
+        _play(run.config, run.clock, run.directory, place, json=json, pictures=pictures)
+    elif is_first:
+        print_results(
+            run.directory, run.directory.read_summary(), as_json=json, with_pictures=False
+        )
+
+
+def _play(
+    config: RunConfig,
+    clock: str,
+    out: "Path | RunDirectory | None",
+    place: "Place | None",
+    *,
+    json: bool,
+    pictures: bool,
+) -> None:
     if clock == "virtual":
         from p2pgan.cli.virtual import run_virtual
 
@@ -116,6 +164,8 @@ def simulate(
         # Whoever ends with a status would have `torchrun` end the one that still draws.
         ranks.agree(False)
     if summary["interrupted"]:
+        if ranks.is_first and not json and directory.state.is_file():
+            typer.echo(f"go on with: p2pgan simulate --resume {shell_word(directory.path)}")
         raise typer.Exit(130)
 
 

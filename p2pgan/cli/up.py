@@ -37,7 +37,7 @@ def up(
             "--resume",
             metavar="RUN",
             help="Go on with a run that was stopped or has died: all its nodes, from their "
-            "checkpoints.",
+            "checkpoints. With `-i TOTAL`, a finished one is trained on.",
         ),
     ] = None,
     restart: Annotated[

@@ -16,25 +16,29 @@ from p2pgan.library.progress import virtual_progress as progress
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import replay
 from p2pgan.sim.virtual import run as virtual
+from p2pgan.sim.virtual.resuming import resume
 
 STOPPING = STOPPING_ALL
 
 
 def run_virtual(
     config: RunConfig,
-    out: Path | None,
+    out: Path | RunDirectory | None,
     *,
     as_json: bool,
     with_pictures: bool,
     name: str | None = None,
 ) -> RunDirectory:
-    """Plays a run and shows what came of it.
+    """Plays a run, or resumes that of a `RunDirectory`, and shows what came of it.
 
     Raises:
         typer.Exit: with 130, if it was interrupted.
     """
     with progress() as (on_progress, on_interrupt):
-        finished = virtual.simulate(config, data_dir(), out, on_progress, on_interrupt, name)
+        if isinstance(out, RunDirectory):
+            finished = resume(config, data_dir(), out, on_progress, on_interrupt)
+        else:
+            finished = virtual.simulate(config, data_dir(), out, on_progress, on_interrupt, name)
     pictures = with_pictures and config.virtual.train == "networks"
     print_results(finished.directory, finished.summary, as_json=as_json, with_pictures=pictures)
     if finished.summary["interrupted"]:

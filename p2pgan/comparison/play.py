@@ -172,6 +172,7 @@ def _run(
         _remove(path, _aside(path))
     watcher.started(planned)
     done = simulate(planned.config, data_dir, path, watcher.on_round, watcher.on_interrupt)
+    done.directory.state.unlink(missing_ok=True)  # a comparison plays a stopped run anew
     watcher.ended(planned, done.summary)
     return done
 

@@ -165,6 +165,8 @@ class Codec:
 class Sender:
     """Writes one network of some nodes, time and again."""
 
+    STATE = ("_left_NT",)
+
     def __init__(self, codec: Codec, trained: int = 0) -> None:
         """Nothing is left out yet.
 

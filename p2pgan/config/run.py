@@ -61,6 +61,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     model: str | None = None
     """A pair of networks, such as `mlp-digits`; as an option also your own, `FILE.py:FUNCTION`.
     `None`: the data set's usual one."""
+    start_from: str | None = None
+    """A checkpoint of the same model, whose networks all nodes begin with (`--from`); `None`:
+    random ones. Optimisers and the count of iterations begin anew."""
     iterations: int = 3000
     """Generator steps per node; with `fl.fraction`, of a node that takes part in every round."""
     exchange_every: int | None = None

@@ -70,7 +70,7 @@ def config_from(tables: Mapping[str, Any], *, at: str) -> RunConfig:
 
 LOCAL_KEYS: Final = (
     *("daemon", "data", "device", "engine", "gate", "keys", "log", "membership", "overlay"),
-    *("defaults", "privacy", "revision", "samples", "score", "site", "virtual"),
+    *("defaults", "privacy", "revision", "samples", "score", "site", "start_from", "virtual"),
 )
 """What two nodes of one run may have different: how they wait and watch each other, what they take,
 where they compute, how they score, what images they save, where their images, their keys and their
@@ -79,8 +79,15 @@ copy of the overlay lie, how private their data are, and what virtual time makes
 CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "robust.discriminator")
 """The keys that take a user's code."""
 
-ADDED: Final = ("classes", "exchange.weighting", "fl.step_size", "train.augment")
-"""Common keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
+ADDED: Final = (
+    "engine.resumable",
+    "score.patience",
+    "classes",
+    "exchange.weighting",
+    "fl.step_size",
+    "train.augment",
+)
+"""Keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""
 
 
@@ -104,6 +111,8 @@ def told_settings(config: RunConfig) -> str:
     _drop_unset(tables, config, ADDED)
     for key in ("defaults", "revision", "site"):
         del tables[key]
+    tables.pop("start_from", None)
+    tables["privacy"].pop("budget", None)
     if config.algorithm != "md-gan":
         del tables["md"]["logarithm"]
     return tomli_w.dumps(tables)
@@ -140,6 +149,8 @@ def without_code(config: RunConfig) -> RunConfig:
 def without_places(config: RunConfig) -> RunConfig:
     """The configuration as other machines may see it where nodes have images of their own: of paths
     the last name alone."""
+    if config.start_from is not None:
+        config = msgspec.structs.replace(config, start_from=Path(config.start_from).name)
     if config.dataset != "own":
         return config
     names = {key: Path(getattr(config, key)).name for key in ("keys", "overlay")}

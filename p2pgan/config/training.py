@@ -26,11 +26,16 @@ class PrivacyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     clip: float = 1.0
     """C: longest gradient of a single image, by its Euclidean norm over the whole discriminator;
     longer ones are shortened to it. Less is less noise, and a more distorted gradient."""
+    budget: float | None = None
+    """For `--resume` with more iterations: the ε that old and new iterations may cost together.
+    The noise stays, so a private run is not trained on without it."""
 
     def __post_init__(self) -> None:
         noise, epsilon, delta, clip = self.noise, self.epsilon, self.delta, self.clip
         check(0 <= noise < math.inf, "privacy.noise", "0 or more", noise)
         check(epsilon is None or 0 < epsilon < math.inf, "privacy.epsilon", "above 0", epsilon)
+        budget = self.budget
+        check(budget is None or 0 < budget < math.inf, "privacy.budget", "above 0", budget)
         check(0 < delta < 1, "privacy.delta", "a probability in (0, 1)", delta)
         check(0 < clip < math.inf, "privacy.clip", "above 0", clip)
         if epsilon is not None and noise:
@@ -227,10 +232,15 @@ class ScoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     discriminators: bool = False
     """Whether discriminators are tried on test images of each class whenever generators are scored:
     `p2pgan logs discriminators` shows what they have forgotten."""
+    patience: int = 0
+    """Training ends after so many scores in a row without a new lowest FID: in lockstep by the mean
+    over the nodes, while each daemon decides for itself. In virtual time only a coordinator
+    sees scores. 0: never."""
 
     def __post_init__(self) -> None:
         if self.every is not None:
             check_least("score.every", self.every, 0)
+        check_least("score.patience", self.patience, 0)
         check_least("score.times", self.times, 1)
         asked = f"a whole number from 2 to {SAMPLES_MAX:,}"
         check(2 <= self.samples <= SAMPLES_MAX, "score.samples", asked, self.samples)
@@ -258,6 +268,9 @@ class EngineConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     checkpoint_every: int = 0
     """Rounds between two checkpoints of a simulation; 0: only at the end. Daemons:
     `daemon.checkpoint_every`."""
+    resumable: bool = True
+    """Whether a simulation in lockstep saves `state.zip`, which `--resume` needs. It is about three
+    times as large as the networks of all nodes."""
     rank_timeout_s: float = 300.0
     """Seconds that a process of a simulation waits for another before it gives the run up. One that
     has ended is noticed at once; more only bears with slower ones."""

@@ -6,6 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -18,14 +20,16 @@ from p2pgan.config.toml import (
     to_toml,
 )
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
+from p2pgan.gan.checkpoint import save
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.extension import extend_daemons, extended
 from p2pgan.run.saved import Run
-from p2pgan.run.summary import commit, versions
+from p2pgan.run.summary import commit, start_of, versions
 
 TOLD_KEYS: Final = 3
 """How many settings a refusal tells the values of."""
@@ -60,8 +64,13 @@ def share_directory(
         CheckpointError: if the run there has other networks of a user's.
     """
     directory = RunDirectory.open(path) if resume else RunDirectory(path)
+    start = start_of(experiment)
     if not directory.run_toml.is_file():
         _make_shared(experiment, directory, run)
+        if start is not None:
+            save(directory.start, start, experiment.model)
+    if resume and name_of(directory) == run and is_there(directory.node_events(node)):
+        extend_daemons(experiment, directory, node)
     _check_same_run(experiment.config, directory, run)
     _check_log(experiment, directory, node, resume=resume)
     _follow_addresses(whole_overlay(experiment), directory)
@@ -98,6 +107,8 @@ def join_directory(
             hint="choose another place with `--out`",
         )
     _check_log(experiment, directory, node, resume=resume)
+    if resume:
+        extend_daemons(experiment, directory, node)
     return directory
 
 
@@ -221,7 +232,8 @@ def resumed_config(
 
     Args:
         directory: of the run.
-        given: tables of what somebody wants; how nodes wait, compute and score may change.
+        given: tables of what somebody wants; how nodes wait, compute and score may change, and
+            `iterations` may grow.
         has_its_overlay: whether the overlay is that of its `run.toml`, and no other will do.
     Raises:
         ConfigError: if its `run.toml` is not ours, or something else is wanted otherwise.
@@ -232,8 +244,13 @@ def resumed_config(
     if not has_its_overlay and "overlay" not in given and directory.overlay_json.is_file():
         tables["overlay"] = str(directory.overlay_json)
     was, wanted = config_from(tables, at=at), config_from(merge(tables, given), at="options")
+    if (total := wanted.iterations) > was.iterations:
+        wanted = extended(replace(wanted, iterations=was.iterations), total)
+        was = extended(was, total)
     before, after = common_settings(was), common_settings(wanted)
     unlike = [key for key in before if before[key] != after.get(key)]
+    if has_its_overlay and was.start_from != wanted.start_from:
+        unlike.append("start_from")
     if was.md.logarithm != wanted.md.logarithm:
         unlike.append("md.logarithm")
     # Other test images would have been trained on. Nodes that share a directory may differ in it.
@@ -246,10 +263,17 @@ def resumed_config(
             expected="the settings of the run that goes on",
             got=f"other values of {', '.join(f'`{key}`' for key in unlike)}",
             at=f"--resume {directory}",
-            hint="leave them out: they are in its `run.toml`",
+            hint="leave them out: they are in its `run.toml`"
+            + (
+                f"; `-i` is the new total, {was.iterations} or more"
+                if "iterations" in unlike
+                else ""
+            ),
         )
     if wanted.model != was.model:
         Run.open(directory.path, wanted.model)  # refuses own networks that are not the run's
+    if directory.start.is_file() and wanted.start_from == was.start_from:
+        return replace(wanted, start_from=str(directory.start))
     return wanted
 
 

@@ -35,6 +35,14 @@ KEPT: Final = "kept."
 """What the names of other tensors begin with in the file."""
 
 
+class Rating(msgspec.Struct, frozen=True, kw_only=True):
+    """The FID of a saved generator, and what it depends on."""
+
+    fid: float
+    scorer: str
+    samples: int
+
+
 @dataclass(frozen=True, kw_only=True)
 class Checkpoint:
     """A node's networks at the end of an iteration; vectors are `(P,)` float32."""
@@ -49,6 +57,8 @@ class Checkpoint:
     """What else training goes on from, by names of whoever saves it; of any shape."""
     state: bytes = b""
     """The same, of what is no tensor; empty: nobody goes on from here."""
+    rating: Rating | None = None
+    """Of networks that are kept as the best."""
 
     @property
     def generator(self) -> Tensor:
@@ -95,6 +105,16 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
     """In base 64."""
     outline: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """Of a user's networks, to tell how others differ."""
+    rating: Rating | msgspec.UnsetType = msgspec.UNSET
+
+
+def about_of(path: Path) -> About | None:
+    """What a file says of itself, its vectors unread; `None`: it is missing or no checkpoint."""
+    try:
+        with safetensors.safe_open(path, framework="np") as file:
+            return msgspec.json.decode((file.metadata() or {}).get(METADATA_KEY, ""), type=About)
+    except (SafetensorError, OSError, ValueError, RecursionError):
+        return None
 
 
 def save(path: Path, checkpoint: Checkpoint, model: Model) -> None:
@@ -124,6 +144,7 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
         sha256=_digest(tensors, checkpoint.state),
         state=base64.b64encode(checkpoint.state).decode(),
         outline=model.outline or msgspec.UNSET,
+        rating=checkpoint.rating or msgspec.UNSET,
     )
     metadata = {METADATA_KEY: msgspec.json.encode(about).decode()}
     return safetensors.torch.save(tensors, metadata)
@@ -171,6 +192,7 @@ def load(path: Path, model: Model) -> Checkpoint:
             if name.startswith(KEPT)
         },
         state=state,
+        rating=about.rating if isinstance(about.rating, Rating) else None,
     )
 
 

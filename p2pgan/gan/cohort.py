@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, Protocol
 
+import msgspec
 import numpy as np
 import torch
 from torch import Tensor
@@ -28,6 +29,7 @@ from p2pgan.gan.losses import loss, relative
 from p2pgan.gan.machine import Machine, blocks, keep_freed_memory, products_in, threads_of_calls
 from p2pgan.gan.models import Model
 from p2pgan.gan.players import Adam, Clock, Player
+from p2pgan.gan.state import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
 from p2pgan.seeds import go_to, position
 from p2pgan.types import NETS, Net
@@ -48,6 +50,8 @@ class Inputs:
     """How the nodes judge each other's images; `None`: each trains alone."""
     stores: Stores | None = None
     """Generated images that some of the real ones are replaced by, if any are."""
+    private: Sequence[list[np.random.Generator]] = ()
+    """Each node's streams of differential privacy, which no `Memory` holds."""
 
 
 @dataclass(frozen=True)
@@ -196,6 +200,7 @@ class Cohort:
         self.vectors, self.exchanged, self.judged, self.corrections, self.anchors = parts
         self._threads = threads_of_calls(model, inputs.batch, machine)
         keep_freed_memory(model)
+        self._rows = rows
         self._precision = machine.precision
         self._inputs = inputs
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)
@@ -290,8 +295,22 @@ class Cohort:
             augmented=float(self._augmented(node)),
         )
 
-    def recall(self, node: int, memory: Memory) -> None:
-        """Goes on from there.
+    def state(self, node: int) -> bytes:
+        """All of a node, for a simulation that resumes all its nodes together."""
+        in_step = [net for net, player, _ in self._players(node) if player.is_in_step]
+        return packed([self.remember(node), in_step, self._beside_memory(node)])
+
+    def restore(self, node: int, state: bytes) -> None:
+        """Goes on from a `state`; to be called for all nodes in order."""
+        memory, in_step, rest = unpacked(state, self.judged.device)
+        self.recall(node, msgspec.convert(memory, Memory), in_step)
+        restored(self._beside_memory(node), rest)
+
+    def _beside_memory(self, node: int) -> list[object]:
+        return [*(self._rows[net][node] for net in NETS), *self._inputs.private[node : node + 1]]
+
+    def recall(self, node: int, memory: Memory, in_step: Collection[Net] = ()) -> None:
+        """Goes on from there; `in_step` are the networks whose clock the node's block shares.
 
         Raises:
             ValueError: if it is of a node with other networks or streams.
@@ -306,7 +325,9 @@ class Cohort:
             steps = torch.tensor(float(memory.steps.get(net, 0)), device=device)
             clock = Clock(steps, memory.followed if net == "G" else 0)
             with torch.inference_mode():
-                player.recall(place, torch.split(both.to(device), size), clock)
+                player.recall(
+                    place, torch.split(both.to(device), size), clock, is_in_step=net in in_step
+                )
         for stream, where in zip(inputs.latents.streams_of(node), memory.streams, strict=True):
             go_to(stream, where)
         if inputs.samplers:

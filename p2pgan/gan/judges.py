@@ -131,6 +131,8 @@ def _total(logits: Tensor, weights: Tensor) -> Tensor:
 class Reminder:
     """A generator as it was."""
 
+    STATE = ("_vector_1P",)
+
     def __init__(self, network: Network, vector_1P: Tensor, weight: float) -> None:
         """A copy.
 

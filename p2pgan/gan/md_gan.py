@@ -87,6 +87,8 @@ class Batches:
 class Source:
     """The generator: it makes batches, and learns from what is said of them."""
 
+    STATE = ("player", "_staleness")
+
     def __init__(
         self, player: Player, latents: LatentSource, batch: int, staleness: Rule = "none"
     ) -> None:

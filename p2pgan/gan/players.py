@@ -99,6 +99,8 @@ class Reading:
 class Staleness:
     """Counts the updates of one network, and shortens those whose gradients are late."""
 
+    STATE = ("_updates", "_touched")
+
     def __init__(self, rule: Rule, tensors: Sequence[Tensor]) -> None:
         """Nothing is updated yet.
 
@@ -174,6 +176,8 @@ class Placed:
 class Clock:
     """How many steps a node has made, or several that have made all of them together."""
 
+    STATE = ("steps", "followed")
+
     steps: Tensor
     """Adam's; float32 scalar on the network's device."""
     followed: int = 0
@@ -182,6 +186,8 @@ class Clock:
 
 class Player:
     """One network of a block's nodes, with its optimiser."""
+
+    STATE = ("_moments", "_clocks")
 
     def __init__(
         self,
@@ -350,10 +356,21 @@ class Player:
         ]
         return moments, Clock(clock.steps.clone(), clock.followed)
 
-    def recall(self, place: int, moments: Sequence[Tensor], clock: Clock) -> None:
-        """Goes on with one node's moments and clock, as `remembered` has them."""
-        self._part_clocks()
-        self._clocks[place] = clock
+    @property
+    def is_in_step(self) -> bool:
+        """Whether all nodes share one clock; Adam rounds otherwise where each has its own."""
+        return self._clocks[0] is self._clocks[-1]
+
+    def recall(
+        self, place: int, moments: Sequence[Tensor], clock: Clock, *, is_in_step: bool = False
+    ) -> None:
+        """Goes on with one node's moments and clock, as `remembered` has them; `is_in_step`: the
+        clock is shared with the nodes before it, if they have made as many steps."""
+        if is_in_step and self.is_in_step and (place == 0 or self._clocks[0] == clock):
+            self._clocks = [clock] * len(self._clocks)
+        else:
+            self._part_clocks()
+            self._clocks[place] = clock
         for part, moment_P in zip(self._travelling, moments, strict=False):
             part[place].copy_(moment_P)
         for views, moment_P in zip(self._moments, moments, strict=True):

@@ -109,7 +109,7 @@ class RoundBar(Bar):
 
 
 STOPPING = "Stopping after this round; Ctrl-C again stops at once."
-KEPT = "A simulation cannot go on later; what it has so far is saved."
+KEPT = "What it has so far is saved, and it can be resumed from the end of the round."
 STOPPING_ALL = "Stopping all nodes; Ctrl-C again stops at once."
 
 

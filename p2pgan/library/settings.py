@@ -188,6 +188,10 @@ class ScoreSettings(TypedDict, total=False):
     discriminators: bool
     """Whether discriminators are tried on test images of each class whenever generators are scored:
     `p2pgan logs discriminators` shows what they have forgotten."""
+    patience: int
+    """Training ends after so many scores in a row without a new lowest FID: in lockstep by the mean
+    over the nodes, while each daemon decides for itself. In virtual time only a coordinator
+    sees scores. 0: never."""
 
 
 class SamplesSettings(TypedDict, total=False):
@@ -332,6 +336,9 @@ class PrivacySettings(TypedDict, total=False):
     clip: float
     """C: longest gradient of a single image, by its Euclidean norm over the whole discriminator;
     longer ones are shortened to it. Less is less noise, and a more distorted gradient."""
+    budget: float | None
+    """For `--resume` with more iterations: the ε that old and new iterations may cost together.
+    The noise stays, so a private run is not trained on without it."""
 
 
 class VirtualSettings(TypedDict, total=False):
@@ -512,6 +519,9 @@ class EngineSettings(TypedDict, total=False):
     checkpoint_every: int
     """Rounds between two checkpoints of a simulation; 0: only at the end. Daemons:
     `daemon.checkpoint_every`."""
+    resumable: bool
+    """Whether a simulation in lockstep saves `state.zip`, which `--resume` needs. It is about three
+    times as large as the networks of all nodes."""
     rank_timeout_s: float
     """Seconds that a process of a simulation waits for another before it gives the run up. One that
     has ended is noticed at once; more only bears with slower ones."""
@@ -580,6 +590,9 @@ class Settings(TypedDict, total=False):
     a short run what otherwise needs a long one."""
     partition: str
     """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
+    start_from: str | None
+    """A checkpoint of the same model, whose networks all nodes begin with (`--from`); `None`:
+    random ones. Optimisers and the count of iterations begin anew."""
     iterations: int
     """Generator steps per node; with `fl.fraction`, of a node that takes part in every round."""
     exchange_every: int | None

@@ -4,16 +4,18 @@ from pathlib import Path
 from typing import Literal, Unpack
 
 from p2pgan.config.run import RunConfig
-from p2pgan.library.arguments import read_arguments, with_settings
+from p2pgan.library.arguments import Arguments, read_arguments, with_settings
 from p2pgan.library.fresh import fresh
 from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.library.progress import round_progress, virtual_progress
 from p2pgan.library.recipes import recipe_layers
 from p2pgan.library.remarks import warn
+from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
 from p2pgan.library.sources import check_clock
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import saved
 from p2pgan.run.prepare import with_model
 from p2pgan.sim import run as lockstep
@@ -31,6 +33,7 @@ def simulate(
     model: ModelLike | None = None,
     clock: Literal["lockstep", "virtual"] = "lockstep",
     out: PathLike | None = None,
+    resume: PathLike | None = None,
     config: PathLike | None = None,
     progress: bool = True,
     **settings: Unpack[Settings],
@@ -57,6 +60,8 @@ def simulate(
         clock: `lockstep`: all nodes step together. `virtual`: each at its own pace, with the
             machines, links and faults of `virtual={...}`.
         out: the run directory, new or empty. Left out: one that is removed when Python ends.
+        resume: the directory of a simulation that goes on, with its own settings. `iterations` is
+            a new total; pass `data` in memory and your own code again.
         config: a TOML file of settings; arguments win over it.
         progress: whether a terminal or a notebook shows how far it is.
         settings: any other key of the configuration, tables as dictionaries.
@@ -65,6 +70,26 @@ def simulate(
     """
     named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
     given = read_arguments({**settings, **named, "data": data}, config)
+    if resume is None:
+        path = _begin(given, recipe, clock, out, is_shown=progress)
+    else:
+        path = absolute(resume)
+        old = resumed(path, given.sources.given(), out=out, recipe=recipe, wanted_clock=clock)
+        warn("; ".join(old.notes))
+        if not old.is_over:
+            with deferred_sigterm():
+                _play(old.config, old.clock, old.directory, is_shown=progress)
+    run = Run(saved.Run.open(path), given.images)
+    warn("; ".join(run.summary["warnings"]))
+    if run.interrupted:
+        warn(f"interrupted; what was trained so far is in {path}")
+    return run
+
+
+def _begin(
+    given: Arguments, recipe: PathLike | None, clock: str, out: PathLike | None, *, is_shown: bool
+) -> Path:
+    """Plays a new run; where it lies."""
     wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
     check_clock(wanted, clock)
     warn(given.sources.unread(wanted))
@@ -73,20 +98,20 @@ def simulate(
         given.warn_of_fitting(with_model(wanted))
     path = temporary(wanted.algorithm) if out is None else absolute(out)
     with deferred_sigterm():
-        _play(wanted, clock, path, is_shown=progress)
-    run = Run(saved.Run.open(path), given.images)
-    warn("; ".join(run.summary["warnings"]))
-    if run.interrupted:
-        warn(f"interrupted; what was trained so far is in {path}")
-    return run
+        _play(wanted, clock, path, is_shown=is_shown)
+    return path
 
 
-def _play(config: RunConfig, clock: str, out: Path, *, is_shown: bool) -> None:
+def _play(config: RunConfig, clock: str, out: Path | RunDirectory, *, is_shown: bool) -> None:
     if clock == "virtual":
         from p2pgan.sim.virtual import run as virtual
+        from p2pgan.sim.virtual.resuming import resume
 
         with virtual_progress(is_shown=is_shown) as (on_progress, on_interrupt):
-            virtual.simulate(config, data_dir(), out, on_progress, on_interrupt)
+            if isinstance(out, RunDirectory):
+                resume(config, data_dir(), out, on_progress, on_interrupt)
+            else:
+                virtual.simulate(config, data_dir(), out, on_progress, on_interrupt)
     else:
         with round_progress(is_shown=is_shown) as (on_round, on_interrupt):
             lockstep.simulate(config, data_dir(), out, on_round, on_interrupt)

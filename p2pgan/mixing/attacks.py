@@ -105,6 +105,8 @@ def _noise(own_P: Tensor, strength: float, rng: np.random.Generator) -> Tensor:
 class Liar:
     """A hostile member that knows nothing of the others, as those that talk to a coordinator."""
 
+    STATE = ("_rng",)
+
     def __init__(self, config: AttackConfig, node: str, seed: int) -> None:
         """One that has sent nothing yet.
 

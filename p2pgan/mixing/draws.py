@@ -210,6 +210,8 @@ def stops(
 class Tours:
     """All discriminators of a run that swaps at one instant, and who swaps with whom."""
 
+    STATE = ("held", "_trails", "_rounds_alone")
+
     def __init__(self, nodes: int, *, is_random: bool = False) -> None:
         """Every node has its own.
 

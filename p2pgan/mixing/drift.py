@@ -26,6 +26,8 @@ from p2pgan.types import Net
 class Movement:
     """How far the networks of one node have moved since it last sent them."""
 
+    STATE = ("_sent",)
+
     def __init__(self, start: Mapping[Net, Tensor], threshold: float) -> None:
         """A node that begins like all others, who know its networks therefore.
 
@@ -105,6 +107,8 @@ def _length(vector_P: Tensor) -> float:
 
 class Tracking:
     """One network of some nodes: how far it moves, and how much of that is the others' affair."""
+
+    STATE = ("_starts_OP", "_own_OP")
 
     def __init__(self, exchanged_OE: Tensor, corrections_OP: Tensor) -> None:
         """Nodes that have not trained yet.

@@ -141,6 +141,8 @@ class Server:
     moments that travel: a variance that overshoots may become negative.
     """
 
+    STATE = ("model_P", "velocity_T")
+
     def __init__(
         self,
         model_P: Tensor,

@@ -51,6 +51,8 @@ class Mixer(Protocol):
 class Forgetful:
     """Of a mixer that looks at nothing but what is there."""
 
+    STATE = ()
+
     def begin(self, own_P: Tensor) -> None:
         """As `Mixer`."""
         del own_P
@@ -81,6 +83,8 @@ class ClippedGossip:
     Ours is K times as far as the node has moved by itself since it last mixed. Adam bounds that,
     whatever others send; a statistic of past distances would grow with those that liars cause.
     """
+
+    STATE = ("_from_P", "radius")
 
     def __init__(self, start_P: Tensor, reach: float = USUAL_REACH) -> None:
         """A node that has not trained yet.
@@ -156,6 +160,8 @@ class ScoreGate:
     gradient descent*, 2021), which compares losses on a batch of the node, and keeps none that is
     above its own.
     """
+
+    STATE = ("_mixes",)
 
     def __init__(self, mixes: Mixer, merit: Merit, worse: float) -> None:
         """A gate before a mixer.

@@ -49,6 +49,8 @@ class Averaging:
     rounds in the place of the server's versions.
     """
 
+    STATE = ()
+
     exponent: float = 0.0
     """A; 0: all count the same."""
 
@@ -133,6 +135,8 @@ class SumWeights:
     A piece never carries more than `MOST_WEIGHT`, and the node keeps the rest: where one lies about
     its weight, those who have merged it must not send what nobody may.
     """
+
+    STATE = ("own",)
 
     def __init__(self, *, conserves: bool) -> None:
         """Weight 1.

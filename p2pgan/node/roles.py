@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from p2pgan.config.run import RunConfig
+from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.common_sum import Masks
 from p2pgan.mixing.draws import push_targets, stops
@@ -179,6 +180,13 @@ def check_algorithm(experiment: Experiment) -> None:
     """
     refuse(compatibility.OWN_PACE, experiment.config, experiment.algorithm)
     check_own_draw(experiment)
+    if experiment.config.score.patience and experiment.config.final != "none":
+        raise ConfigError(
+            expected="`score.patience` or a last step",
+            got="both",
+            at="score.patience, final",
+            hint="nodes at their own pace would end at different times; lockstep has both",
+        )
 
 
 def whole_overlay(design: Design) -> Overlay:
@@ -269,6 +277,7 @@ def peer_settings(design: Design, overlay: Overlay, seat: Seat, draws: PeerDraws
         rounds_alone=design.rounds_alone,
         weighting=weighting(design.algorithm.merging, exchange, design.counted(seat.node)),
         is_scored=design.is_scored,
+        patience=config.score.patience,
         checkpoint_every=config.daemon.checkpoint_every,
         checkpoint_s=config.daemon.checkpoint_s,
         state=resumption.sealed.machine if resumption is not None else b"",
@@ -418,6 +427,7 @@ def _coordinator(experiment: Experiment, seat: Seat, company: Company | None) ->
         iterations=config.iterations,
         exchange_every=experiment.exchange_every,
         is_scored=experiment.is_scored,
+        patience=config.score.patience,
         deadline=DeadlineSettings(
             first_s=limits.deadline_first_s,
             min_s=limits.deadline_min_s,

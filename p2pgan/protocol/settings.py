@@ -371,6 +371,8 @@ class Settings(NodeSettings):
     """How much arrivals count; `None`: as much as our own networks."""
     is_scored: Callable[[int], bool] = lambda finished_rounds: False
     """Whether scores are due after so many rounds; at the end they always are."""
+    patience: int = 0
+    """Scores in a row without a new lowest FID that end the training; 0: none do."""
     last_step: LastStepSettings | None = None
     """What is done after the training, with the same draw; `None`: nothing."""
 

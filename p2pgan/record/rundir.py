@@ -5,9 +5,12 @@ RUN/overlay.json                        networkx node-link JSON
 RUN/events.jsonl                        the simulator's log
 RUN/nodes/<id>/events.jsonl             a daemon's log; old parts lie beside it (`parts.py`)
 RUN/nodes/<id>/checkpoint.safetensors   saved networks
+RUN/nodes/<id>/best.safetensors         those with the lowest FID so far
 RUN/nodes/<id>/samples/<iterations>.png generated images on the way
 RUN/nodes/<id>/machine.tape             what a daemon's machine was told and answered, if asked for
 RUN/keys/                               key pairs that were made for the run (`daemon/keys.py`)
+RUN/start.safetensors                   the networks that it began with, if it was given any
+RUN/state.zip                           what a simulation in lockstep resumes from
 RUN/summary.json                        the result, what `--json` prints
 RUN/pictures/                           samples and curves
 """
@@ -106,6 +109,16 @@ class RunDirectory:
     def summary(self) -> Path:
         """The result."""
         return self.path / "summary.json"
+
+    @property
+    def state(self) -> Path:
+        """What a simulation in lockstep resumes from."""
+        return self.path / "state.zip"
+
+    @property
+    def start(self) -> Path:
+        """The copy of the networks that the run began with."""
+        return self.path / "start.safetensors"
 
     @property
     def pictures(self) -> Path:

@@ -70,6 +70,8 @@ class WriteBehind:
         """The first failure since a write went well, until somebody has heard of it."""
         self.is_late = False
         """Whether the disk hangs."""
+        self.taken = 0
+        """Lines that were added and not left out."""
         self.lost = 0
         """Lines that the disk has refused."""
         self._dropped: Counter[str] = Counter()
@@ -86,6 +88,7 @@ class WriteBehind:
                 self._dropped.update(line.kind for line in lines if line.is_lesser)
                 lines = [line for line in lines if not line.is_lesser]
             self._waiting.extend(lines)
+            self.taken += len(lines)
             self._turn.notify_all()
 
     def settle(self, patience_s: float | None = PATIENCE_S) -> None:
@@ -266,6 +269,12 @@ class LogFile:
         self._end += len(lines)
         if 0 < self.part_bytes <= self._end:
             self._begin_part(file)
+
+    def sync(self) -> None:
+        """Flushes what is written to the disk, as far as that works."""
+        if self._file is not None:
+            with suppress(OSError):
+                os.fsync(self._file.fileno())
 
     def close(self) -> None:
         """Closes the file; a second call does nothing."""
@@ -464,6 +473,14 @@ class RecordWriter:
         if lines:
             self._behind.add(lines)
             self._settle(PATIENCE_S)
+
+    def mark(self) -> int:
+        """Records that this writer has added to the log; they are on the disk afterwards, unless
+        that hangs. Raises as `flush`."""
+        self.flush()
+        if not self._behind.is_late:
+            self._file.sync()
+        return self._behind.taken - self._behind.lost
 
     def close(self) -> None:
         """Write what waits, however long it takes, and close the file; a second call does nothing.

@@ -23,6 +23,8 @@ PIXELS_AT_ONCE = 200_000
 class ShardBatches:
     """Real batches of a cohort: each node's own sampler over the images, which are kept once."""
 
+    STATE = ("samplers",)
+
     def __init__(
         self, dataset: Dataset, samplers: Sequence[BatchSampler], device: torch.device
     ) -> None:

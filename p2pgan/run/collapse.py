@@ -44,7 +44,7 @@ def collapse_warnings(design: Design, directory: RunDirectory, iterations: int) 
     }
     least = COLLAPSED * variety(design.real_images(IMAGES))
     if iterations < SHORT_ITERATIONS:
-        untrained_KCHW = design.part_of_all(design.first_vectors["G"], EVERYONE, IMAGES)
+        untrained_KCHW = design.part_of_all(design.random_vectors["G"], EVERYONE, IMAGES)
         least = min(least, variety(untrained_KCHW) / 2)
     lines = []
     if diverged := [node for node, value in found.items() if not math.isfinite(value)]:

@@ -9,6 +9,7 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
 
 import numpy as np
 import torch
@@ -19,7 +20,9 @@ from p2pgan.config.toml import common_settings
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
 from p2pgan.data.partition import poisoned
+from p2pgan.errors import CheckpointError
 from p2pgan.gan.asking import Asking
+from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs
 from p2pgan.gan.latents import LatentSource, LatentStreams, images
 from p2pgan.gan.machine import Machine, products_in
@@ -154,6 +157,37 @@ class Experiment(Design):
 
     @cached_property
     def first_vectors(self) -> Mapping[Net, Tensor]:
+        return {**self.random_vectors, **self.given_vectors}
+
+    @cached_property
+    def given_vectors(self) -> Mapping[Net, Tensor]:
+        """The networks in `start_from`; of a generator its running mean, if it has one.
+
+        Raises:
+            CheckpointError: if they cannot be read, are of another model, or have diverged.
+        """
+        if self.config.start_from is None:
+            return {}
+        path = Path(self.config.start_from).expanduser()
+        try:
+            saved = load(path, self.model)
+        except CheckpointError as error:
+            hint = "name a file such as RUN/nodes/0/best.safetensors"
+            if about_of(path) is not None:
+                hint = "take `model`, `classes` and `train.conditional` from its run's `run.toml`"
+            raise CheckpointError(
+                expected=error.expected, got=error.got, at=f"--from {path}", hint=hint
+            ) from None
+        vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
+        if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
+            raise CheckpointError(
+                expected="finite weights", got="networks that have diverged", at=f"--from {path}"
+            )
+        return vectors
+
+    @cached_property
+    def random_vectors(self) -> Mapping[Net, Tensor]:
+        """Untrained networks."""
         rng = stream(self.config.seed, EVERYONE, "initial-weights")
         init = self.config.train.init
         return {net: self.model.networks[net].initial_vector(rng, init) for net in NETS}
@@ -214,6 +248,7 @@ class Experiment(Design):
             batch=self.config.batch_size,
             samplers=batches.samplers,
             stores=self._stores(nodes),
+            private=batches.streams if isinstance(batches, PrivateBatches) else (),
         )
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:

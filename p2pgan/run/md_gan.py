@@ -111,6 +111,8 @@ class Parties:
         node = str(slot) if self.config.md.initial == "different" else EVERYONE
         rng = stream(self.config.seed, node, "discriminators")
         vector_P = self.network(slot).initial_vector(rng, self.config.train.init)
+        if self.model(slot).name == self.experiment.model.name:
+            vector_P = self.experiment.given_vectors.get("D", vector_P)
         row = torch.cat([vector_P, torch.zeros(2 * len(vector_P))])
         return row[None].to(self.experiment.device)
 

@@ -24,6 +24,8 @@ from p2pgan.seeds import stream
 class PrivateBatches:
     """Real batches of some nodes, each image drawn on its own, with their terms."""
 
+    STATE = ("streams",)
+
     def __init__(
         self,
         config: RunConfig,
@@ -45,11 +47,16 @@ class PrivateBatches:
         self._privacy, self._batch = config.privacy, config.batch_size
         self._images = torch.from_numpy(dataset.images).to(device)
         self._labels = torch.from_numpy(dataset.labels).to(device)
-        self.samplers = [
-            PoissonSampler(shard, self._batch, stream(seed, node, "privacy-batches"))
-            for node, shard in shards.items()
+        self.streams = [
+            [stream(seed, node, "privacy-batches"), stream(seed, node, "privacy-noise")]
+            for node in shards
         ]
-        self._noise = [stream(seed, node, "privacy-noise") for node in shards]
+        """Of each node's batches and noise. Only simulations save them: their seed is no secret."""
+        self.samplers = [
+            PoissonSampler(shard, self._batch, rng)
+            for shard, (rng, _) in zip(shards.values(), self.streams, strict=True)
+        ]
+        self._noise = [noise for _, noise in self.streams]
 
     def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
         """`count` batches of each of these nodes (by index), as wide as the largest among them."""

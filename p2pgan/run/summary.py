@@ -17,7 +17,8 @@ from p2pgan import __version__
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, to_toml, without_places
 from p2pgan.data.partition import unheld
-from p2pgan.gan.checkpoint import load
+from p2pgan.errors import ConfigError
+from p2pgan.gan.checkpoint import Checkpoint, load, save
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.inspect.recognition import recognition_statistics
 from p2pgan.inspect.scores import OfAll
@@ -31,6 +32,7 @@ from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.run.collapse import collapse_warnings
 from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.keeping import best_summary
 from p2pgan.types import Net
 
 
@@ -47,7 +49,10 @@ def begin(design: Design, out: Path | None, overlay: Overlay, **about: Any) -> R
     """
     config = design.config
     name = f"{config.algorithm}-{design.data_name}-n{config.nodes}-s{config.seed}"
+    start = start_of(design)
     directory = RunDirectory.create(out, name=name)
+    if start is not None:
+        save(directory.start, start, design.model)
     about = {
         "name": directory.path.name,
         "versions": versions(),
@@ -60,6 +65,19 @@ def begin(design: Design, out: Path | None, overlay: Overlay, **about: Any) -> R
     write_text_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}))
     overlay_files.write(overlay, directory.overlay_json)
     return directory
+
+
+def start_of(design: Design) -> Checkpoint | None:
+    """The networks of `start_from`, of which a run keeps a copy; `None`: it names none.
+
+    Raises:
+        P2PGanError: if the run cannot begin with them.
+    """
+    if design.config.start_from is None:
+        return None
+    if not isinstance(design, Experiment):
+        raise ConfigError(expected="a run that trains networks", got="a stand-in", at="--from")
+    return Checkpoint(vectors=design.given_vectors, run="", node="", iterations=0)
 
 
 def run_started(
@@ -206,6 +224,7 @@ def summary(directory: RunDirectory, design: Design, outcome: Outcome) -> dict[s
     run has cost the images of the node that paid most, or `null`; in `traffic`
     the `kinds`; and in `speed` the `Costs`, left out where nobody measured them: daemons train,
     send and log side by side. `warnings` name generators that have collapsed or diverged.
+    `best` names the kept networks with the lowest FID, or is `null`.
     """
     config = design.config
     real, everybody = design.score_real(), Together.of(design, directory)
@@ -231,6 +250,7 @@ def summary(directory: RunDirectory, design: Design, outcome: Outcome) -> dict[s
         "unheld": _unheld(design),
         "hostile": [node for node in design.nodes if node in design.attackers],
         "scores": after["scores"],
+        "best": best_summary(design, directory),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
         "together": everybody.scores() if everybody else None,
         "quality": quality_summary(design, outcome.standing.quality, everybody),

@@ -3,7 +3,7 @@
 import hashlib
 import time
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,11 +13,14 @@ import msgspec
 import numpy as np
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import ConfigError, RankLostError
+from p2pgan.files import remove_parts
 from p2pgan.inspect.text import count_text
+from p2pgan.record.rewinding import exclusive, rewind
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.writer import RecordWriter
-from p2pgan.run import compatibility
+from p2pgan.run import compatibility, extension
 from p2pgan.run.checks import check_own_draw
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare_all
@@ -25,6 +28,7 @@ from p2pgan.run.refusals import refuse
 from p2pgan.run.summary import Outcome, begin, run_started, summary, versions
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
+from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.md_gan import SplitRun
 from p2pgan.sim.lockstep.simulation import Simulation
@@ -49,7 +53,7 @@ class Finished:
 def simulate(
     config: RunConfig,
     data_dir: Path,
-    out: Path | None,
+    out: Path | RunDirectory | None,
     on_round: Callable[[Simulation], None],
     on_interrupt: Callable[[], None] = lambda: None,
     ranks: Ranks | None = None,
@@ -66,6 +70,7 @@ def simulate(
         config: what to run.
         data_dir: folder of the data sets.
         out: the run directory; `None`: a new one under `runs/`. Only the first process writes.
+            A `RunDirectory` holds a run of these settings, which resumes.
         on_round: told after every round; may raise `KeyboardInterrupt` to end the run.
         on_interrupt: told of an interrupt that waits.
         ranks: the processes that share the nodes; `None`: this one has them all.
@@ -96,22 +101,41 @@ class _Run:
     """Once there is something to train."""
     is_agreed: bool = False
     """Whether all processes know of an interrupt, and are at the end of the same round."""
+    data_digest: str = ""
+    earlier_records: int = 0
+    """In the log of a run that resumes."""
 
-    def __call__(self, config: RunConfig, data_dir: Path, out: Path | None) -> Finished:
+    def __call__(
+        self, config: RunConfig, data_dir: Path, out: Path | RunDirectory | None
+    ) -> Finished:
         ranks = self.ranks
         experiment, shares = ranks.everywhere(lambda: self._prepare(config, data_dir))
         if not ranks.is_alone:
             ranks.check_same(fingerprint(experiment))
-        made = ranks.from_first(lambda: str(begin(experiment, out, experiment.overlay).path))
-        directory = RunDirectory(Path(made))
-        with self._log(directory, experiment) if ranks.is_first else nullcontext() as records:
-            if records is not None:
-                records.write(run_started(experiment.config))
+        if isinstance(out, RunDirectory):
+            directory = out
+        else:
+            made = ranks.from_first(lambda: str(begin(experiment, out, experiment.overlay).path))
+            directory = RunDirectory(Path(made))
+        with ExitStack() as stack:
+            ranks.from_first(lambda: stack.enter_context(exclusive(directory.path)) or "")
             kind = SplitRun if experiment.algorithm.is_split else Lockstep
             simulation = kind(
-                experiment, shares, directory, records, time.monotonic, self._after_round
+                experiment, shares, directory, None, time.monotonic, self._after_round
             )
-            self.simulation = simulation
+            stack.callback(simulation.close)
+            if experiment.config.engine.resumable:
+                simulation.on_state = self._save_state
+            self.simulation, has_new_settings = simulation, True
+            if directory is out:
+                head = ranks.everywhere(lambda: self._restore(simulation))
+                has_new_settings = ranks.everywhere(
+                    lambda: ranks.is_first and _rewind(simulation, head)
+                )
+            if ranks.is_first:
+                simulation.records = stack.enter_context(self._log(directory, experiment))
+                if has_new_settings:
+                    simulation.records.write(run_started(experiment.config))
             with self.interrupt:  # until all is saved, which a first one shall not break off
                 try:
                     interrupted = self._play(simulation)
@@ -121,6 +145,39 @@ class _Run:
                 told = self._close(simulation, interrupted)
         is_stop_wanted = interrupted or self.is_agreed or self.interrupt.is_noted
         return Finished(directory, told, is_stop_wanted)
+
+    def _save_state(self, simulation: Simulation) -> None:
+        pieces = simulation.shares.collect_bytes(simulation.state())
+        if simulation.records is None:
+            list(pieces)  # sends them to the first process
+            return
+        self.data_digest = self.data_digest or snapshot.data_digest(simulation.experiment)
+        head = snapshot.Head(
+            ranks=self.ranks.link.count,
+            data=self.data_digest,
+            records=self.earlier_records + simulation.records.mark(),
+            wall_s=time.monotonic() - self.start_s,
+            samples=snapshot.sample_files(simulation.directory),
+        )
+        snapshot.write(simulation.directory, head, pieces)
+
+    def _restore(self, simulation: Simulation) -> snapshot.Head:
+        """Reads and checks; the run directory stays as it is."""
+        experiment, directory, link = simulation.experiment, simulation.directory, self.ranks.link
+        extension.check_budget(experiment, directory)
+        with snapshot.opened(directory, experiment, link.rank, link.count) as (head, pieces):
+            simulation.restore(pieces)
+        is_longer = experiment.config.iterations > extension.stored_config(directory).iterations
+        if simulation.patience.is_over and is_longer:
+            raise ConfigError(
+                expected=f"0, or more than the {simulation.patience.waited} scores waited so far",
+                got=f"`{simulation.patience.limit}`",
+                at="score.patience",
+                hint="its scores had stopped improving; `--set score.patience=0` trains on",
+            )
+        self.start_s -= head.wall_s
+        self.earlier_records = head.records
+        return head
 
     def progress(self) -> str:
         """How far it is, for whoever has lost the run."""
@@ -154,7 +211,7 @@ class _Run:
     def _log(self, directory: RunDirectory, experiment: Experiment) -> RecordWriter:
         records = RecordWriter(
             directory.events,
-            directory.path.name,
+            directory.read_run_toml()[RUN_TABLE]["name"],
             node="",
             wall=lambda: datetime.now(UTC),
             time_s=lambda: time.monotonic() - self.start_s,
@@ -184,6 +241,7 @@ class _Run:
             wanted = True
         self.is_agreed = self.ranks.agree(wanted)
         if self.is_agreed:
+            simulation.offer_state()
             raise KeyboardInterrupt
 
     def _close(self, simulation: Simulation, interrupted: bool) -> dict[str, Any]:
@@ -206,11 +264,26 @@ class _Run:
 
         def write() -> str:
             result = summary(simulation.directory, simulation.experiment, outcome)
+            if simulation.patience.is_over and simulation.round < simulation.experiment.rounds:
+                waited = count_text(simulation.patience.waited, "score")
+                result["warnings"].append(f"ended early: {waited} without a lower mean FID")
             simulation.directory.write_summary(result)
             return to_json(result)
 
         told: dict[str, Any] = msgspec.json.decode(self.ranks.from_first(write))
         return told
+
+
+def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
+    """Sets the run directory back to when the state was saved; whether settings have changed."""
+    directory = simulation.directory
+    rewind(directory.events, head.records)
+    directory.summary.unlink(missing_ok=True)
+    remove_parts(directory.path)
+    for name in {*snapshot.sample_files(directory)} - {*head.samples}:
+        (directory.path / name).unlink()
+    keys = (*extension.KEYS, "score.patience", "engine.checkpoint_every")
+    return extension.store(simulation.experiment.config, directory, keys)
 
 
 def prepared(config: RunConfig, data_dir: Path) -> Experiment:

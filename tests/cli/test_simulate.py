@@ -18,7 +18,7 @@ from p2pgan.sim.parallel.ranks import Place
 TINY = ["-n", "2", "-i", "20", "--set", "score.samples=50", "--device", "cpu"]
 
 OWN = {
-    *("--clock", "--train", "--replay"),
+    *("--clock", "--train", "--replay", "--resume"),
     *("--list", "--out", "--json", "--pictures", "--no-pictures"),
 }
 """Beyond the options that `up` and `node start` have as well; scripts rely on these names."""

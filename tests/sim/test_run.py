@@ -81,7 +81,9 @@ def test_the_directory_is_as_contracted(simulated: Simulate) -> None:
         "overlay.json",
         "events.jsonl",
         "summary.json",
+        "state.zip",
         *(f"nodes/{node}/checkpoint.safetensors" for node in range(3)),
+        *(f"nodes/{node}/best.safetensors" for node in range(3)),
         *(f"nodes/{node}/samples/{after}.png" for node in range(3) for after in (20, 40)),
     }
     overlay = json.loads(finished.directory.overlay_json.read_text())

@@ -34,6 +34,7 @@ from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.extension import extend_daemons
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.run.summary import begin
 
@@ -230,6 +231,7 @@ def gathered(
             for node, port in ports_of(directory).items():
                 with sole(directory, node):  # else its port is taken, which says less
                     held.append(hold_port(port, at=f"node `{node}` of {directory}"))
+            extend_daemons(experiment, directory)
         provide(config.keys, directory.keys, whole_overlay(experiment).nodes)
         family = Family(
             experiment=experiment,

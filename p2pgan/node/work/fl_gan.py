@@ -147,7 +147,14 @@ class ModelWork(NodeWork):
 
     def score(self) -> NodeScores:
         made = self._iterations
-        return scores_of(self._experiment, self._seat, self._vector("G"), made, self._everybody)
+        return scores_of(
+            self._experiment,
+            self._seat,
+            self._vector("G"),
+            made,
+            self._everybody,
+            self._vector("D"),
+        )
 
     def save(self, state: bytes) -> Path:
         """Writes the model, what travels with it, and the running sum of its steps."""

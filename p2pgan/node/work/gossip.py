@@ -27,6 +27,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.record.schema import Recognition
 from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.keeping import keep_if_best
 from p2pgan.run.md_gan import words
 from p2pgan.run.shared_scores import Everybody
 from p2pgan.types import NETS, Net
@@ -235,6 +236,7 @@ class CohortWork(NodeWork):
             self._is_published = True
         real = None if self._everybody is None else self._everybody.real
         scores = self._experiment.score(self._judged, self._node, real)
+        keep_if_best(self._experiment, self._seat.checkpoint, self.checkpoint(), scores.fid)
         epsilon = None if self._ledger is None else self._ledger.epsilon
         saved = self._seat.save_samples(self._experiment, self._judged, self._iterations)
         own = {net: vectors[self._index].detach() for net, vectors in self._cohort.vectors.items()}

@@ -30,6 +30,7 @@ from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Chunk, Done, Member
+from p2pgan.protocol.patience import Patience
 from p2pgan.protocol.phases import Cause, Phase
 from p2pgan.protocol.saves import decoded
 from p2pgan.protocol.statistics import ScoreStatistics
@@ -110,12 +111,13 @@ class CoordinatorMachine(Machine):
     """
 
     __slots__ = ("_alone", "_asked_at_s", "_deadline", "_debtors", "_is_gathered", "_is_overdue",
-                 "_is_watching", "_moves_due", "_register", "_round_at_s", "_settings", "_silent",
-                 "_updates")  # fmt: skip
+                 "_is_watching", "_moves_due", "_patience", "_register", "_round_at_s",
+                 "_settings", "_silent", "_updates")  # fmt: skip
 
     def __init__(self, settings: CoordinatorSettings) -> None:
         super().__init__(settings, self)
         self._settings = settings
+        self._patience = Patience(settings.patience)
         self._debtors = {worker: Debtor() for worker in settings.neighbors}
         """All workers, in the run's order."""
         parts = self._core, self._neighborhood, self._exchanges
@@ -385,7 +387,7 @@ class CoordinatorMachine(Machine):
     # -- rounds ------------------------------------------------------------------------------------
 
     def _is_finished(self) -> bool:
-        return self._iterations >= self._settings.iterations
+        return self._iterations >= self._settings.iterations or self._patience.is_over
 
     def _finish_round(self) -> None:
         self._round += 1
@@ -421,6 +423,7 @@ class CoordinatorMachine(Machine):
         if event.samples:  # else there was nothing to hold them against
             scores = ScoreStatistics.of(event, round=self._round, iterations=self._iterations)
             self._core.record("scores", **asdict(scores))
+            self._patience.note(event.fid)
         if self._reason:
             self._save(Cause.HALTED)
         elif self._is_finished():

@@ -135,6 +135,8 @@ class CoordinatorSettings(NodeSettings):
     """Of that system."""
     is_scored: Callable[[int], bool] = lambda finished_rounds: False
     """Whether scores are due after so many rounds; at the end they always are."""
+    patience: int = 0
+    """Scores in a row without a new lowest FID that end the training; 0: none do."""
     deadline: DeadlineSettings = field(default_factory=DeadlineSettings)
     lost_after_s: float = 30.0
     """Time after which a worker that owes an answer is given up."""

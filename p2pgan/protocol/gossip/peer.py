@@ -30,6 +30,7 @@ from p2pgan.protocol.gossip.trades import Held, Images, Push, Trade
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Fetch, Message, News, Readiness
+from p2pgan.protocol.patience import Patience
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
 from p2pgan.protocol.saves import State, decoded
 from p2pgan.protocol.settings import Settings
@@ -61,8 +62,8 @@ class PeerMachine(Machine):
     TRANSITIONS = TRANSITIONS
 
     __slots__ = ("_asked", "_gifts", "_has_trained", "_is_cut", "_is_due", "_last_scores",
-                 "_last_step", "_mixing", "_settings", "_trade", "_trained", "_trained_at_s",
-                 "_wants_pause", "_wants_scores")  # fmt: skip
+                 "_last_step", "_mixing", "_patience", "_settings", "_trade", "_trained",
+                 "_trained_at_s", "_wants_pause", "_wants_scores")  # fmt: skip
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings, settings)
@@ -79,6 +80,7 @@ class PeerMachine(Machine):
         self._is_due = False
         """Whether a round of the last step waits for the work at hand."""
         self._asked = 0
+        self._patience = Patience(settings.patience)
         self._is_cut = False
         """Whether the training at hand was told to end early."""
         self._wants_pause = False
@@ -372,6 +374,9 @@ class PeerMachine(Machine):
         round_ = self._round + (last.round if last is not None else 0)
         self._last_scores = ScoreStatistics.of(event, round=round_, iterations=self._iterations)
         self._core.record("scores", after=after, **asdict(self._last_scores))
+        is_between = self._iterations == self._round * self._settings.exchange_every
+        if is_between and self._settings.is_scored(self._round) and not self._wants_pause:
+            self._patience.note(event.fid)
         if self._reason:
             self._save(Cause.HALTED)
         elif self._is_finished() and last is not None and not last.is_over:
@@ -384,7 +389,7 @@ class PeerMachine(Machine):
             self._keep_or_train(Cause.SCORED)
 
     def _is_finished(self) -> bool:
-        is_over = self._last_step is None and self._trade.is_over
+        is_over = self._last_step is None and (self._trade.is_over or self._patience.is_over)
         return self._round >= self._settings.rounds or is_over
 
     # -- the last step -----------------------------------------------------------------------------
@@ -481,6 +486,9 @@ class PeerMachine(Machine):
     def _restore(self, state: State) -> None:
         settings = self._settings
         every, made = settings.exchange_every, state.iterations
+        if made % every and made < settings.iterations and state.round == made // every + 1:
+            # A short last round of a run that is trained on is completed.
+            state = msgspec.structs.replace(state, round=state.round - 1)
         fits = 0 <= state.round <= settings.rounds and 0 <= made <= settings.iterations
         begun = min(state.round * every, settings.iterations)
         if not fits or not begun <= made <= begun + every:

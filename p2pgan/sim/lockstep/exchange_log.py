@@ -161,6 +161,8 @@ class Askings:
     of all its neighbors.
     """
 
+    STATE = ("_rng",)
+
     def __init__(self, experiment: Experiment) -> None:
         self._nodes, self._config = experiment.nodes, experiment.config
         self._image_shape = experiment.model.image_shape

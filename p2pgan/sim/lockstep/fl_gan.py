@@ -32,6 +32,8 @@ Weights = Mapping[int, float]
 class Federation:
     """The coordinator, of which every rank has a copy."""
 
+    STATE = ("_workers", "_coordinator", "_rng", "_servers")
+
     def __init__(
         self, experiment: Experiment, nodes: Shares, exchanged: Mapping[Net, Tensor]
     ) -> None:

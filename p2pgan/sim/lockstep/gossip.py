@@ -17,6 +17,7 @@ from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.gan.state import packed, restored, unpacked
 from p2pgan.inspect.traffic import count_sent, count_vector
 from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, Tours, push
 from p2pgan.mixing.drift import Tracking, movement
@@ -54,6 +55,20 @@ class Lockstep(Simulation):
 
     Its arguments are those of `Simulation`.
     """
+
+    STATE = (
+        "_askings",
+        "_rng",
+        "_weights",
+        "_iterations_N",
+        "_tours",
+        "_movements",
+        "_tracked",
+        "_liars",
+        "_telling",
+        "_one_by_one",
+        "_federation",
+    )
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -95,6 +110,17 @@ class Lockstep(Simulation):
             if experiment.algorithm.is_federated
             else None
         )
+
+    def state(self) -> Iterator[bytes]:
+        yield from super().state()
+        yield packed(self)
+        yield from map(self.cohort.state, range(len(self.shares.own)))
+
+    def restore(self, pieces: Iterator[bytes]) -> None:
+        super().restore(pieces)
+        restored(self, unpacked(next(pieces), self.experiment.device))
+        for place in range(len(self.shares.own)):
+            self.cohort.restore(place, next(pieces))
 
     def _nodes(self) -> Iterable[str]:
         return self.experiment.nodes
@@ -205,6 +231,7 @@ class Lockstep(Simulation):
                 self.scored_round = None  # of no worth from the first round on
                 self._average()
             self.score()
+            self._keep_best()
             if self.experiment.config.score.final_samples:
                 self.measure()
         self.last_step = LastStep(
@@ -287,20 +314,24 @@ class Lockstep(Simulation):
             self._flush()
         self.on_round(self)
 
-    def _save(self) -> None:
+    def _checkpoints(self) -> Iterator[Checkpoint]:
         matrices: dict[str, Tensor] = {net: self.cohort.vectors[net] for net in NETS}
         if self.experiment.config.train.ema:
             matrices["ema"] = self.cohort.judged
         for index, vectors in self.shares.collect(matrices):
             node = self.experiment.nodes[index]
-            path = self.directory.checkpoint(node)
-            checkpoint = Checkpoint(
+            yield Checkpoint(
                 vectors={net: vectors[net] for net in NETS},
                 ema=vectors.get("ema"),
                 run=self.directory.path.name,
                 node=node,
                 iterations=self.iterations,
             )
+
+    def _save(self) -> None:
+        for checkpoint in self._checkpoints():
+            node = checkpoint.node
+            path = self.directory.checkpoint(node)
             save(path, checkpoint, self.experiment.model)
             place = str(path.relative_to(self.directory.path))
             self._record(schema.CheckpointSaved(path=place, iterations=self.iterations), node)

@@ -28,6 +28,8 @@ from p2pgan.types import NETS, Net
 class Liars:
     """The hostile members of a run."""
 
+    STATE = ("_rngs",)
+
     def __init__(self, experiment: Experiment) -> None:
         nodes, seed = experiment.nodes, experiment.config.seed
         self._attack = experiment.config.attack
@@ -84,6 +86,8 @@ class Liars:
 
 class OneByOne:
     """Mixes all nodes, each with its own rule."""
+
+    STATE = ("_liars", "_senders", "_mixers", "_memories")
 
     def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
         """Nodes that have not trained yet.

@@ -24,6 +24,8 @@ from p2pgan.gan.machine import even, products_in, threads_of_calls
 from p2pgan.gan.md_gan import Batches, Fakes, criticise, dense, sparse
 from p2pgan.gan.models import Model
 from p2pgan.gan.networks import Network
+from p2pgan.gan.players import Reading
+from p2pgan.gan.state import packed, restored, unpacked
 from p2pgan.inspect.traffic import count_sent
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.rules import distances_from_mean
@@ -160,6 +162,15 @@ class Panel:
             is_new = None in sources.values()
             self._set(torch.cat(rows), 0 if is_new else self._parts[0].critics.player.steps)
 
+    def state(self) -> bytes:
+        """Networks, moments and Adam's steps."""
+        self.vectors()
+        return packed([self._rows_NE, self._parts[0].critics.player.steps])
+
+    def restore(self, state: bytes) -> None:
+        """Goes on from the `state` of a panel with the same slots."""
+        self._set(*unpacked(state, self._rows_NE.device))
+
     def _set(self, rows_NE: Tensor, steps: int) -> None:
         self._rows_NE = rows_NE
         most = self._parties.experiment.config.engine.block_nodes or len(rows_NE)
@@ -206,6 +217,19 @@ Count = Counter[str]
 class SplitRun(Simulation):
     """A run of MD-GAN; its arguments are those of `Simulation`."""
 
+    STATE = (
+        "workers",
+        "places",
+        "_draws",
+        "_faults",
+        "_arrivals",
+        "_row_1E",
+        "_source",
+        "_streams",
+        "_liars",
+        "_reminder",
+    )
+
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         experiment, seed = self.experiment, self.experiment.config.seed
@@ -239,6 +263,34 @@ class SplitRun(Simulation):
             lambda: (Counter(), Counter())
         )
         """Messages and bytes of this round, by node and `sent` or `received`."""
+
+    @property
+    def _streams(self) -> list[object]:
+        return [self._source.latents.generators, self._data.proportions.generators, self._data.real]
+
+    def state(self) -> Iterator[bytes]:
+        yield from super().state()
+        waiting = {  # without tapes: the generator learns from batches that it makes again
+            slot: [one.images, one.labels_KB, one.z_KBZ, one.reading.updates, one.reading.touched]
+            for slot, one in self._waiting.items()
+        }
+        yield packed([self, waiting, [panel.slots for panel in self._panels]])
+        yield from (panel.state() for panel in self._panels)
+
+    def restore(self, pieces: Iterator[bytes]) -> None:
+        super().restore(pieces)
+        own, waiting, panels = unpacked(next(pieces), self.experiment.device)
+        if own["_reminder"] is not None:
+            self._remind()
+        restored(self, own)
+        self._waiting = {
+            slot: Batches(images, labels_KB, z_KBZ, (), Reading(updates, tuple(touched)))
+            for slot, (images, labels_KB, z_KBZ, updates, touched) in waiting.items()
+        }
+        parties = self.parties
+        self._panels = [Panel(parties, parties.network(slots[0]), slots) for slots in panels]
+        for panel in self._panels:
+            panel.restore(next(pieces))
 
     def _nodes(self) -> Iterable[str]:
         return (COORDINATOR, *self.workers)
@@ -429,6 +481,11 @@ class SplitRun(Simulation):
         every = config.coordinator.lose_every
         return every > 0 and self.iterations % every == 0 and self.iterations < config.iterations
 
+    def _remind(self) -> None:
+        if weight := self.experiment.config.judges.reminding:
+            network = self.experiment.model.generator
+            self._reminder = Reminder(network, self._row_1E[:, : network.size], weight)
+
     def _lose_worker(self) -> None:
         """A worker is gone with all it had; its discriminator is made again if somebody is idle.
 
@@ -437,9 +494,7 @@ class SplitRun(Simulation):
         """
         worker = self.workers.pop(int(self._faults.integers(len(self.workers))))
         self._record(schema.FaultInjected(fault="crash"), worker)
-        if weight := self.experiment.config.judges.reminding:
-            network = self.experiment.model.generator
-            self._reminder = Reminder(network, self._row_1E[:, : network.size], weight)
+        self._remind()
         lost = next((slot for slot, place in self.places.items() if place == worker), None)
         if lost is None:
             return
@@ -511,20 +566,19 @@ class SplitRun(Simulation):
             for kind, count in messages.items()
         }
 
-    def _save(self) -> None:
+    def _checkpoints(self) -> Iterator[Checkpoint]:
         size = self.experiment.model.generator.size
         ema = self._generator if self.experiment.config.train.ema else None
-        self._save_one(
-            COORDINATOR,
-            Checkpoint(
-                vectors={"G": self._row_1E[0, :size]},
-                ema=ema,
-                run=self.directory.path.name,
-                node=COORDINATOR,
-                iterations=self.iterations,
-            ),
-            self.experiment.model,
+        yield Checkpoint(
+            vectors={"G": self._row_1E[0, :size]},
+            ema=ema,
+            run=self.directory.path.name,
+            node=COORDINATOR,
+            iterations=self.iterations,
         )
+
+    def _save(self) -> None:
+        self._save_one(COORDINATOR, next(self._checkpoints()), self.experiment.model)
         for panel in self._panels:
             for slot, vector_P in zip(panel.slots, panel.vectors(), strict=True):
                 worker = self.places[slot]

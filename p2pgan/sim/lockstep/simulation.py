@@ -12,15 +12,19 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
+from p2pgan.gan.state import packed, restored, unpacked
 from p2pgan.inspect.scores import OfAll
 from p2pgan.mixing.rules import consensus_of
 from p2pgan.node.saving import save_samples
+from p2pgan.protocol.patience import Patience
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.keeping import keep_if_best
 from p2pgan.run.summary import Costs, LastStep, Standing, attacks, consensus_record
 from p2pgan.seeds import EVERYONE
 from p2pgan.sim.parallel.shares import Shares
@@ -74,28 +78,81 @@ class Simulation(ABC):
     """The last one of every measured node; empty: nobody has been measured."""
     recognition: dict[str, list[float]] = field(default_factory=dict)
     """What the discriminator of each honest node knew of each class, when it was last tried."""
+    on_state: Callable[["Simulation"], None] = lambda simulation: None
+    """Told between two rounds when `state` is worth saving."""
+
+    def __post_init__(self) -> None:
+        self.patience = Patience(self.experiment.config.score.patience)
+        self._is_resumed = False
+
+    def state(self) -> Iterator[bytes]:
+        """All that the further rounds depend on, of this process, piece by piece."""
+        counts = [self.round, self.iterations, self.messages, self.bytes_total]
+        yield packed([counts, self.kinds, self.costs, self.patience])
+        yield packed([self.scores, self.scored_round, self.distances, self.recognition])
+
+    def restore(self, pieces: Iterator[bytes]) -> None:
+        """Goes on from a `state`."""
+        counts, kinds, costs, patience = unpacked(next(pieces), self.experiment.device)
+        self.round, self.iterations, self.messages, self.bytes_total = counts
+        self.kinds, self.costs = msgspec.convert(kinds, dict[str, schema.Tally]), Costs(**costs)
+        restored(self.patience, patience)
+        scores, self.scored_round, self.distances, self.recognition = unpacked(
+            next(pieces), self.experiment.device
+        )
+        self.scores = msgspec.convert(scores, list[Scores])
+        self._is_resumed = True
 
     def run(self) -> None:
-        """All rounds, from the first; scores after those that are due."""
+        """All rounds that are left; scores after those that are due."""
         with self._timed("log_s"):
-            for node in self._nodes():
+            for node in () if self._is_resumed else self._nodes():
                 self._record(schema.NodeStarted(), node)
                 if node in self.experiment.attackers:
                     self._record(attacks(self.experiment.config), node)
             self._flush()  # a first round may be long
-        for _ in range(self.experiment.rounds):
+        while self.round < self.experiment.rounds and not self.patience.is_over:
+            if self.round == self.experiment.rounds - 1:
+                self.offer_state()
             self._play_round()
             if self.experiment.is_scored(self.round):
                 self.score()
+                self._keep_best()
+                self.patience.note(sum(one.fid for one in self.scores) / len(self.scores))
             with self._timed("log_s"):
                 if self._is_saved_now():
                     self._save()
                 self._flush()  # who follows the log, now or after a crash, has the round
+            if self._is_saved_now() or self.patience.is_over:
+                self.offer_state()
             self.on_round(self)
+        if self.scored_round != self.round:  # resumed with less patience than it has waited
+            self.score()
         if self.experiment.config.score.final_samples:
             self.measure()
         if self.experiment.config.final != "none":
             self._take_last_step()
+
+    def offer_state(self) -> None:
+        """Has the state saved, between two rounds. The last round is like no other (shorter,
+        scored, without moves), so a run that is trained on resumes from before it."""
+        if self.round < self.experiment.rounds and not self.last_rounds:
+            with self._timed("log_s"):
+                self.on_state(self)
+
+    def _keep_best(self) -> None:
+        """Keeps the networks that were just scored, of nodes that have had no better ones."""
+        experiment = self.experiment
+        scored = [node for node in experiment.generators if node not in experiment.attackers]
+        fids = {node: scores.fid for node, scores in zip(scored, self.scores, strict=True)}
+        with self._timed("log_s"):
+            for networks in self._checkpoints():
+                last = self.directory.checkpoint(networks.node)
+                keep_if_best(experiment, last, networks, fids.get(networks.node))
+
+    def _checkpoints(self) -> Iterator[Checkpoint]:
+        """The networks of all nodes with a generator, where the log is kept."""
+        return iter(())
 
     @abstractmethod
     def _nodes(self) -> Iterable[str]:

@@ -7,8 +7,9 @@ Shape letters: N nodes, O nodes of one rank, P parameters, C some of these, U di
 that a rank's nodes have, K distinct parts of such rows at one rank.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import pairwise
 from typing import TypeVar
 
@@ -170,6 +171,30 @@ class Shares:
                         self._link.swap({0: matrix_OP[place]}, {})
         self._ranks.agree(False)
 
+    def collect_bytes(self, own: Iterable[bytes]) -> Iterator[tuple[str, bytes]]:
+        """As `collect`, of every rank's pieces, none of them empty; each is named `RANK/NUMBER`."""
+        if self._ranks.is_first:
+            for rank in range(self._link.count):
+                pieces = iter(partial(self._receive, rank), b"") if rank else own
+                yield from ((f"{rank}/{number}", piece) for number, piece in enumerate(pieces))
+        else:
+            for piece in own:
+                self._send(piece)
+            self._send(b"")
+        self._ranks.agree(False)
+
+    def _send(self, data: bytes) -> None:
+        """To the first rank: the length, and the bytes filled up to float32 words."""
+        for words in (len(data).to_bytes(8), data + bytes(4 - len(data) % 4)):
+            self._link.swap({0: torch.frombuffer(bytearray(words), dtype=torch.float32)}, {})
+
+    def _receive(self, rank: int) -> bytes:
+        def words(count: int) -> bytes:
+            return self._link.swap({}, {rank: count})[0].cpu().numpy().tobytes()
+
+        size = int.from_bytes(words(2))
+        return words(size // 4 + 1)[:size]
+
     def _node_of(self, rank: int, place: int, vectors: Mapping[Name, Tensor]) -> dict[Name, Tensor]:
         if rank == self._link.rank:
             return {net: matrix_OP[place] for net, matrix_OP in vectors.items()}
@@ -226,6 +251,8 @@ class Telling:
         experiment: what is run.
         shares: which nodes are this rank's.
     """
+
+    STATE = ("_senders",)
 
     def __init__(self, experiment: Experiment, shares: Shares) -> None:
         self._shares, self._networks = shares, experiment.model.networks

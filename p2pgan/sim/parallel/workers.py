@@ -28,7 +28,7 @@ from torch import Tensor
 
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.checkpoint import Memory
-from p2pgan.gan.cohort import Cohort, Losses, Parts, Trainees
+from p2pgan.gan.cohort import Cohort, Losses, Parts
 from p2pgan.gan.machine import even, workers
 from p2pgan.run.experiment import Experiment
 from p2pgan.types import NETS, Net
@@ -45,11 +45,13 @@ FORGET: Final[Mapping[int, Net]] = {-3: "G", -4: "D"}
 REPLAY: Final = -5
 PACK: Final = -6
 TAKE: Final = -7
+STATE: Final = -8
+RESTORE: Final = -9
 """What an order says in the place of a number of iterations. What is to be recalled or taken
 follows, and so does the round of images; what is to be forgotten is of that network."""
 
 
-def trainees(experiment: Experiment, nodes: Sequence[str]) -> Trainees:
+def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | Crew":
     """These nodes, trained by as many processes as are worth it."""
     count = workers(experiment.model, len(nodes), experiment.machine)
     if count == 1 or not sys.platform.startswith("linux"):
@@ -115,6 +117,14 @@ class Crew:
     def recall(self, node: int, memory: Memory) -> None:
         """As `Cohort.recall`; raises as `train`, also for what is of another kind of node."""
         self._at(node, RECALL, msgspec.msgpack.encode(memory))
+
+    def state(self, node: int) -> bytes:
+        """As `Cohort.state`; raises as `train`."""
+        return self._at(node, STATE)
+
+    def restore(self, node: int, state: bytes) -> None:
+        """As `Cohort.restore`; raises as `train`."""
+        self._at(node, RESTORE, state)
 
     def _at(self, node: int, order: int, *more: bytes) -> bytes:
         """Has one node's worker do something; what it answers."""
@@ -252,13 +262,17 @@ def _obey(cohort: Cohort, order: int, nodes: Sequence[int], channel: Connection)
     if order == RECALL:
         cohort.recall(nodes[0], msgspec.msgpack.decode(channel.recv_bytes(), type=Memory))
         return b""
+    if order == STATE:
+        return cohort.state(nodes[0])
     if order == PACK:
         return cohort.pack(nodes[0], msgspec.msgpack.decode(channel.recv_bytes(), type=int))
     if order == TAKE:
         cohort.take(nodes[0], channel.recv_bytes())
         return b""
     losses = Losses.missing(len(cohort.judged))
-    if order == REPLAY:
+    if order == RESTORE:
+        cohort.restore(nodes[0], channel.recv_bytes())
+    elif order == REPLAY:
         cohort.replay(nodes)
     elif order in FORGET:
         cohort.forget(nodes, [FORGET[order]])

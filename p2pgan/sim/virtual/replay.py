@@ -50,6 +50,8 @@ def first_play(path: Path) -> tuple[RunConfig, str]:
             at=str(directory.summary),
         )
     config = config_from(as_replayed(read_settings(directory.run_toml)), at=str(directory.run_toml))
+    if directory.start.is_file():
+        config = msgspec.structs.replace(config, start_from=str(directory.start))
     engine = config.engine
     if engine.threads is None:  # bits depend on it
         engine = msgspec.structs.replace(engine, threads=about.get("threads"))
@@ -91,6 +93,7 @@ def _without_machine(record: dict[str, Any]) -> dict[str, Any]:
     not know yet have their defaults."""
     config = msgspec.to_builtins(config_from(as_replayed(record["config"]), at="run_started"))
     config.pop("engine")
+    config.pop("start_from")
     kept = {key: value for key, value in record.items() if key not in OWN_TO_A_VERSION}
     return {**kept, "config": config}
 

@@ -14,7 +14,7 @@ from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
-from p2pgan.gan.checkpoint import load
+from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.rules import distances_from_mean
 from p2pgan.node.results import sum_up
@@ -24,11 +24,13 @@ from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import instructions as do
 from p2pgan.record import schema
+from p2pgan.record.rewinding import exclusive
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run import compatibility
 from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment, spread_out
+from p2pgan.run.keeping import keep_if_best
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.refusals import refuse
 from p2pgan.run.summary import attacks, begin, consensus_record, run_started
@@ -131,7 +133,7 @@ def simulate(
     records.part_at(design.config.log.part_bytes)
     stage.records = records
     try:
-        with records, Interrupt(on_interrupt) as interrupt:
+        with exclusive(directory.path), records, Interrupt(on_interrupt) as interrupt:
             records.write(run_started(design.config, "virtual"))
             is_interrupted = stage.play(interrupt, on_progress)
     finally:
@@ -162,6 +164,12 @@ def prepared(config: RunConfig, data_dir: Path) -> Design:
         design = prepare_all(config, data_dir)
         check_algorithm(design)
         refuse(compatibility.LINKS, design.config, design.algorithm)
+    if config.score.patience and not design.algorithm.has_coordinator:
+        raise ConfigError(
+            expected="0 in virtual time, where peers do not see their scores",
+            got=f"`{config.score.patience}`",
+            at="score.patience",
+        )
     if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
         raise ConfigError(
             expected="less than `virtual.duration_s`, at the end of which it lies",
@@ -399,6 +407,7 @@ class Stage:
         fids = []
         for node in spread_out(list(standing), self.design.config.virtual.score_nodes):
             fids.append(self._score(node, standing[node]["G"]))
+            self._keep_if_best(node, standing[node], fids[-1])
             self._recognise(node, standing[node])
         self._fid = sum(fids) / len(fids) if fids else None
         self._save_samples(standing)
@@ -416,7 +425,8 @@ class Stage:
         is_told = self.records is not None and design.config.revision > 1
         for node in filter(self._is_cut_short, self.survivors) if is_told else ():
             saved = load(self.directory.checkpoint(node), design.model)
-            self._score(node, saved.generator)
+            fid = self._score(node, saved.generator)
+            self._keep_if_best(node, {**saved.vectors, "G": saved.generator}, fid)
             self._save_samples({node: {"G": saved.generator}})
             if not has_hub:
                 standing[node] = dict(saved.vectors)
@@ -453,6 +463,11 @@ class Stage:
         )
         self._write(body, node, told.clock)
         return scores.fid
+
+    def _keep_if_best(self, node: str, vectors: Mapping[Net, Tensor], fid: float) -> None:
+        made = self.world.members[node].statistics().iterations
+        networks = Checkpoint(vectors=vectors, run=self.name, node=node, iterations=made)
+        keep_if_best(self.design, self.directory.checkpoint(node), networks, fid)
 
     def _recognise(self, node: str, vectors: Mapping[Net, Tensor]) -> None:
         told = self.world.members[node].statistics()

@@ -57,7 +57,7 @@ def test_what_is_the_same_may_be_said_and_how_nodes_wait_and_score_may_change(
 @pytest.mark.parametrize(
     ("given", "told"),
     [
-        ({"iterations": 200}, "`iterations`"),
+        ({"iterations": 50}, "`iterations`"),
         ({"overlay": "complete", "seed": 3}, "`overlay`, `seed`"),
         ({"train": {"loss": "hinge"}}, "`train`"),
     ],

@@ -83,6 +83,7 @@ def test_the_directory_is_as_contracted(virtual: Virtual) -> None:
         "events.jsonl",
         "summary.json",
         *(f"nodes/{node}/checkpoint.safetensors" for node in range(3)),
+        *(f"nodes/{node}/best.safetensors" for node in range(3)),
         *(saved.path for saved in bodies(finished, SamplesSaved)),
     }
     run_toml = finished.directory.read_run_toml()

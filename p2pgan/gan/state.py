@@ -1,0 +1,78 @@
+"""The changing parts of objects as plain data, and back.
+
+A class names the attributes that change during a run in `STATE`. Their values are restored into an
+object that was built from the same settings: the data names no class and holds no code.
+"""
+
+import io
+from typing import Any, Final
+
+import msgspec
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.seeds import go_to, position
+
+ARRAY: Final = 1
+TENSOR: Final = 2
+"""Extension types of MessagePack; both hold NumPy's `.npy` format."""
+
+
+def packed(value: object) -> bytes:
+    """MessagePack of plain values, arrays, tensors, streams, samplers and objects with `STATE`."""
+    return msgspec.msgpack.encode(_plain(value))
+
+
+def unpacked(data: bytes, device: torch.device) -> Any:
+    """What `restored` takes, with its tensors on a device."""
+
+    def array(code: int, content: memoryview) -> np.ndarray | Tensor:
+        values: np.ndarray = np.load(io.BytesIO(content), allow_pickle=False)
+        return torch.tensor(values, device=device) if code == TENSOR else values
+
+    return msgspec.msgpack.decode(data, ext_hook=array)
+
+
+def restored(value: Any, saved: Any) -> Any:
+    """The value as it was saved; changed in place where it can be, so that views of it hold."""
+    if hasattr(value, "STATE"):
+        for name in value.STATE:
+            before = getattr(value, name)
+            if (after := restored(before, saved[name])) is not before:
+                setattr(value, name, after)
+    elif isinstance(value, np.random.Generator):
+        go_to(value, saved)
+    elif hasattr(value, "go_to"):
+        value.go_to(saved)
+    elif isinstance(value, Tensor) and value.numel():
+        with torch.inference_mode():
+            value.copy_(saved)
+    elif isinstance(value, dict):
+        items = {key: restored(value.get(key), item) for key, item in saved.items()}
+        value.clear()
+        value.update(items)
+    elif isinstance(value, list) and len(value) == len(saved):
+        value[:] = map(restored, value, saved)
+    else:
+        return saved
+    return value
+
+
+def _plain(value: Any) -> Any:
+    if hasattr(value, "STATE"):
+        value = {name: getattr(value, name) for name in value.STATE}
+    if isinstance(value, dict):
+        return {key: _plain(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(item) for item in value]
+    if isinstance(value, Tensor | np.ndarray):
+        file = io.BytesIO()
+        values = value.detach().cpu().numpy() if isinstance(value, Tensor) else value
+        np.save(file, values, allow_pickle=False)
+        return msgspec.msgpack.Ext(TENSOR if isinstance(value, Tensor) else ARRAY, file.getvalue())
+    if isinstance(value, np.random.Generator):
+        return position(value)
+    if isinstance(value, np.generic):
+        return value.item()
+    return value.position if hasattr(value, "go_to") else value

@@ -1,0 +1,91 @@
+"""The settings of a simulation that resumes: those of its `run.toml`, and a few others."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final, Literal, NamedTuple
+
+import torch
+from msgspec.structs import replace
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, flat, value_of
+from p2pgan.daemon.directory import resumed_config
+from p2pgan.errors import ConfigError
+from p2pgan.library.sources import check_clock
+from p2pgan.mixing.algorithms import algorithm
+from p2pgan.overlay.resolve import is_family
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.extension import stored_config
+from p2pgan.run.summary import versions
+
+LENGTH: Final = ("iterations", "score.patience", "virtual.duration_s")
+ROUNDING: Final = ("device", "engine.threads", "engine.block_nodes", "engine.precision")
+FREE: Final = (
+    *("privacy.budget", "engine.checkpoint_every", "engine.rank_timeout_s", "log.part_bytes"),
+    *("data", "dataset", "start_from", *CODE_KEYS),  # images and code may lie elsewhere
+)
+
+
+class Resumed(NamedTuple):
+    """A simulation that is about to resume."""
+
+    directory: RunDirectory
+    config: RunConfig
+    clock: Literal["lockstep", "virtual"]
+    is_over: bool
+    """Whether it has finished, and no more is asked for."""
+    notes: list[str]
+    """For the user."""
+
+
+def resumed(
+    path: Path, given: Mapping[str, Any], *, out: object, recipe: object, wanted_clock: str
+) -> Resumed:
+    """The simulation in a run directory, with the settings that its user gives now.
+
+    Raises:
+        P2PGanError: if it is none, or they would make another run of it.
+    """
+    at = f"--resume {path}"
+    if out is not None or recipe is not None:
+        raise ConfigError(
+            expected="neither `--out` nor a recipe",
+            got=f"`{out or recipe}`",
+            at=at,
+            hint="a run goes on where it lies, with its own settings",
+        )
+    directory = RunDirectory.open(path.resolve())
+    if any(log != directory.events for log in directory.event_files()):
+        hint = "`p2pgan up --resume` and `p2pgan node start --resume` go on with it"
+        raise ConfigError(expected="a simulation", got="a run of daemons", at=at, hint=hint)
+    was, config = stored_config(directory), resumed_config(directory, given, has_its_overlay=True)
+    changed = {key for key in flat(given) if value_of(config, key) != value_of(was, key)}
+    if fixed := sorted(changed - {*LENGTH, *ROUNDING, *FREE}):
+        raise ConfigError(
+            expected="the settings of the run that goes on",
+            got=f"other values of {', '.join(f'`{key}`' for key in fixed)}",
+            at=at,
+            hint="leave them out: they are in its `run.toml`",
+        )
+    about = directory.read_run_toml().get(RUN_TABLE, {})
+    clock = about.get("clock", "lockstep")
+    if wanted_clock not in ("lockstep", clock):  # the default says nothing
+        raise ConfigError(expected=f"the run's clock, `{clock}`", got=f"`{wanted_clock}`", at=at)
+    check_clock(config, clock)
+    is_finished = directory.summary.is_file() and not directory.read_summary().get("interrupted")
+    if is_finished and changed.isdisjoint(LENGTH):
+        note = "the run has finished; more iterations (`-i TOTAL`) train it on"
+        return Resumed(directory, config, clock, True, [note])
+    has_star = clock == "virtual" and algorithm(config.algorithm).has_coordinator
+    if not is_family(config.overlay) and not has_star:  # the file may have moved or changed
+        config = replace(config, overlay=str(directory.overlay_json))
+    others = sorted(changed.intersection(ROUNDING))
+    others += [name for name, now in versions().items() if directory.made_by().get(name) != now]
+    if config.engine.threads is None and about.get("threads") != torch.get_num_threads():
+        others.append("threads")
+    notes = (
+        [f"not as before: {', '.join(others)}; results may differ by rounding"] if others else []
+    )
+    if clock == "virtual":
+        notes.append("a run in virtual time is played again from its beginning")
+    return Resumed(directory, config, clock, False, notes)

@@ -1,0 +1,23 @@
+"""Early stopping: when scores have not improved for long enough."""
+
+import math
+
+
+class Patience:
+    """Counts the scores since the lowest FID; `limit` is `score.patience`."""
+
+    STATE = ("lowest", "waited")
+
+    def __init__(self, limit: int) -> None:
+        self.limit, self.lowest, self.waited = limit, math.inf, 0
+
+    def note(self, fid: float | None) -> None:
+        """Takes a score; that of a generator that has diverged is no better."""
+        self.waited += 1
+        if fid is not None and fid < self.lowest:
+            self.lowest, self.waited = fid, 0
+
+    @property
+    def is_over(self) -> bool:
+        """Whether training is to end."""
+        return 0 < self.limit <= self.waited

@@ -1,0 +1,87 @@
+"""A run that is trained on, to more iterations than it began with."""
+
+import math
+from collections.abc import Iterable
+from typing import Final
+
+import tomli_w
+from msgspec.structs import replace
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from, merge, nested, read_settings, value_of
+from p2pgan.errors import ConfigError
+from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.run.design import Design
+from p2pgan.run.experiment import Experiment
+
+KEYS: Final = ("iterations", "replay.alone", "privacy.budget")
+"""What changes in `run.toml`."""
+
+
+def stored_config(directory: RunDirectory) -> RunConfig:
+    """The configuration in a run's `run.toml`."""
+    return config_from(read_settings(directory.run_toml), at=str(directory.run_toml))
+
+
+def extended(config: RunConfig, total: int) -> RunConfig:
+    """The configuration with more iterations; `gossip-samples` trains alone as long as before."""
+    if total <= config.iterations:
+        return config
+    replay, every = config.replay, config.exchange_every or 1
+    if config.algorithm == "gossip-samples" and replay.alone:
+        rounds = math.ceil(replay.alone * config.iterations / every)
+        replay = replace(replay, alone=((rounds - 1) * every + 0.5) / total)  # it is rounded up
+    return replace(config, iterations=total, replay=replay)
+
+
+def check_budget(design: Design, directory: RunDirectory, node: str | None = None) -> None:
+    """More iterations at the same noise cost more privacy, which the user has to grant.
+
+    Raises:
+        ConfigError: if `privacy.budget` does not cover them.
+    """
+    total, budget = design.config.iterations, design.config.privacy.budget
+    if budget is None and total <= stored_config(directory).iterations:
+        return
+    if not isinstance(design, Experiment) or not design.shards:
+        return
+    cost = design.epsilon(total, node if node in design.shards else None)
+    if cost is not None and cost > (budget or 0):
+        needed = f"{cost + 0.005:.2f}"
+        raise ConfigError(
+            expected=f"a budget of ε = {needed}, which {total:,} iterations cost in all",
+            got="none" if budget is None else f"`{budget:g}`",
+            at="privacy.budget",
+            hint=f"grant it with `--set privacy.budget={needed}`, or take fewer iterations",
+        )
+
+
+def extend_daemons(design: Design, directory: RunDirectory, node: str | None = None) -> None:
+    """Writes a new total into the `run.toml` of daemons that resume.
+
+    Raises:
+        ConfigError: if they cannot be trained on.
+    """
+    check_budget(design, directory, node)
+    before, every = stored_config(directory).iterations, design.exchange_every
+    if design.config.iterations <= before:
+        return
+    if before % every and design.algorithm.has_coordinator:
+        raise ConfigError(
+            expected="a run of whole rounds, for a coordinator to train on",
+            got=f"{before:,} iterations in rounds of {every}",
+            at=str(directory.run_toml),
+            hint="begin a new run with its networks: `--from CHECKPOINT`",
+        )
+    store(design.config, directory, KEYS)
+
+
+def store(config: RunConfig, directory: RunDirectory, keys: Iterable[str]) -> bool:
+    """Writes the values of some keys into `run.toml`; whether any has changed."""
+    before = stored_config(directory)
+    values = {key: value_of(config, key) for key in keys}
+    changes = [nested(k, v) for k, v in values.items() if v not in (None, value_of(before, k))]
+    if changes:
+        tables = merge(directory.read_run_toml(), *changes)
+        write_text_atomic(directory.run_toml, tomli_w.dumps(tables))
+    return bool(changes)

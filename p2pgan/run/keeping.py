@@ -1,0 +1,64 @@
+"""Each node's best networks by FID, kept beside its last ones."""
+
+import math
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from p2pgan.errors import CheckpointError
+from p2pgan.files import made_whole
+from p2pgan.gan.checkpoint import About, Checkpoint, Rating, about_of, encode
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.design import Design
+from p2pgan.run.experiment import Experiment
+from p2pgan.types import COORDINATOR
+
+BEST: Final = "best.safetensors"
+
+
+def keep_if_best(design: Design, last: Path, networks: Checkpoint, fid: float | None) -> None:
+    """Saves networks that score better than those that are kept.
+
+    The file holds its own score, so the rule outlasts a restart. It is not flushed to the disk,
+    and a disk that refuses it stops no training.
+
+    Args:
+        design: what is run.
+        last: the node's checkpoint.
+        networks: those that were scored.
+        fid: their score.
+    """
+    if fid is None or not math.isfinite(fid) or not isinstance(design, Experiment):
+        return
+    path = last.with_name(BEST)
+    if (kept := _kept(design, path)) is not None and kept[0] <= fid:
+        return
+    rating = Rating(fid=float(fid), scorer=design.scorer_name, samples=design.config.score.samples)
+    data = encode(replace(networks, rating=rating), design.model)
+    with (
+        suppress(CheckpointError),
+        made_whole(path, CheckpointError, outlasts_power_cut=False) as part,
+    ):
+        part.write_bytes(data)
+
+
+def best_summary(design: Design, directory: RunDirectory) -> dict[str, Any] | None:
+    """`best` of the summary: the best kept networks of all honest nodes; `None`: there are none."""
+    paths = {n: directory.checkpoint(n).with_name(BEST) for n in (COORDINATOR, *design.honest)}
+    kept = {node: found for node, path in paths.items() if (found := _kept(design, path))}
+    if not kept:
+        return None
+    node = min(kept, key=lambda node: kept[node][0])
+    fid, about = kept[node]
+    path = paths[node].relative_to(directory.path).as_posix()
+    return {"node": node, "fid": fid, "iterations": about.iterations, "path": path}
+
+
+def _kept(design: Design, path: Path) -> tuple[float, About] | None:
+    """FID and header of a file, if it was scored as the run scores now."""
+    about = about_of(path)
+    if about is None or not isinstance(rating := about.rating, Rating):
+        return None
+    is_alike = (rating.scorer, rating.samples) == (design.scorer_name, design.config.score.samples)
+    return (rating.fid, about) if is_alike else None

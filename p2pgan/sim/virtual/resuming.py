@@ -1,0 +1,50 @@
+"""Resuming a run in virtual time: it is deterministic, and is played again from its beginning."""
+
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import RUN_TABLE
+from p2pgan.record.rewinding import exclusive
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.extension import check_budget
+from p2pgan.sim.virtual.run import Finished, Progress, prepared, simulate
+
+ASIDE: Final = ".resumed"
+"""Folder in the run directory that holds the new play until it ends."""
+
+
+def resume(
+    config: RunConfig,
+    data_dir: Path,
+    directory: RunDirectory,
+    on_progress: Callable[[Progress], None] = lambda progress: None,
+    on_interrupt: Callable[[], None] = lambda: None,
+) -> Finished:
+    """As `simulate`. The new play replaces the old one, unless it is stopped earlier than that."""
+    if config.privacy.is_on:
+        check_budget(prepared(config, data_dir), directory)
+    name, aside = directory.read_run_toml()[RUN_TABLE].get("name"), directory.path / ASIDE
+    with exclusive(directory.path):
+        shutil.rmtree(aside, ignore_errors=True)
+        out = aside / directory.path.resolve().name
+        new = simulate(config, data_dir, out, on_progress, on_interrupt, name).summary
+        old = directory.read_summary() if directory.summary.is_file() else new
+        if new["interrupted"] and new["virtual"]["duration_s"] < old["virtual"]["duration_s"]:
+            new = {**old, "interrupted": True}
+        else:
+            _replace(directory, out)
+        shutil.rmtree(aside)
+    return Finished(directory=directory, summary=new)
+
+
+def _replace(directory: RunDirectory, new: Path) -> None:
+    """The summary goes first and comes last: without it, a run counts as stopped."""
+    directory.summary.unlink(missing_ok=True)
+    shutil.rmtree(directory.path / "nodes", ignore_errors=True)
+    for part in directory.path.glob("events.*jsonl*"):
+        part.unlink()
+    for path in sorted(new.iterdir(), key=lambda path: path.name == directory.summary.name):
+        path.replace(directory.path / path.name)

@@ -1,0 +1,107 @@
+"""Long runs as users meet them: resumed, trained on, begun from networks, ended early."""
+
+import itertools
+
+import numpy as np
+import pytest
+import torch
+
+import p2pgan
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.gan.checkpoint import load
+from p2pgan.gan.models import model
+from p2pgan.gan.scoring.scores import Scores
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+from p2pgan.sim.interrupt import Interrupt
+from p2pgan.sim.virtual.replay import check_same
+
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+SCORE = {"samples": 20, "every": 0}
+
+
+def play(out, **settings):
+    usual = {"nodes": 2, "iterations": 4, "exchange_every": 2, "score": SCORE}
+    return p2pgan.simulate(out=out, defaults="plain", device="cpu", **usual | settings)
+
+
+def saved(run, name="checkpoint", node="0"):
+    return load(run / "nodes" / node / f"{name}.safetensors", model("mlp-digits"))
+
+
+def test_a_finished_run_stays_and_other_settings_are_refused(tmp_path):
+    summary = play(tmp_path).summary
+    with pytest.warns(Warning, match="has finished"):
+        assert p2pgan.simulate(resume=tmp_path).summary == summary
+    for given in ({"iterations": 2}, {"seed": 1}, {"privacy": {"noise": 1}}, {"out": "other"}):
+        with pytest.raises(ConfigError, match=next(iter(given))):
+            p2pgan.simulate(resume=tmp_path, **given)
+
+
+def test_images_in_memory_are_passed_again_and_the_overlay_file_may_be_gone(tmp_path):
+    images = np.random.default_rng(0).integers(0, 256, (200, 1, 8, 8), dtype=np.uint8)
+    overlay = tmp_path / "overlay.edgelist"
+    overlay.write_text("2 0\n3 1\n1 2\n0 3\n2 3\n")
+    settings = {"data": images, "overlay": overlay, "nodes": 4, "batch_size": 4}
+    play(tmp_path / "a", **settings)
+    play(tmp_path / "b", **settings, iterations=8)
+    overlay.unlink()
+    with pytest.raises(CheckpointError, match="that the run began with"):
+        p2pgan.simulate(resume=tmp_path / "a", data=images // 2, iterations=8)
+    for total in (6, 8):
+        p2pgan.simulate(resume=tmp_path / "a", data=images.copy(), iterations=total)
+    assert torch.equal(saved(tmp_path / "a").generator, saved(tmp_path / "b").generator)
+
+
+@pytest.mark.parametrize("algorithm", ["gossip", "fl-gan"])
+def test_virtual_time_resumes_as_if_never_stopped(tmp_path, monkeypatch, algorithm):
+    one, other, steps = tmp_path / "run", tmp_path / "whole/run", itertools.count()
+    with monkeypatch.context() as patch:
+        patch.setattr(Interrupt, "is_noted", property(lambda _: next(steps) > 10))
+        assert play(one, clock="virtual", algorithm=algorithm).interrupted
+    with pytest.warns(Warning, match="from its beginning"):
+        assert not p2pgan.simulate(resume=one).interrupted
+    best = play(other, clock="virtual", algorithm=algorithm).summary["best"]["path"]
+    assert check_same(RunDirectory(one), RunDirectory(other))
+    assert (one / best).read_bytes() == (other / best).read_bytes()
+
+
+def test_more_private_iterations_need_a_budget(tmp_path):
+    spent = play(tmp_path, privacy={"noise": 2}).summary["privacy"]["epsilon"]
+    for privacy in (None, {"budget": spent}):
+        with pytest.raises(ConfigError, match="a budget of"):
+            p2pgan.simulate(resume=tmp_path, iterations=8, privacy=privacy)
+    run = p2pgan.simulate(resume=tmp_path, iterations=8, privacy={"budget": 2 * spent})
+    assert spent < run.summary["privacy"]["epsilon"] <= 2 * spent
+
+
+@pytest.mark.parametrize(("algorithm", "node"), [("gossip", "0"), ("md-gan", "coordinator")])
+def test_a_run_begins_with_given_networks_and_keeps_a_copy(tmp_path, algorithm, node):
+    first, second = tmp_path / "a", tmp_path / "b"
+    play(first, seed=5)
+    given, file = saved(first, "best"), first / "nodes/0/best.safetensors"
+    still = {"learning_rate_g": 1e-12, "learning_rate_d": 1e-12}
+    play(second, start_from=file, algorithm=algorithm, train=still)
+    file.unlink()
+    p2pgan.simulate(resume=second, iterations=6)
+    torch.testing.assert_close(saved(second, node=node).generator, given.generator)
+    torch.testing.assert_close(saved(second).vectors["D"], given.vectors["D"])
+    with pytest.raises(CheckpointError, match="--from"):
+        play(tmp_path / "c", start_from=file)
+    assert not (tmp_path / "c").exists()
+
+
+@pytest.mark.parametrize("clock", ["lockstep", "virtual"])
+def test_patience_ends_a_run_and_the_best_networks_stay(tmp_path, monkeypatch, clock):
+    fids = itertools.chain([9.0, 10.0, 5.0, float("nan")], itertools.repeat(7.0))
+    monkeypatch.setattr(Experiment, "score", lambda *_: Scores(next(fids), 1.0, 20))
+    settings = {"algorithm": "md-gan", "clock": clock}
+    run, short = tmp_path / "a", tmp_path / "b"
+    score = SCORE | {"every": 1, "patience": 2}
+    summary = play(run, iterations=14, score=score, **settings).summary
+    assert (summary["rounds"], summary["interrupted"]) == (5, False)
+    assert (summary["best"]["fid"], summary["best"]["iterations"]) == (5.0, 6)
+    play(short, iterations=6, **settings)
+    best = saved(run, "best", "coordinator")
+    assert torch.equal(best.generator, saved(short, node="coordinator").generator)
+    assert p2pgan.simulate(resume=run, score={"patience": 0}).summary["rounds"] == 7
