@@ -27,7 +27,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.extension import extend_daemons, extended
+from p2pgan.run.extension import extend_daemons, extended, stored_config
 from p2pgan.run.saved import Run
 from p2pgan.run.summary import commit, start_of, versions
 
@@ -202,6 +202,12 @@ def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirec
         for path in (sorted(runs.iterdir()) if runs.is_dir() else [])
         if _was_started(RunDirectory(path), node) and _has(RunDirectory(path), given)
     ]
+    as_long = [
+        one
+        for one in found
+        if stored_config(one).iterations == resumed_config(one, given).iterations
+    ]
+    found = as_long or found  # a shorter run is trained on only if no run has that total
     if len(found) > 1:
         raise RecordError(
             expected=f"one run that node `{node}` was in",

@@ -4,7 +4,6 @@ A class names the attributes that change during a run in `STATE`. Their values a
 object that was built from the same settings: the data names no class and holds no code.
 """
 
-import io
 from typing import Any, Final
 
 import msgspec
@@ -16,7 +15,7 @@ from p2pgan.seeds import go_to, position
 
 ARRAY: Final = 1
 TENSOR: Final = 2
-"""Extension types of MessagePack; both hold NumPy's `.npy` format."""
+"""Extension types of MessagePack; both hold type, shape and bytes."""
 
 
 def packed(value: object) -> bytes:
@@ -28,8 +27,9 @@ def unpacked(data: bytes, device: torch.device) -> Any:
     """What `restored` takes, with its tensors on a device."""
 
     def array(code: int, content: memoryview) -> np.ndarray | Tensor:
-        values: np.ndarray = np.load(io.BytesIO(content), allow_pickle=False)
-        return torch.tensor(values, device=device) if code == TENSOR else values
+        dtype, shape, raw = msgspec.msgpack.decode(content, type=tuple[str, list[int], bytes])
+        values = np.frombuffer(raw, dtype).reshape(shape)
+        return torch.tensor(values, device=device) if code == TENSOR else values.copy()
 
     return msgspec.msgpack.decode(data, ext_hook=array)
 
@@ -67,10 +67,9 @@ def _plain(value: Any) -> Any:
     if isinstance(value, list | tuple):
         return [_plain(item) for item in value]
     if isinstance(value, Tensor | np.ndarray):
-        file = io.BytesIO()
         values = value.detach().cpu().numpy() if isinstance(value, Tensor) else value
-        np.save(file, values, allow_pickle=False)
-        return msgspec.msgpack.Ext(TENSOR if isinstance(value, Tensor) else ARRAY, file.getvalue())
+        content = msgspec.msgpack.encode([values.dtype.str, values.shape, values.tobytes()])
+        return msgspec.msgpack.Ext(TENSOR if isinstance(value, Tensor) else ARRAY, content)
     if isinstance(value, np.random.Generator):
         return position(value)
     if isinstance(value, np.generic):

@@ -154,7 +154,7 @@ def test_an_interrupt_saves_and_is_status_130(tmp_path: Path) -> None:
         process.kill()
     assert process.returncode == 130, stderr
     assert stderr.startswith("Stopping after this round; Ctrl-C again stops at once.\n")
-    assert "cannot go on later" in stderr
+    assert "can be resumed" in stderr
     summary = json.loads(stdout)
     assert summary["interrupted"] is True
     assert summary["iterations"] == 5 * summary["rounds"] > 0

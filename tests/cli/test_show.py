@@ -246,7 +246,7 @@ def test_an_interrupt_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
         on_interrupt()
     assert file.getvalue().splitlines() == [
         "Stopping after this round; Ctrl-C again stops at once.",
-        "A simulation cannot go on later; what it has so far is saved.",
+        "What it has so far is saved, and it can be resumed from the end of the round.",
     ]
 
 
