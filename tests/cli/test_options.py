@@ -13,6 +13,7 @@ from p2pgan.config.toml import to_toml
 from p2pgan.errors import ConfigError
 
 SHARED = {
+    "--from",
     "--algorithm",
     "--nodes",
     "--overlay",

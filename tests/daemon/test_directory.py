@@ -45,7 +45,8 @@ def test_a_run_is_found_whatever_the_defaults_are(tmp_path: Path) -> None:
 def test_a_run_has_to_be_of_the_node_and_the_settings_that_are_named(tmp_path: Path) -> None:
     started(tmp_path, node="0")
     assert find_run(tmp_path, "1", {}) is None
-    assert find_run(tmp_path, "0", {"iterations": 40}) is None
+    assert find_run(tmp_path, "0", {"iterations": 1}) is None
+    assert find_run(tmp_path, "0", {"iterations": 40}) is not None, "it is trained on"
     assert find_run(tmp_path / "none", "0", {}) is None
     (tmp_path / "something else").mkdir()
     assert find_run(tmp_path, None, {"iterations": 20}) is not None

@@ -11,6 +11,9 @@ import torch
 import p2pgan
 from p2pgan.daemon import background
 from p2pgan.daemon.up.supervisor import reserve_ports
+from p2pgan.gan.checkpoint import about_of
+from p2pgan.gan.scoring.scores import Scores
+from p2pgan.run.experiment import Experiment
 from tests.library.given import QUICK, labelled, pair, pixels
 
 ANY = "tcp://127.0.0.1:*"
@@ -105,3 +108,14 @@ def test_its_death_is_an_error(tmp_path):
     os.kill(node.status()["pid"], signal.SIGKILL)
     with pytest.raises(p2pgan.P2PGanError, match="has died"):
         node.wait()
+
+
+def test_a_finished_node_is_trained_on_until_its_patience_ends(tmp_path, monkeypatch):
+    monkeypatch.setattr(Experiment, "score", lambda *_: Scores(5.0, 1.0, 20))
+    with p2pgan.Node(0, out=tmp_path, **ENDLESS | {"iterations": 3}) as node:
+        node.wait()
+    more = {"iterations": 100, "score": {"every": 1, "patience": 2}}
+    with p2pgan.Node(0, out=tmp_path, address=ANY, resume=True, **more) as node:
+        node.wait()
+    assert (node.status()["iterations"], node.run.settings["iterations"]) == (8, 100)
+    assert about_of(tmp_path / "nodes/0/best.safetensors").iterations == 2

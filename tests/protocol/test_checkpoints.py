@@ -255,7 +255,7 @@ def test_one_that_had_finished_takes_the_last_step_with_the_others(
     assert after == [None, name]
 
 
-@pytest.mark.parametrize(("round_", "made"), [(3, 7), (4, 6), (1, 1), (0, 3), (-1, 0)])
+@pytest.mark.parametrize(("round_", "made"), [(3, 7), (4, 6), (2, 1), (0, 3), (-1, 0)])
 def test_what_another_run_has_made_cannot_be_gone_on_from(
     party_of: PartyOf, round_: int, made: int
 ) -> None:

@@ -117,6 +117,7 @@ class Simulation(ABC):
             self._play_round()
             if self.experiment.is_scored(self.round):
                 self.score()
+            if self.scored_round == self.round and self.scores:
                 self._keep_best()
                 self.patience.note(sum(one.fid for one in self.scores) / len(self.scores))
             with self._timed("log_s"):
@@ -126,7 +127,7 @@ class Simulation(ABC):
             if self._is_saved_now() or self.patience.is_over:
                 self.offer_state()
             self.on_round(self)
-        if self.scored_round != self.round:  # resumed with less patience than it has waited
+        if self.patience.is_over and self.scored_round != self.round:  # resumed with less of it
             self.score()
         if self.experiment.config.score.final_samples:
             self.measure()
