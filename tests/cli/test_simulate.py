@@ -18,7 +18,7 @@ from p2pgan.sim.parallel.ranks import Place
 TINY = ["-n", "2", "-i", "20", "--set", "score.samples=50", "--device", "cpu"]
 
 OWN = {
-    *("--clock", "--train", "--replay"),
+    *("--clock", "--train", "--replay", "--resume"),
     *("--list", "--out", "--json", "--pictures", "--no-pictures"),
 }
 """Beyond the options that `up` and `node start` have as well; scripts rely on these names."""
@@ -47,7 +47,7 @@ def test_its_own_options_are_these(app: typer.Typer) -> None:
 
     parameters = typer.main.get_command(app).params
     names = {n for p in parameters for n in (*p.opts, *p.secondary_opts) if n.startswith("--")}
-    shared = {f"--{key.replace('_', '-')}" for key in RUN_OPTIONS} | {"--config", "--set"}
+    shared = {f"--{key.replace('_', '-')}" for key in RUN_OPTIONS} | {"--config", "--set", "--from"}
     assert names - shared - {"--install-completion", "--show-completion"} == OWN
 
 
