@@ -100,9 +100,7 @@ def compare(
     if json:
         sys.stdout.write(results.json)
     else:
-        typer.echo(results.overview)
-        for path in results.paths:
-            typer.echo(path)
+        typer.echo("\n".join([results.overview, *map(str, results.paths)]))
     if interrupted:
         raise typer.Exit(130)
 
