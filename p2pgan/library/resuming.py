@@ -72,6 +72,8 @@ def resumed(
     if wanted_clock not in ("lockstep", clock):  # the default says nothing
         raise ConfigError(expected=f"the run's clock, `{clock}`", got=f"`{wanted_clock}`", at=at)
     check_clock(config, clock)
+    if clock == "virtual":
+        _check_no_shorter(was, config, at)
     is_finished = directory.summary.is_file() and not directory.read_summary().get("interrupted")
     if is_finished and changed.isdisjoint(LENGTH):
         note = "the run has finished; more iterations (`-i TOTAL`) train it on"
@@ -89,3 +91,16 @@ def resumed(
     if clock == "virtual":
         notes.append("a run in virtual time is played again from its beginning")
     return Resumed(directory, config, clock, False, notes)
+
+
+def _check_no_shorter(was: RunConfig, config: RunConfig, at: str) -> None:
+    """A play in virtual time replaces the old one, so no limit may tighten; 0 is no limit."""
+    for key in ("virtual.duration_s", "score.patience"):
+        before, now = value_of(was, key), value_of(config, key)
+        if now and (not before or now < before):
+            raise ConfigError(
+                expected=f"`{key}` of 0" + (f", or {before:g} or more" if before else ""),
+                got=f"`{now:g}`",
+                at=at,
+                hint="a shorter play would replace the run; begin a new one for that",
+            )

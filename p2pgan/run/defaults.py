@@ -14,7 +14,8 @@ from p2pgan.config.toml import config_from, merge, nested, own_code, to_tables, 
 from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
 from p2pgan.data.own import site_places
 from p2pgan.data.sizes import usual_shape
-from p2pgan.gan.models import RESIDUAL, fitting_model, model
+from p2pgan.gan.checkpoint import about_of
+from p2pgan.gan.models import MODELS, RESIDUAL, fitting_model, model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
@@ -33,6 +34,9 @@ SEARCHED: Final = (
     "ad-psgd",
 )
 """Algorithms whose nodes train as those of the search did; so do those of a user's algorithm."""
+
+DIGITS: Final = tuple("0123456789")
+"""The classes of a public data set, for a model that has no outputs for them."""
 
 GAMMA: Final = 0.1
 """Of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
@@ -72,14 +76,18 @@ def best_settings(
     Raises:
         P2PGanError: for a model, an algorithm or images that are not there.
     """
-    if not _is_searched(config, shell):
-        return {}
     given = {*given, *(key for key in KEYS if value_of(config, key) != value_of(RunConfig(), key))}
+    start = {key: value for key, value in _of_start(config).items() if key not in given}
+    if not _is_searched(config, shell):
+        return start
+    config, given = with_settings(config, start), {*given, *start}
     best = _sized(config, shell, data_dir)
     pair = model(best.get("model") or with_model(config).model or "")
     optimiser = OPTIMISERS.get(pair.name, {})
     if "train.loss" not in given or config.train.loss == optimiser.get("train.loss"):
         best |= optimiser
+    if shell == "one node" and config.exchange.moments == "travel":
+        best.pop("train.beta1", None)  # at 0 one moment less travels, which 0.1.0 would refuse
     if best.get("train.loss", config.train.loss) == "relativistic":
         best["train.gradient_penalty"] = round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
     if shell == "lockstep" or not algorithm(config.algorithm).has_coordinator:
@@ -87,17 +95,33 @@ def best_settings(
     # A node of 0.1.0 would refuse a conditional neighbor; names of own classes are told to peers.
     is_public = config.dataset in DATASETS and config.data is None
     is_usual = is_public and config.partition == "iid" and shell != "one node"
+    is_usual = is_usual and len(config.classes) in (0, len(DIGITS))
     if config.train.conditional if "train.conditional" in given else is_usual:
         best["train.conditional"] = True
         if is_public and not pair.classes:
-            best["classes"] = [str(label) for label in range(10)]
-    return {key: value for key, value in best.items() if key not in given}
+            best["classes"] = list(DIGITS)
+    return start | {key: value for key, value in best.items() if key not in given}
 
 
 def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     """The configuration with other values of some keys."""
     changes = (nested(key, value) for key, value in values.items())
     return config_from(merge(to_tables(config), *changes), at="defaults")
+
+
+def _of_start(config: RunConfig) -> dict[str, Any]:
+    """The built-in model of `start_from`, and its classes as far as its layout tells."""
+    about = about_of(Path(config.start_from).expanduser()) if config.start_from else None
+    if about is None or about.model not in MODELS or config.model not in (None, about.model):
+        return {}
+    pair, values = model(about.model), dict[str, Any](model=about.model)
+    if about.layout != pair.digest():
+        values["train.conditional"] = True
+        if config.dataset in DATASETS and config.data is None:
+            values["classes"] = list(DIGITS)
+    elif not pair.classes:
+        values["train.conditional"] = False
+    return values
 
 
 def _is_searched(config: RunConfig, shell: Shell) -> bool:

@@ -105,3 +105,17 @@ def test_patience_ends_a_run_and_the_best_networks_stay(tmp_path, monkeypatch, c
     best = saved(run, "best", "coordinator")
     assert torch.equal(best.generator, saved(short, node="coordinator").generator)
     assert p2pgan.simulate(resume=run, score={"patience": 0}).summary["rounds"] == 7
+
+
+@pytest.mark.parametrize(("defaults", "algorithm"), [("plain", "gossip"), ("best", "md-gan")])
+def test_given_networks_decide_on_classes(tmp_path, defaults, algorithm):
+    usual = {"nodes": 2, "iterations": 2, "score": SCORE}
+    p2pgan.simulate(out=tmp_path / "a", defaults=defaults, **usual)
+    file = tmp_path / "a/nodes/0/checkpoint.safetensors"
+    assert not p2pgan.simulate(start_from=file, algorithm=algorithm, **usual).interrupted
+
+
+def test_no_shorter_play_replaces_a_run(tmp_path):
+    play(tmp_path / "a", clock="virtual")
+    with pytest.raises(ConfigError, match="shorter"):
+        p2pgan.simulate(resume=tmp_path / "a", virtual={"duration_s": 0.001})

@@ -81,3 +81,8 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model):
 def test_arrays_tell_their_size(tmp_path):
     np.save(tmp_path / "x.npy", np.full((6, 64, 64), 200, np.uint8))
     assert best(data=str(tmp_path / "x.npy"))["model"] == "res-64-gray"
+
+
+def test_no_default_clashes_with_other_settings():
+    assert "train.beta1" not in best("one node", exchange={"moments": "travel"})
+    assert "train.conditional" not in best(classes=["a", "b"])
