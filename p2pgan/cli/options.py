@@ -54,7 +54,8 @@ RUN_OPTIONS: dict[str, Any] = {
     "model": _option(
         str,
         "mlp-digits, mlp-mnist, cnn-mnist-ch4, cnn-mnist, cnn-cifar10, cnn-celeba, or for short "
-        "runs mlp-mnist-small, cnn-mnist-small, cnn-cifar10-small; or your own as FILE.py:NAME.",
+        "runs mlp-mnist-small, cnn-mnist-small, cnn-cifar10-small; res-32, res-64, res-128, each "
+        "also with -gray, res-28-gray; or your own as FILE.py:NAME.",
         default="the data set's usual one",
     ),
     "start_from": _option(str, "A checkpoint whose networks all nodes begin with.", "--from"),

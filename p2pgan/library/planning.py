@@ -65,6 +65,8 @@ def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]
     is_hub = COORDINATOR in (wish.id, wish.role)
     plain = with_model(config)
     best = open_settings(config, sources, "one node") if there is None else {}
+    if "model" in best:
+        say(f"`{best['model']}` fits these images; if other sites' differ, all name one `--model`")
     config = _with_agreed_classes(with_settings(config, best), wish)
     experiment = prepare(config, data_dir(), say, is_coordinator=is_hub)
     roles.check_algorithm(experiment)

@@ -59,6 +59,12 @@ def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int
             if pair.outline
             else "`mlp-mnist`, `cnn-mnist` and `cnn-cifar10` have them",
         )
+    if config.train.conditional and dataset.classes > pair.classes:
+        raise ConfigError(
+            expected=f"names for all {dataset.classes} classes of `{dataset.name}`",
+            got=f"{pair.classes}",
+            at="classes, with `train.conditional`",
+        )
     batch_min = max(network.batch_min for network in pair.networks.values())
     if batch_size < batch_min:
         raise ConfigError(

@@ -59,8 +59,11 @@ def test_virtual_time_resumes_as_if_never_stopped(tmp_path, monkeypatch, algorit
     with monkeypatch.context() as patch:
         patch.setattr(Interrupt, "is_noted", property(lambda _: next(steps) > 10))
         assert play(one, clock="virtual", algorithm=algorithm).interrupted
+    (one / "nodes").mkdir(exist_ok=True)
+    (one / "nodes/notes.txt").write_text("mine")
     with pytest.warns(Warning, match="from its beginning"):
         assert not p2pgan.simulate(resume=one).interrupted
+    assert (one / "nodes/notes.txt").read_text() == "mine"
     best = play(other, clock="virtual", algorithm=algorithm).summary["best"]["path"]
     assert check_same(RunDirectory(one), RunDirectory(other))
     assert (one / best).read_bytes() == (other / best).read_bytes()

@@ -7,6 +7,7 @@ import pytest
 from PIL import Image
 
 from p2pgan.config.toml import config_from, flat
+from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.node.roles import check_algorithm
 from p2pgan.run.defaults import KEYS, SEARCHED, best_settings, with_settings
@@ -86,3 +87,9 @@ def test_arrays_tell_their_size(tmp_path):
 def test_no_default_clashes_with_other_settings():
     assert "train.beta1" not in best("one node", exchange={"moments": "travel"})
     assert "train.conditional" not in best(classes=["a", "b"])
+
+
+def test_too_few_names_of_classes_are_refused():
+    config = config_from({"classes": ["a", "b"], "train": {"conditional": True}}, at="test")
+    with pytest.raises(ConfigError, match="names for all 10 classes"):
+        prepare(config, Path("nowhere"))

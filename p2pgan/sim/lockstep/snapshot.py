@@ -75,7 +75,8 @@ def opened(
             expected="the state of the simulation",
             got="no file",
             at=at,
-            hint=f"a run that is killed has one only with `engine.checkpoint_every`; {way_out}",
+            hint="runs of 0.1.0 and of comparisons have none, and "
+            f"a run that is killed has one only with `engine.checkpoint_every`; {way_out}",
         )
     try:
         with ZipFile(directory.state) as archive:

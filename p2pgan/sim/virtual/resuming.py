@@ -43,8 +43,12 @@ def resume(
 def _replace(directory: RunDirectory, new: Path) -> None:
     """The summary goes first and comes last: without it, a run counts as stopped."""
     directory.summary.unlink(missing_ok=True)
-    shutil.rmtree(directory.path / "nodes", ignore_errors=True)
-    for part in directory.path.glob("events.*jsonl*"):
-        part.unlink()
-    for path in sorted(new.iterdir(), key=lambda path: path.name == directory.summary.name):
-        path.replace(directory.path / path.name)
+    of_nodes = ("checkpoint.safetensors", "best.safetensors", "samples/[0-9]*.png")
+    for pattern in ("events.*jsonl*", *(f"nodes/*/{name}" for name in of_nodes)):
+        for path in list(directory.path.glob(pattern)):
+            path.unlink()
+    files = [path for path in new.rglob("*") if path.is_file()]
+    for path in sorted(files, key=lambda path: path.name == directory.summary.name):
+        target = directory.path / path.relative_to(new)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        path.replace(target)
