@@ -15,8 +15,10 @@ from p2pgan.daemon.directory import find_run, join_directory, resumed_config
 from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
 from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.daemon.process import NodePlan
+from p2pgan.data.datasets import FOLDER, kind_of
 from p2pgan.data.memory import is_held
 from p2pgan.data.private_store import remember, remembered
+from p2pgan.data.published import MissingDataError
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.models import model
 from p2pgan.library.fresh import open_settings
@@ -208,7 +210,15 @@ def _joining(sources: Sources, member: str, wish: Wish, say: Say) -> tuple[NodeP
     new = joining.newcomer(charter, wish.id)
     config = wish.local(sources.config(*layers))
     config = _with_known_data(config, directory, new.node)
-    experiment = prepare(joining.settle(config, directory, new, member), data_dir(), say)
+    try:
+        experiment = prepare(joining.settle(config, directory, new, member), data_dir(), say)
+    except MissingDataError as error:
+        if kind_of(config.dataset) != FOLDER or "dataset" in sources.given():
+            raise
+        hint = "that is the member's folder: name yours with `--dataset folder:PATH`"
+        raise MissingDataError(
+            expected=error.expected, got=error.got, at=error.at, hint=hint
+        ) from None
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
     join_directory(experiment, directory, charter.run, new.node, resume=wish.resume)

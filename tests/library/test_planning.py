@@ -3,6 +3,7 @@
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import numpy as np
 import pytest
 
@@ -13,6 +14,7 @@ from p2pgan.config.toml import to_toml
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
 from p2pgan.daemon.process import NodePlan
+from p2pgan.data.published import MissingDataError
 from p2pgan.errors import ConfigError
 from p2pgan.library import planning
 from p2pgan.library.planning import plan_node
@@ -101,3 +103,11 @@ def test_a_newcomers_copy_of_the_runs_code_is_no_other_setting():
     planning._check_same_code({"model": "own-mine-0123abcd"}, theirs)
     with pytest.raises(ConfigError, match="other code"):
         planning._check_same_code({"model": "own-theirs-ffffffff"}, theirs)
+
+
+def test_a_newcomer_is_told_how_to_name_its_own_folder(monkeypatch):
+    config = RunConfig(dataset="folder:/their/scans", model="mlp-digits")
+    charter = msgspec.structs.replace(joining.ask(), config=to_toml(config))
+    monkeypatch.setattr(joining, "ask", lambda *_, **__: charter)
+    with pytest.raises(MissingDataError, match="name yours with `--dataset folder:PATH`"):
+        planned()

@@ -136,7 +136,9 @@ class SplitCoordinator(CoordinatorMachine):
         if link.outward is Outward.DOWN:
             return True  # it says so again when we call it
         self._silent.discard(link.peer)
-        done = self._placement.told(link.peer, message.slot, message.order)
+        done = self._placement.told(
+            link.peer, message.slot, message.order, spares=self._system.replaces_refused
+        )
         if done is not None and (done.is_awaited or done.mover):
             self._moves_deadline.observe(self._core.now - done.since_s)
         if message.refused_by is not UNSET:

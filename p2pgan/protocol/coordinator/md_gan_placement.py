@@ -169,11 +169,13 @@ class Placement:
 
     # -- hearing -----------------------------------------------------------------------------------
 
-    def told(self, worker: str, slot: int | None, order: int) -> Errand | None:
+    def told(
+        self, worker: str, slot: int | None, order: int, *, spares: bool = False
+    ) -> Errand | None:
         """A worker says what it holds; the errand that is done by this, if one is.
 
         A discriminator that is somewhere else by now, or about to be, is of no use: its worker is
-        released.
+        released. With `spares`, workers that cannot reach each other all keep what they have.
         """
         if order < self._read.get(worker, 0):
             return None
@@ -194,7 +196,9 @@ class Placement:
         del self.errands[slot]
         if errand.target == worker:
             return errand
-        self.release(errand.target)
+        # A target that has not spoken yet may have been unable to send its own as well.
+        if errand.target in self.holding or not spares:
+            self.release(errand.target)
         return None
 
     def _is_elsewhere(self, worker: str, slot: int, errand: Errand | None) -> bool:

@@ -180,3 +180,13 @@ def test_no_word_and_no_order_of_words_makes_a_contradiction(
         elif kind == "leave" and placement.errands:
             placement.leave_alone(next(iter(placement.errands.values())))
         placement.validate()
+
+
+def test_two_workers_without_a_link_both_keep_their_discriminators():
+    placement = Placement(core_of(), 2)
+    for slot, worker in enumerate("AB"):
+        placement.told(worker, slot, 0)
+    placement.move({0: "B", 1: "A"}, round=1)
+    placement.told("A", 0, 4, spares=True)
+    placement.told("B", 1, 3, spares=True)
+    assert (placement.places(), placement.errands) == ({0: "A", 1: "B"}, {})
