@@ -110,7 +110,7 @@ def simulate(
     sources.tell_unread(config)
     from p2pgan.library.fresh import fresh
 
-    config = fresh(config, sources, "own pace" if clock == "virtual" else "lockstep")
+    config = fresh(config, sources, "all nodes")
     _play(config, clock, out, place, json=json, pictures=pictures)
 
 

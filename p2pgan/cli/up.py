@@ -105,7 +105,7 @@ def _what(
 
         config = sources.config()
         sources.tell_unread(config)
-        return fresh(config, sources, "own pace"), None
+        return fresh(config, sources, "all nodes"), None
     from p2pgan.daemon.up.supervisor import config_of
     from p2pgan.record.rundir import RunDirectory
 

@@ -40,9 +40,9 @@ def fresh_base(
             base, {key: value_of(there, key) for key in open_keys if key not in given}
         )
     cells = [planned for planned in plan(base, grid) if planned.cell.seed == grid.seeds[0]]
-    if not any(open_settings(planned.config, sources, "lockstep") for planned in cells):
+    if not any(open_settings(planned.config, sources, "all nodes") for planned in cells):
         return base
-    first, *others = (best_settings(cell.config, given, "lockstep", data_dir()) for cell in cells)
+    first, *others = (best_settings(cell.config, given, "all nodes", data_dir()) for cell in cells)
     common = {
         key: value for key, value in first.items() if all(o.get(key) == value for o in others)
     }

@@ -93,7 +93,7 @@ def _begin(
     wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
     check_clock(wanted, clock)
     warn(given.sources.unread(wanted))
-    wanted = fresh(wanted, given.sources, "own pace" if clock == "virtual" else "lockstep")
+    wanted = fresh(wanted, given.sources, "all nodes")
     if given.images is not None:
         given.warn_of_fitting(with_model(wanted))
     path = temporary(wanted.algorithm) if out is None else absolute(out)

@@ -20,8 +20,8 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
 
-Shell = Literal["lockstep", "own pace", "one node"]
-"""What runs the nodes: `simulate`; `up` or virtual time; `node start`, beside other machines."""
+Shell = Literal["all nodes", "one node"]
+"""What a command starts: `simulate` and `up` all nodes, `node start` one beside other machines."""
 
 SEARCHED: Final = (
     "standalone",
@@ -90,7 +90,7 @@ def best_settings(
         best.pop("train.beta1", None)  # at 0 one moment less travels, which 0.1.0 would refuse
     if best.get("train.loss", config.train.loss) == "relativistic":
         best["train.gradient_penalty"] = round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
-    if shell == "lockstep" or not algorithm(config.algorithm).has_coordinator:
+    if not algorithm(config.algorithm).has_coordinator:  # else all have one generator
         best["train.ema"] = 0.99
     # A node of 0.1.0 would refuse a conditional neighbor; names of own classes are told to peers.
     is_public = config.dataset in DATASETS and config.data is None

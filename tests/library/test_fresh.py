@@ -18,13 +18,13 @@ NOTHING = Sources({})
 def test_a_stored_run_as_a_file_of_settings_is_the_same_run(tmp_path):
     (tmp_path / "run.toml").write_text(to_toml(RunConfig(), run={"name": "old"}))
     sources = Sources({}, tmp_path / "run.toml")
-    assert fresh(sources.config(), sources, "lockstep") == RunConfig()
-    assert fresh(RunConfig(), NOTHING, "lockstep") != RunConfig()
+    assert fresh(sources.config(), sources, "all nodes") == RunConfig()
+    assert fresh(RunConfig(), NOTHING, "all nodes") != RunConfig()
 
 
 def test_recipes_stay_as_they_are_but_the_quick_start():
     configs = {name: recipe(name).config for name in names()}
-    changed = [name for name, c in configs.items() if fresh(c, NOTHING, "lockstep") != c]
+    changed = [name for name, c in configs.items() if fresh(c, NOTHING, "all nodes") != c]
     assert changed == ["quickstart"]
 
 
@@ -32,7 +32,8 @@ def test_a_comparison_takes_what_is_best_for_all_its_runs(tmp_path):
     def base(**axes):
         return fresh_base(RunConfig(), Grid(**axes), NOTHING, ComparisonDirectory(tmp_path))
 
-    assert base() == fresh(RunConfig(), NOTHING, "lockstep")
+    assert (base().train.loss, base().train.ema) == ("hinge", 0)
+    assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), NOTHING, "all nodes")
     assert base(algorithms=("gossip", "md-gan")) == RunConfig()
     assert not base(vary={"partition": ("iid", "by-class")}).train.conditional
 

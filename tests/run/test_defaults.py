@@ -14,11 +14,11 @@ from p2pgan.run.defaults import KEYS, SEARCHED, best_settings, with_settings
 from p2pgan.run.prepare import prepare
 
 
-def best(shell="lockstep", **tables):
+def best(shell="all nodes", **tables):
     return best_settings(config_from(tables, at="test"), flat(tables), shell, Path("nowhere"))
 
 
-@pytest.mark.parametrize("shell", ["lockstep", "own pace", "one node"])
+@pytest.mark.parametrize("shell", ["all nodes", "one node"])
 @pytest.mark.parametrize("algorithm", SEARCHED)
 def test_no_default_is_refused(algorithm, shell):
     values = best(shell, algorithm=algorithm)
@@ -26,7 +26,7 @@ def test_no_default_is_refused(algorithm, shell):
     config = with_settings(config_from({"algorithm": algorithm}, at="test"), values)
     experiment = prepare(config, Path("nowhere"))
     assert experiment.config.train.conditional == (shell != "one node")
-    if shell != "lockstep" and algorithm != "centralised":
+    if algorithm != "centralised":
         check_algorithm(experiment)
 
 
