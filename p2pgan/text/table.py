@@ -107,7 +107,7 @@ def _separator(lines: Sequence[str]) -> str:
         re.split(r"\s#\s", re.sub(r"\[[^][]*\]", "q", _QUOTED.sub("q", line)))[0].strip()
         for line in lines
     ]
-    if _has_spaced_weights(bare):
+    if _has_spaced_weights(bare) or _has_marked_names(bare):
         return " "
     votes: Counter[str] = Counter()
     for line in bare:
@@ -137,6 +137,18 @@ def _has_spaced_weights(lines: Sequence[str]) -> bool:
     return bool(named) and all(row[0] != row[1] for row in rows)
 
 
+def _has_marked_names(lines: Sequence[str]) -> bool:
+    """Whether each line is two words with marks inside, such as `a|1 b|1`, and some word stands
+    on both sides or all are a name and a number."""
+    word = r"[^\s,;|]+(?:[,;|][^\s,;|]+)+"
+    if not lines or not all(re.fullmatch(rf"{word} +{word}( +[0-9.]+)?", line) for line in lines):
+        return False
+    rows = [line.split() for line in lines]
+    if {row[0] for row in rows} & {row[1] for row in rows}:
+        return True
+    return all(re.fullmatch(r"\D+[0-9]+", word) for row in rows for word in row[:2])
+
+
 def _words(lines: Sequence[str]) -> Iterator[Row]:
     for number, line in enumerate(lines, 1):
         words = (found[0] for found in _WORD.finditer(line))
@@ -164,7 +176,7 @@ def _fields(
 
 def _without_remark(line: str, separator: str) -> str:
     """Cuts off a comment outside quotes; `Ward #3` and `#REF!` are cells."""
-    if found := re.match(r'((?:"[^"]*"|[^"])*?)\s#\s', line):
+    if found := re.match(r'((?:"[^"]*"|[^"])*?)(\s#|(?<![0-9])\s%)\s', line):
         line = found[1]
     quoted, quote, rest = line.rpartition('"')
     rest = re.split(r"\s#\s", rest, maxsplit=1)[0]
