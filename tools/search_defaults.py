@@ -41,7 +41,8 @@ def changes(config: RunConfig) -> dict[str, dict[str, Any]]:
         "loss": {"train.loss": "hinge" if train.loss == "nonsaturating" else "nonsaturating"},
         "beta1": {"train.beta1": 0.0 if train.beta1 else 0.5},
         "beta2": {"train.beta2": 0.9},
-        "ema": {"train.ema": 0.95},
+        "ema": {"train.ema": 0.997},
+        "projection": {"train.projection": not train.projection},
         "period": {"exchange_every": 5},
     }
 

@@ -86,6 +86,7 @@ ADDED: Final = (
     "exchange.weighting",
     "fl.step_size",
     "train.augment",
+    "train.projection",
 )
 """Keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""

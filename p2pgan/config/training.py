@@ -190,6 +190,10 @@ class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     augment: bool = False
     """For small shards: the discriminator sees all images flipped, translated and shifted in
     brightness, the more often the more it overfits (ADA). The generator's images stay plain."""
+    projection: bool = False
+    """With `conditional`: the discriminator judges whether an image is a real one of its class,
+    and does not classify. Images vary more than with ACGAN. For built-in models, and losses
+    without a gradient penalty."""
 
     def __post_init__(self) -> None:
         check_least("train.discriminator_steps", self.discriminator_steps, 1)

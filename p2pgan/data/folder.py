@@ -112,6 +112,13 @@ def read_folder(
     )
 
 
+def class_names(path: Path) -> list[str]:
+    """Those that `read_folder` finds among files, without decoding an image; none of arrays."""
+    source = images_at(path)
+    files = () if isinstance(source, Arrays) else classified(source, _flat(source)).files
+    return sorted({file.label for file in files} - {""})
+
+
 def _fitted(tree: Tree, shape: tuple[int, int, int], reading: Reading) -> Fitted:
     """The images with their classes. They are kept if that takes less room than their files do."""
     is_smaller = len(tree.files) * math.prod(shape) < sum(file.stamp[0] for file in tree.files)

@@ -104,6 +104,11 @@ class Game:
     penalty_weight: float
     discriminator_steps: int
     conditional: bool
+    """Whether the losses have ACGAN's class term."""
+    projection: bool = False
+    """Whether an image's logit is the first output plus that of its class.
+
+    Source: Miyato and Koyama 2018, eq. 3; the last layer's rows are the embeddings of classes."""
 
 
 class Critics:
@@ -142,6 +147,7 @@ class Critics:
             passes = [player(images) for images in batches]
         is_joint = len(passes) == 1
         of_real, of_fake = passes[0][0].tensor_split(2, 1) if is_joint else (y for y, _ in passes)
+        of_real, of_fake = self._project(of_real, real.labels_NB), self._project(of_fake, labels_NB)
         if self.game.loss.is_paired:
             of_real, of_fake = _less(of_real, of_fake), _less(of_fake, of_real)
         judged = Judged(of_real, real.labels_NB), Judged(of_fake, labels_NB)
@@ -158,7 +164,10 @@ class Critics:
         loss, conditional = self.game.loss, self.game.conditional
         inputs: list[Tensor] = []
         y, tape = self.player(torch.cat([real.images, fake], 1), inputs)
-        own, others = torch.split(y, [real.images.shape[1], fake.shape[1]], 1)
+        all_NB = torch.cat([real.labels_NB, labels_NB], 1)
+        own, others = torch.split(
+            self._project(y, all_NB), [real.images.shape[1], fake.shape[1]], 1
+        )
         judged = Judged(others, labels_NB)
         slopes = torch.cat(
             [
@@ -167,6 +176,7 @@ class Critics:
             ],
             1,
         )
+        slopes = self._spread(slopes, all_NB)
         shares_NB = terms.shares(self.player.lengths(tape, inputs, slopes))
         noise = terms.noise_of(self.player.network)
         self.player.descend([(tape, slopes * shares_NB.unsqueeze(-1))], noise)
@@ -191,19 +201,34 @@ class Critics:
             real: their partners, which a paired loss needs.
         """
         y, tape = self.player(fake)
+        y = self._project(y, labels_NB)
         if self.game.loss.is_paired:
             assert real is not None, "a paired loss without partners"
             y = _less(y, self.player(real)[0])
         judged = Judged(y, labels_NB)
         curve = asked or self.game.loss.fooling
         gradient = judged.gradient(curve, conditional=self.game.conditional)
-        return judged, self.player.pull(tape, gradient)
+        return judged, self.player.pull(tape, self._spread(gradient, labels_NB))
+
+    def _project(self, y_NBO: Tensor, labels_NB: Tensor) -> Tensor:
+        """The outputs that the losses take: with projection one logit, `(N, B, 1)`."""
+        if not self.game.projection:
+            return y_NBO
+        return y_NBO[..., :1] + y_NBO[..., 1:].gather(-1, labels_NB.unsqueeze(-1))
+
+    def _spread(self, gradient: Tensor, labels_NB: Tensor) -> Tensor:
+        """The pullback of `_project`."""
+        if not self.game.projection:
+            return gradient
+        outputs = self.player.network.layers[-1].slots()[-1].size  # of the last bias
+        classes = gradient.new_zeros(*labels_NB.shape, outputs - 1)
+        return torch.cat([gradient, classes.scatter_(-1, labels_NB.unsqueeze(-1), gradient)], -1)
 
     def _gradients(self, real: Judged, fake: Judged) -> list[Tensor]:
         loss, conditional = self.game.loss, self.game.conditional
         return [
-            real.gradient(loss.real, conditional=conditional),
-            fake.gradient(loss.fake, conditional=conditional),
+            self._spread(real.gradient(loss.real, conditional=conditional), real.labels_NB),
+            self._spread(fake.gradient(loss.fake, conditional=conditional), fake.labels_NB),
         ]
 
     def _penalty(

@@ -121,7 +121,8 @@ def game_of(config: TrainConfig, generated_share: float = 0.0) -> Game:
         relative(loss(config.loss), generated_share),
         config.gradient_penalty,
         config.discriminator_steps,
-        config.conditional,
+        conditional=config.conditional and not config.projection,
+        projection=config.projection,
     )
 
 

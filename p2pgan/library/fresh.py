@@ -48,4 +48,5 @@ def fresh_base(
     }
     if any(("classes" in best) != ("classes" in common) for best in (first, *others)):
         common.pop("train.conditional", None)
+        common.pop("train.projection", None)
     return with_settings(base, common)

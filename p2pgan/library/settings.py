@@ -45,6 +45,9 @@ class TrainSettings(TypedDict, total=False):
     augment: bool
     """For small shards: the discriminator sees all images flipped, translated and shifted in
     brightness, the more often the more it overfits (ADA). The generator's images stay plain."""
+    projection: bool
+    """With `conditional`: the discriminator judges whether an image is a real one of its class,
+    and does not classify. Images vary more than with ACGAN. Not with a gradient penalty."""
 
 
 class ExchangeSettings(TypedDict, total=False):

@@ -65,6 +65,13 @@ def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int
             got=f"{pair.classes}",
             at="classes, with `train.conditional`",
         )
+    if config.train.projection and (pair.outline or loss(config.train.loss).penalty):
+        raise ConfigError(
+            expected="a built-in model, and a loss without a gradient penalty",
+            got=f"`{pair.name}` with `{config.train.loss}`",
+            at="train.projection",
+            hint="without it the discriminator classifies (ACGAN)",
+        )
     batch_min = max(network.batch_min for network in pair.networks.values())
     if batch_size < batch_min:
         raise ConfigError(
@@ -211,6 +218,11 @@ def _other_models(config: RunConfig) -> list[Model]:
         if name not in MODELS:
             raise unknown_name(ConfigError, "a model", name, MODELS, "md.models")
     return [for_classes(model(name), config) for name in config.md.models]
+
+
+def check_training(config: RunConfig, chosen: Algorithm) -> None:
+    """Refuses a loss, augmentation or projection that does not go with the rest."""
+    refuse(compatibility.TRAINING, config, chosen)
 
 
 def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:

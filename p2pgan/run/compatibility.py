@@ -66,15 +66,20 @@ PARTIES: Final = (
             "set `coordinator.lose_every`"),
 )
 
-_JUDGED: Final = "`judges.rule={config.judges.rule}`"
-TOGETHER: Final = (
+TRAINING: Final = (
     Refusal({"feedback", "split"}, "train.loss=relativistic",
             "another loss with `{name}`, whose feedback is of generated images alone"),
     Refusal({"feedback", "split"}, "train.augment",
             "`false` with `{name}`, whose feedback is of plain images"),
+    Refusal(ALL, "train.projection & train.conditional=false",
+            "`false` without classes", "set `train.conditional=true`"),
     Refusal(ALL, "train.augment & train.loss=lsgan|wgan-gp",
             "`false` with a loss whose logits do not show overfitting by their sign",
             "take `hinge`, `nonsaturating` or `relativistic`"),
+)
+
+_JUDGED: Final = "`judges.rule={config.judges.rule}`"
+TOGETHER: Final = (
     Refusal({"feedback"}, "train.conditional",
             "`false` with `{name}`: logits say nothing of classes", _EITHER),
     Refusal({"split"}, "train.conditional & judges.rule!=mean",
@@ -289,7 +294,8 @@ WITHOUT_IMAGES: Final = (
 )
 
 TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
-    "in every clock": (*SECURE, *PARTIES, *TOGETHER, *RULES, *WEIGHTING, *ATTACKS, *CODEC, *IMAGES,
+    "in every clock": (*SECURE, *PARTIES, *TRAINING, *TOGETHER, *RULES, *WEIGHTING, *ATTACKS,
+                       *CODEC, *IMAGES,
                        *VOTES, *GATE, *TRACKING, *PRIVACY),
     "in daemons and in virtual time": OWN_PACE,
     "in virtual time": LINKS,

@@ -10,13 +10,25 @@ from pathlib import Path
 from typing import Any, Final, Literal
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, merge, nested, own_code, to_tables, value_of
+from p2pgan.config.toml import (
+    RUN_TABLE,
+    config_from,
+    flat,
+    merge,
+    nested,
+    own_code,
+    read_tables,
+    to_tables,
+    value_of,
+)
 from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
+from p2pgan.data.folder import class_names
 from p2pgan.data.own import site_places
 from p2pgan.data.sizes import usual_shape
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.models import MODELS, RESIDUAL, fitting_model, model
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
 
@@ -63,6 +75,7 @@ OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
 
 KEYS: Final = (
     *("model", "classes", "train.conditional", "train.ema", "train.gradient_penalty"),
+    "train.projection",
     *OPTIMISERS["mlp-digits"],
 )
 """All that may be set here."""
@@ -100,6 +113,10 @@ def best_settings(
         best["train.conditional"] = True
         if is_public and not pair.classes:
             best["classes"] = list(DIGITS)
+        elif kind_of(config.dataset) == FOLDER and config.data is None and shell != "one node":
+            best["classes"] = class_names(folder_at(config.dataset.partition(":")[2], data_dir))
+        if is_usual and best.get("train.loss") in ("hinge", "nonsaturating"):
+            best["train.projection"] = True
     return start | {key: value for key, value in best.items() if key not in given}
 
 
@@ -110,12 +127,18 @@ def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
 
 
 def _of_start(config: RunConfig) -> dict[str, Any]:
-    """The built-in model of `start_from`, and its classes as far as its layout tells."""
-    about = about_of(Path(config.start_from).expanduser()) if config.start_from else None
+    """The built-in model of `start_from`, and its classes as its run or else its layout tells."""
+    path = Path(config.start_from or "").expanduser()
+    about = about_of(path) if config.start_from else None
     if about is None or about.model not in MODELS or config.model not in (None, about.model):
         return {}
     pair, values = model(about.model), dict[str, Any](model=about.model)
-    if about.layout != pair.digest():
+    run_toml = RunDirectory(path.resolve().parent.parent.parent).run_toml
+    if run_toml.is_file() and read_tables(run_toml).get(RUN_TABLE, {}).get("name") == about.run:
+        stored = flat(read_tables(run_toml))
+        plain = {"classes": [], "train.conditional": False, "train.projection": False}
+        values |= {key: stored.get(key, value) for key, value in plain.items()}
+    elif about.layout != pair.digest():
         values["train.conditional"] = True
         if config.dataset in DATASETS and config.data is None:
             values["classes"] = list(DIGITS)

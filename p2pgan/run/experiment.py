@@ -90,6 +90,8 @@ class Experiment(Design):
         )
         if self.algorithm.sends_images:
             agreed += (config.replay.images,)
+        if config.train.projection:
+            agreed += ("projection",)
         if config.train.tracking:
             agreed += ("tracking",)
         if self.counts_samples:
@@ -461,7 +463,13 @@ class Experiment(Design):
         generated = self._generated(generator_P, self.config.score.samples, rng)
         real = torch.from_numpy(to_float(data.test_images[chosen]))
         real_M, fake_K = (
-            logits(model or self.model, discriminator_P, images) for images in (real, generated)
+            logits(
+                model or self.model,
+                discriminator_P,
+                images,
+                projection=self.config.train.projection,
+            )
+            for images in (real, generated)
         )
         labels_M = torch.from_numpy(data.test_labels[chosen]).long()
         return recognition(real_M, labels_M, fake_K, data.classes)

@@ -35,6 +35,7 @@ from p2pgan.run.checks import (
     check_together,
     check_told,
     check_tracking,
+    check_training,
     check_weighting,
 )
 from p2pgan.run.design import classes_of, model_of, overlay_of
@@ -299,6 +300,7 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
 
 def _check_settings(config: RunConfig, chosen: Algorithm, pair: Model, overlay: Overlay) -> None:
     """Refuses settings that do not go together, whatever the images are."""
+    check_training(config, chosen)
     check_together(config, chosen, pair)
     check_rules(config, chosen, len(overlay.nodes))
     check_weighting(config, chosen)

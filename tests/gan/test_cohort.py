@@ -142,12 +142,18 @@ class Textbook:
             g_losses.append(self._step_g(images[0]))
         return sum(d_losses) / len(d_losses), sum(g_losses) / len(g_losses)
 
+    def _outputs(self, images, labels):
+        y = self.d(images)
+        if not self.config.projection:
+            return y
+        return torch.stack([row[:1] + row[1 + c] for row, c in zip(y, labels, strict=True)])
+
     def _step_d(self, images: Tensor, labels: Tensor) -> float:
         latents = draw(self.latents, len(images))
         fakes = self.g(latents.z_NBZ[0]).detach()
-        real, fake = self.d(images), self.d(fakes)
+        real, fake = self._outputs(images, labels), self._outputs(fakes, latents.labels_NB[0])
         loss = self._judge(real[:, 0], fake[:, 0])
-        if self.config.conditional:
+        if self.config.conditional and not self.config.projection:
             loss = loss + functional.cross_entropy(real[:, 1:], labels)
             loss = loss + functional.cross_entropy(fake[:, 1:], latents.labels_NB[0])
         if self.config.loss == "wgan-gp":
@@ -163,7 +169,7 @@ class Textbook:
 
     def _step_g(self, images: Tensor) -> float:
         latents = draw(self.latents, len(images))
-        fake = self.d(self.g(latents.z_NBZ[0]))
+        fake = self._outputs(self.g(latents.z_NBZ[0]), latents.labels_NB[0])
         partner = self.d(images)[:, 0] if self.config.loss == "relativistic" else 0
         p = torch.sigmoid(fake[:, 0] - partner)  # float64: no need for softplus here
         loss = {
@@ -174,7 +180,7 @@ class Textbook:
             "lsgan": 0.5 * (fake[:, 0] - 1).square().mean(),
             "wgan-gp": -fake[:, 0].mean(),
         }[self.config.loss]
-        if self.config.conditional:
+        if self.config.conditional and not self.config.projection:
             loss = loss + functional.cross_entropy(fake[:, 1:], latents.labels_NB[0])
         self.adam_g.zero_grad()
         torch.autograd.backward(loss)
@@ -555,3 +561,8 @@ def test_augmentation_changes_only_the_node_that_has_a_probability_which_it_reme
     augmented = vectors_after(cohort, 3)
     assert [torch.equal(augmented["G"][node], plain["G"][node]) for node in (0, 1)] == [True, False]
     assert 0 < abs(cohort.remember(1).augmented - 0.7) < 0.01
+
+
+@pytest.mark.parametrize("name", ["hinge", "nonsaturating"])
+def test_projection_equals_the_textbook(name):
+    check_against_textbook(CONV, TrainConfig(loss=name, conditional=True, projection=True))

@@ -92,6 +92,8 @@ class Step:
         theta_1P = self.theta_NP[node : node + 1].clone().requires_grad_()
         network = self.pair.discriminator
         logits_O = network.apply(network.views(theta_1P), image[None, None], training=True)[0, 0]
+        if self.game.projection:
+            logits_O = logits_O[:1] + logits_O[1 + label]
         value = (self.game.loss.real if real else self.game.loss.fake).value(logits_O[0])
         if self.game.conditional:
             value = value - logits_O[1:].log_softmax(0)[label]
@@ -119,6 +121,12 @@ def test_every_loss_has_it(name: str) -> None:
 def test_labels_are_clipped_with_their_images() -> None:
     """ACGAN's class term tells of an image as well."""
     step = Step(model("mlp-mnist-small"), conditional=True)
+    torch.testing.assert_close(step.gradient(step.terms(1.5)), step.by_autograd(1.5))
+
+
+def test_projected_labels_are_clipped_with_their_images():
+    step = Step(model("mlp-mnist-small"))
+    step.game = Game(loss("hinge"), 0.0, 1, conditional=False, projection=True)
     torch.testing.assert_close(step.gradient(step.terms(1.5)), step.by_autograd(1.5))
 
 

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
+import p2pgan
 from p2pgan.config.toml import config_from, flat
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS
@@ -45,7 +46,7 @@ def test_what_was_not_searched_stays_plain(tables):
 
 def test_what_is_said_counts_even_where_it_is_the_plain_value():
     left = best(train={"ema": 0.0, "conditional": False}).keys()
-    assert best().keys() - left == {"train.ema", "train.conditional", "classes"}
+    assert best().keys() - left == {"train.ema", "train.conditional", "train.projection", "classes"}
 
 
 def test_rates_go_with_their_loss():
@@ -93,3 +94,38 @@ def test_too_few_names_of_classes_are_refused():
     config = config_from({"classes": ["a", "b"], "train": {"conditional": True}}, at="test")
     with pytest.raises(ConfigError, match="names for all 10 classes"):
         prepare(config, Path("nowhere"))
+
+
+@pytest.mark.parametrize("train", [{}, {"conditional": True, "loss": "wgan-gp"}])
+def test_projection_is_refused_where_it_has_no_meaning(train):
+    tables = {"classes": list("0123456789"), "train": {"projection": True, **train}}
+    with pytest.raises(ConfigError, match=r"train\.projection"):
+        prepare(config_from(tables, at="test"), Path("nowhere"))
+
+
+@pytest.mark.parametrize("projection", [False, True])
+def test_given_networks_keep_their_use_of_classes(tmp_path, projection):
+    p2pgan.simulate(nodes=2, iterations=2, train={"projection": projection}, out=tmp_path / "run")
+    found = best(start_from=str(next((tmp_path / "run").rglob("*.safetensors"))))
+    assert (found["train.conditional"], found["train.projection"]) == (True, projection)
+
+
+def test_a_folder_names_its_classes(tmp_path):
+    for name in ("well", "ill"):
+        (tmp_path / name).mkdir()
+        Image.new("L", (8, 8)).save(tmp_path / name / "0.png")
+    found = best(dataset=f"folder:{tmp_path}", train={"conditional": True})
+    assert found["classes"] == ["ill", "well"]
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "train"),
+    [
+        ("md-gan", {"loss": "relativistic"}),
+        ("md-gan", {"augment": True}),
+        ("gossip", {"augment": True, "loss": "lsgan"}),
+    ],
+)
+def test_training_is_checked_for_every_algorithm(algorithm, train):
+    with pytest.raises(ConfigError, match=r"train\.(loss|augment)"):
+        prepare(config_from({"algorithm": algorithm, "train": train}, at="test"), Path("nowhere"))

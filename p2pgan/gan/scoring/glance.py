@@ -69,15 +69,21 @@ def discriminator_merit(model: Model, vector_P: Tensor, own_P: Tensor, images: T
 # Shape letters: M real images, K generated ones, C classes.
 
 
-def logits(model: Model, discriminator_P: Tensor, images_KCHW: Tensor) -> Tensor:
-    """How real a discriminator finds images, `(K,)` float64 on the CPU; more is more real."""
+def logits(
+    model: Model, discriminator_P: Tensor, images_KCHW: Tensor, *, projection: bool = False
+) -> Tensor:
+    """How real a discriminator finds images, `(K,)` float64 on the CPU; more is more real.
+
+    With `projection` an image counts as one of the class that suits it best.
+    """
     views = model.discriminator.views(discriminator_P[None])
     with torch.no_grad():
         found = [
             model.discriminator.apply(views, part.to(discriminator_P)[None], training=False)
             for part in torch.split(images_KCHW, IMAGES_AT_ONCE)
         ]
-    return torch.cat(found, 1)[0, :, 0].double().cpu()
+    y_KO = torch.cat(found, 1)[0].double().cpu()
+    return y_KO[:, 0] + y_KO[:, 1:].amax(1) if projection else y_KO[:, 0]
 
 
 def recognition(real_M: Tensor, labels_M: Tensor, fake_K: Tensor, classes: int) -> list[float]:
