@@ -18,7 +18,10 @@ import pytest
 ROOT = Path(__file__).parents[1]
 PACKAGE = "p2pgan"
 
-GROUND = {"__init__", "moved", "errors", "types", "seeds", "pixels", "files", "text", "user_code"}
+GROUND = {
+    *("__init__", "moved", "paper"),
+    *("errors", "types", "seeds", "pixels", "files", "text", "user_code"),
+}
 PURE = {"protocol", "overlay", "data", "compression"}
 """They know nothing but the ground; siblings never import each other."""
 COMPUTED = {"gan", "mixing"}
@@ -34,7 +37,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "sim": RUN | {"node"},
     "daemon": RUN | {"node"},
     "comparison": RUN | {"sim"},
-    "dashboard": GROUND | {"config", "record", "inspect", "overlay"},
+    "dashboard": RUN | {"comparison"},
     "library": RUN | {"node", "sim", "daemon", "comparison"},
     "cli": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "library"},
     "__main__": {"cli"},

@@ -9,7 +9,8 @@ TOGETHER = ("none", "folder", "name:SEPARATOR")
 
 
 class SiteConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How a node divides its own images (`data`, or a subfolder of `sites:PATH`)."""
+    """How a node divides its own images (`data`, or a subfolder of `sites:PATH`), and what it tells
+    of them."""
 
     together: str = "none"
     """Images that go into one part, for training or for tests, such as those of a patient:
@@ -17,6 +18,9 @@ class SiteConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     name, up to the separator, such as `name:_`; `none`: each for itself."""
     test_share: float = 0.1
     """Share of the images that are kept for scores, and never trained on."""
+    share_classes: bool = False
+    """Whether a node with private images (`data`, or differential privacy) writes into its log how
+    many it has of each class, and the names of the classes. Readers of the log see them."""
 
     def __post_init__(self) -> None:
         kind, _, separator = self.together.partition(":")

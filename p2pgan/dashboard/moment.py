@@ -10,7 +10,6 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.dashboard.standing import STATUSES
 from p2pgan.dashboard.timeline import (
     DISCARDED,
     DROPPED,
@@ -22,10 +21,16 @@ from p2pgan.dashboard.timeline import (
     Timeline,
     thinned,
 )
+from p2pgan.inspect.standing import STATUSES
 
 FIGURES: Final[Mapping[str, Any]] = {
     "status": 0,
+    "diverged": False,
     "round": 0,
+    "iterations": 0,
+    "scored": np.nan,
+    "pictured": 0,
+    "sampled": False,
     "fid": np.nan,
     "ms": np.nan,
     "distance": np.nan,
@@ -50,6 +55,9 @@ SPREAD: Final = ("fid", "ms")
 """Curves with mean, least and greatest."""
 
 MEANS: Final = ("loss_d", "loss_g")
+
+AXES: Final = ("scored", "trained", "compared")
+"""Curves of the iterations at the points of scores, of losses, and of the consensus distance."""
 
 FLIGHTS_MAX: Final = 200
 """Vectors that are shown on their way in one frame."""
@@ -87,8 +95,10 @@ class Moment:
         count = run.known(end)
         self._grow(count)
         for table, names in (
-            (run.rounds, ("round", "loss_d", "loss_g")),
-            (run.scores, ("fid", "ms")),
+            (run.rounds, ("round", "iterations", "loss_d", "loss_g")),
+            (run.scores, ("fid", "ms", "scored")),
+            (run.divergences, ("diverged",)),
+            (run.pictures, ("pictured", "sampled")),
             (run.distances, ("distance",)),
             (run.statuses, ("status",)),
         ):
@@ -134,6 +144,13 @@ class Moment:
                 changed.setdefault(index, {})[name] = plain(name, values[index].item())
         return changed
 
+    @property
+    def iterations(self) -> float:
+        """How far the run is."""
+        made_N = self.figures["iterations"]
+        pacers_N = self._timeline.pacers(made_N, self.figures["status"] == STATUSES.index("dead"))
+        return float(made_N[pacers_N].mean()) if pacers_N.any() else 0.0
+
     def point(self, name: str) -> list[float]:
         """Mean, least and greatest of a figure over the nodes that are there and have it."""
         values = self.figures[name]
@@ -169,22 +186,25 @@ def points(timeline: Timeline, moment: Moment, first: int) -> dict[str, list[flo
     if len(scores):
         at_s = timeline.at_s(int(scores["record"][-1]))
         added |= {name: [at_s, *moment.point(name)] for name in SPREAD}
+        added["scored"] = [at_s, moment.point("scored")[0]]
     rounds = timeline.rounds.between(first, moment.record)
     if len(rounds):
         at_s = timeline.at_s(int(rounds["record"][-1]))
         added |= {name: [at_s, moment.point(name)[0]] for name in MEANS}
+        added["trained"] = [at_s, moment.iterations]
     consensus = timeline.consensus.between(first, moment.record)
     if len(consensus):
-        record, g, d = consensus[-1].item()
+        record, g, d, iterations = consensus[-1].item()
         at_s = timeline.at_s(record)
         added |= {"consensus_g": [at_s, g], "consensus_d": [at_s, d]}
+        added["compared"] = [at_s, iterations or moment.iterations]
     return added
 
 
 def curves(timeline: Timeline, end: int) -> dict[str, list[list[float]]]:
     """The run's curves up to its first `end` records, of some hundred points at most."""
     found: dict[str, list[list[float]]] = {
-        name: [] for name in (*SPREAD, *MEANS, "consensus_g", "consensus_d")
+        name: [] for name in (*SPREAD, *MEANS, *AXES, "consensus_g", "consensus_d")
     }
     moment = Moment(timeline)
     end_s = timeline.at_s(end - 1) if end else 0.0

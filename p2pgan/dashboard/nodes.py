@@ -4,6 +4,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from p2pgan.dashboard.messages import by_pair, by_peer
 from p2pgan.dashboard.moment import TOTALS, counted
 from p2pgan.dashboard.timeline import DROPPED, MIXED, RECEIVED, SENT, UNKNOWN, Timeline, thinned
 from p2pgan.dashboard.watched import WatchedRun
@@ -38,8 +39,7 @@ def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | 
                 "count": saved.count,
                 "columns": saved.columns,
             }
-            for saved in sorted(timeline.samples.get(node, {}).values(), key=lambda one: one.record)
-            if saved.record < end
+            for saved in timeline.samples_of(node, end)
         ],
         "peers": _peers(timeline, index, end),
     }
@@ -50,7 +50,8 @@ def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[flo
     curves = {}
     for table, names, times in (
         (timeline.scores, ("fid", "ms"), 3),
-        (timeline.rounds, ("loss_d", "loss_g"), 1),
+        (timeline.scores, ("scored",), 1),
+        (timeline.rounds, ("loss_d", "loss_g", "iterations"), 1),
         (timeline.distances, ("distance",), 1),
     ):
         rows = table.between(0, end)
@@ -60,6 +61,7 @@ def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[flo
         for name in names:
             values = rows[name].tolist()
             curves[name] = [[t, *[value] * times] for t, value in zip(at_s, values, strict=True)]
+    curves["trained"] = curves.pop("iterations")
     return curves
 
 
@@ -71,6 +73,8 @@ def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
     for name, step in TOTALS.items():
         rows, other = (outward, "receiver") if name == "sent" else (inward, "sender")
         columns[name] = counted(rows["step"], step, rows[other], len(nodes))
+    for name, counts in by_peer(timeline, index, end).items():
+        columns[name] += counts
     met = np.flatnonzero(sum(columns.values()))
     return [
         {
@@ -96,4 +100,5 @@ def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
         values = np.bincount(pairs[is_it], vectors[what][is_it], minlength=count * count)
     if what == "staleness":
         values = np.divide(values, times, out=np.full(len(values), np.nan), where=times > 0)
+    values = values + by_pair(timeline, what)
     return {"what": what, "ids": ids, "values": values.reshape(count, count).tolist()}

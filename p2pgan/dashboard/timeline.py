@@ -8,7 +8,7 @@ import math
 from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Final
 
 import msgspec
@@ -17,25 +17,33 @@ import numpy.typing as npt
 
 from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
 from p2pgan.dashboard.news import UNTOLD, Chronicle
-from p2pgan.dashboard.standing import STATUSES, Standing
 from p2pgan.inspect.accounts import Accounts, Drop
 from p2pgan.inspect.latest_scores import KINDS as OF_SCORES
 from p2pgan.inspect.latest_scores import LatestScores
+from p2pgan.inspect.standing import STATUSES, Standing, Status
+from p2pgan.inspect.traffic import COUNTED, counted_in
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.schema import (
     UNRECORDED,
+    CheckpointSaved,
     Consensus,
+    FaultInjected,
+    NodeStarted,
+    NodeStopped,
     PeerJoined,
     Record,
     RoundFinished,
     RunStarted,
     SamplesSaved,
+    Scores,
+    Traffic,
     VectorDropped,
     VectorJudged,
     VectorMixed,
     VectorReceived,
     VectorSent,
 )
+from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
 # A table that only grows: plain numbers in columns, a few bytes a row.
@@ -66,6 +74,19 @@ class Rows:
         numbers = self._table["record"][: self._count]
         low, high = np.searchsorted(numbers, (first, end))
         return self._table[low:high]
+
+    def latest(self, end: int, nodes: int) -> npt.NDArray[Any]:
+        """The last row of each `node` before record `end`; without one NaN or 0, of `BEFORE`."""
+        rows = self.between(0, end)
+        found = np.zeros(nodes, rows.dtype)
+        for name in rows.dtype.names or ():
+            if found[name].dtype.kind == "f":
+                found[name] = np.nan
+        found["record"] = BEFORE
+        last = np.full(nodes, -1)
+        last[rows["node"]] = np.arange(len(rows))
+        found[last >= 0] = rows[last[last >= 0]]
+        return found
 
     def settle(self) -> None:
         """Moves new rows into the table; one by one would cost ten times as much."""
@@ -140,14 +161,34 @@ class Timeline:
         """The configuration of the run, as its log says it."""
         self.scorer = ""
         """By which generators are scored; empty: the log does not say."""
+        self.starts: list[tuple[int, RunStarted]] = []
+        """The first records of the logs, with their numbers."""
+        self.is_virtual = self.is_lockstep = False
+        self.wall = self._first_wall = datetime.fromtimestamp(0, UTC)
+        """When the last record was written."""
+        self.started: set[str] = set()
+        """Nodes whose own records are here."""
+        self.hostile: set[str] = set()
         self.births = Rows()
         """A row for each node: the record that named it first."""
         self.vectors = Rows(
             sender="i4", receiver="i4", step="i1", nets="i1", bytes="i8", staleness="i4"
         )
-        self.rounds = Rows(node="i4", round="i4", loss_d="f4", loss_g="f4")
-        self.scores = Rows(node="i4", fid="f8", ms="f8")
-        self.consensus = Rows(g="f8", d="f8")
+        self.messages = Rows(node="i4", kind="i1", is_sent="?", count="f8", bytes="f8")
+        """Messages that are only counted; `kind` is an index into `COUNTED`."""
+        self.rounds = Rows(
+            **dict.fromkeys(("node", "round", "iterations", "first"), "i4"),
+            **dict.fromkeys(("loss_d", "loss_g", "at_s", "real_s", "spent_s", "round_s"), "f4"),
+        )
+        """`first`: iterations after the first round since the node's start; `spent_s` has passed
+        since then, `round_s` a round. `real_s` is `at_s` on the wall."""
+        self.scores = Rows(node="i4", fid="f8", ms="f8", scored="f8")
+        """`scored`: after how many iterations."""
+        self.divergences = Rows(node="i4", diverged="?")
+        self.stops = Rows(node="i4", is_finished="?")
+        self.pictures = Rows(node="i4", pictured="i8", iterations="i4", sampled="?")
+        """When a node has `sampled`, or has new networks to do so; `pictured` counts records."""
+        self.consensus = Rows(g="f8", d="f8", iterations="i4")
         self.distances = Rows(node="i4", distance="f8")
         self.statuses = Rows(node="i4", status="i1")
         self.links = Rows(one="i4", other="i4")
@@ -164,6 +205,9 @@ class Timeline:
         self._shown: dict[str, str] = {}
         self._accounts = Accounts()
         self._latest = LatestScores()
+        self._first_rounds: dict[str, tuple[int, int, float]] = {}
+        """Round, iterations and time of each node's first one since its start."""
+        self._diverged: set[str] = set()
         self._takers = self._all_takers()
         if overlay is not None:
             self._begin(overlay)
@@ -198,6 +242,23 @@ class Timeline:
         """When a record was written; before the first one: 0."""
         return self._times[record] if record >= 0 else 0.0
 
+    def samples_of(self, node: str, end: int) -> list[Samples]:
+        """The pictures that a node has saved by the first `end` records, the earliest first."""
+        saved = (one for one in self.samples.get(node, {}).values() if one.record < end)
+        return sorted(saved, key=lambda one: one.record)
+
+    def pacers(self, iterations_N: npt.NDArray[Any], dead_N: npt.NDArray[Any]) -> npt.NDArray[Any]:
+        """Which nodes' iterations are the run's: a coordinator's, in lockstep those of the latest
+        round, else those of all living nodes that have made some."""
+        hub, begun_N = self.index(COORDINATOR), iterations_N > 0
+        if hub is not None and hub < len(begun_N) and begun_N[hub]:
+            begun_N &= np.arange(len(begun_N)) == hub
+        elif self.is_lockstep:
+            begun_N &= iterations_N == iterations_N.max(initial=0)
+        elif (begun_N & ~dead_N).any():
+            begun_N &= ~dead_N
+        return begun_N
+
     # -- records -----------------------------------------------------------------------------------
 
     def add(self, record: Record) -> None:
@@ -206,18 +267,18 @@ class Timeline:
         if at_s <= self.end_s:
             # Always later than the one before, so that a moment says exactly which records it has.
             at_s = self.end_s + max(math.ulp(self.end_s), TICK_S)
-        self.end_s = at_s
+        self.end_s, self.wall = at_s, record.wall
         self._times.append(at_s)
         kind = record.kind
         if (take := self._takers.get(kind)) is not None:
             take(record.node, record.body)
-        elif kind in OF_SCORES:
+        if kind in OF_SCORES:
             self._scored(record)
         if kind not in UNTOLD:
             is_turn = self._stand(record)
             self.chronicle.tell(record, self.count, self.end_s, is_turn=is_turn)
         elif record.node in self._standing.doubts:
-            self._stand(record)
+            self.chronicle.tell(record, self.count, self.end_s, is_turn=self._stand(record))
         self.count += 1
         if self.count % SETTLED_EVERY == 0:
             for table in self._tables:
@@ -236,6 +297,12 @@ class Timeline:
             "samples_saved": self._saved,
             "peer_joined": self._met,
             "run_started": self._started,
+            "node_started": self._came,
+            "node_stopped": self._went,
+            "fault_injected": self._broke,
+            "checkpoint_saved": self._kept,
+            "scores": self._kept,
+            "traffic": self._counted,
         }
 
     def _is_born(self) -> None:
@@ -257,7 +324,15 @@ class Timeline:
                 self._shown[node] = status
                 self.statuses.add((self.count, self._index[node], STATUSES.index(status)))
                 changed = True
+                if self.is_lockstep and status != "dead":
+                    self._stand_for_coordinator(status)
         return changed
+
+    def _stand_for_coordinator(self, status: Status) -> None:
+        """In lockstep FL-GAN's is a matrix, which writes nothing: it stands as its workers do."""
+        hub = self.index(COORDINATOR)
+        if hub is not None and COORDINATOR not in self.started:
+            self.statuses.add((self.count, hub, STATUSES.index(status)))
 
     # -- vectors -----------------------------------------------------------------------------------
 
@@ -306,11 +381,59 @@ class Timeline:
             staleness = _whole(body.staleness_rounds)
         self.vectors.add((self.count, *ends, step, nets, _whole(body.bytes or 0), staleness))
 
+    def _counted(self, node: str, body: Traffic) -> None:
+        for kind, is_sent, tally in counted_in(body):
+            what = COUNTED.index(kind), is_sent, tally.messages, tally.payload_bytes
+            self.messages.add((self.count, self._index[node], *what))
+
     # -- the rest ----------------------------------------------------------------------------------
 
     def _finished(self, node: str, body: RoundFinished) -> None:
         losses = _number(body.loss_d), _number(body.loss_g)
-        self.rounds.add((self.count, self._index[node], _whole(body.round), *losses))
+        round_, done, at_s = _whole(body.round), _whole(body.iterations), self.end_s
+        if self.is_lockstep and self.settings.get("algorithm") == "fl-gan":
+            # A worker counts only the rounds for which it was selected.
+            config = self.starts[-1][1].config
+            of_run = min(
+                round_ * figure_in(config, "exchange_every"), figure_in(config, "iterations")
+            )
+            done = max(done, _whole(int(of_run)))
+        first_round, first, first_s = self._first_rounds.setdefault(node, (round_, done, at_s))
+        round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
+        times = at_s, (self.wall - self._first_wall).total_seconds(), at_s - first_s, round_s
+        self.rounds.add((self.count, self._index[node], round_, done, first, *losses, *times))
+        if body.loss_g is None and body.train_s is not None and node != COORDINATOR:
+            self._diverge(node, is_diverged=True)
+
+    def _diverge(self, node: str, *, is_diverged: bool) -> None:
+        if is_diverged != (node in self._diverged):
+            self._diverged ^= {node}
+            self.divergences.add((self.count, self._index[node], is_diverged))
+
+    def _came(self, node: str, _: NodeStarted) -> None:
+        self.started.add(node)
+        self._first_rounds.pop(node, None)
+        self._diverge(node, is_diverged=False)
+
+    def _went(self, node: str, body: NodeStopped) -> None:
+        if body.reason != "crash":
+            self.stops.add((self.count, self._index[node], body.reason == "finished"))
+
+    def _broke(self, node: str, body: FaultInjected) -> None:
+        if body.fault == "attack":
+            self.hostile.add(node)
+
+    def _kept(self, node: str, body: CheckpointSaved | Scores) -> None:
+        """A node that is scored keeps its best networks."""
+        if isinstance(body, Scores) and body.samples:
+            self._diverge(node, is_diverged=not math.isfinite(_number(body.fid)))
+        has_generator = node == COORDINATOR or self.settings.get("algorithm") != "md-gan"
+        if has_generator and node not in self.samples:
+            self._picture(node, body.iterations, is_sampled=False)
+
+    def _picture(self, node: str, iterations: int, *, is_sampled: bool) -> None:
+        what = self.count + 1, _whole(iterations), is_sampled
+        self.pictures.add((self.count, self._index[node], *what))
 
     def _scored(self, record: Record) -> None:
         """Notes new scores, and those that are left after a crash or a restart."""
@@ -321,14 +444,17 @@ class Timeline:
             return
         fid, ms = (None, None) if body is None else (body.fid, body.ms)
         ms = None if self.scorer in WITHOUT_CLASSES else ms
-        self.scores.add((self.count, self._index[record.node], _number(fid), _number(ms)))
+        scored = _NAN if body is None else _whole(body.iterations)
+        self.scores.add((self.count, self._index[record.node], _number(fid), _number(ms), scored))
 
     def _agreed(self, _: str, body: Consensus) -> None:
-        self.consensus.add((self.count, _number(body.g), _number(body.d)))
+        iterations = _whole(body.iterations or 0)
+        self.consensus.add((self.count, _number(body.g), _number(body.d), iterations))
         for node, distance in (body.distances or {}).items():
             self.distances.add((self.count, self._index[node], _number(distance)))
 
     def _saved(self, node: str, body: SamplesSaved) -> None:
+        self._picture(node, body.iterations, is_sampled=True)
         self.samples.setdefault(node, {})[body.iterations] = Samples(
             record=self.count,
             path=body.path,
@@ -340,7 +466,11 @@ class Timeline:
     def _met(self, node: str, body: PeerJoined) -> None:
         self._link(self._index[node], self._index[body.peer])
 
-    def _started(self, _: str, body: RunStarted) -> None:
+    def _started(self, node: str, body: RunStarted) -> None:
+        if not self.starts:
+            self._first_wall, self.is_virtual = self.wall, body.time == "virtual"
+            self.is_lockstep = not (node or self.is_virtual)
+        self.starts.append((self.count, body))
         self.settings = self.settings or body.config
         self.scorer = scorer_of(self.settings)
 
@@ -381,6 +511,13 @@ class _Clock:
             self._first_s = record.time_s - self._last_s
         self._last_s = record.time_s - self._first_s
         return self._last_s
+
+
+def figure_in(tables: object, *keys: str) -> float:
+    """A positive number in nested tables of a log, which may hold anything; else 0."""
+    for key in keys:
+        tables = tables.get(key) if isinstance(tables, Mapping) else None
+    return tables if isinstance(tables, int | float) and 0 < tables <= WHOLE_MAX else 0
 
 
 def _whole(value: int) -> int:

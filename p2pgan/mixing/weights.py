@@ -106,7 +106,7 @@ class BySamples(Averaging):
     @property
     def own(self) -> float:
         """Weight of the own networks."""
-        return 2.0 ** round(math.log2(self.samples))
+        return float(power_of_two(self.samples))
 
     @property
     def travels(self) -> bool:
@@ -226,3 +226,8 @@ def weighted_rows(
     starts = np.concatenate([[0], np.cumsum([len(row) for row in values])])
     w_NN = csr_array((np.concatenate(values), np.array(columns), starts), shape=(nodes, nodes))
     return heard, Rows(w_NN, np.arange(nodes))
+
+
+def power_of_two(images: int) -> int:
+    """A number of images as peers hear it."""
+    return 1 << round(math.log2(images))

@@ -27,7 +27,7 @@ def records_page() -> str:
     parts += [
         f"## `{kind}`\n\n" + _section(classes, body.__name__) for kind, body in schema.KINDS.items()
     ]
-    parts.append("## `Tally`\n\n" + _section(classes, "Tally"))
+    parts += [f"## `{name}`\n\n" + _section(classes, name) for name in ("Shard", "Tally")]
     return _HEAD.format(version=schema.SCHEMA) + "\n".join(parts)
 
 

@@ -50,6 +50,17 @@ class Body(
     """Base of all bodies. Defaults are `None` throughout, so leaving them out loses nothing."""
 
 
+class Shard(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The training images of a node, as far as it tells."""
+
+    images: int | None = None
+    """How many. Of private images, the power of two that peers hear, if they hear one."""
+    classes: list[int] | None = None
+    """How many of each class; left out where there are no classes, or they are private."""
+    is_private: bool | None = None
+    """Whether the node keeps its numbers to itself (`site.share_classes`)."""
+
+
 class RunStarted(Body, frozen=True, kw_only=True):
     """A run began; the first record of its log."""
 
@@ -63,6 +74,12 @@ class RunStarted(Body, frozen=True, kw_only=True):
     """What `time_s` counts, where it is not real time, and nodes do not step together."""
     is_anew: bool | None = None
     """Whether a node was to go on in this log, and has found no checkpoint to go on from."""
+    shards: dict[str, Shard] | None = None
+    """By node: all of a simulation, or a daemon's own."""
+    class_names: list[str] | None = None
+    """Of the `classes` of the shards, in their order."""
+    real_fid: float | None = None
+    """FID of real training images in place of generated ones: what a perfect generator gets."""
 
 
 class NodeStarted(Body, frozen=True, kw_only=True):

@@ -402,7 +402,7 @@ class Experiment(Design):
     def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
         if node not in self.sampled_nodes:
             return None
-        rng = stream(self.config.seed, EVERYONE, "saved-samples")
+        rng = sample_noise(self.config.seed)
         return self._generated(vector_P, self.config.samples.images, rng)
 
     def judge(self, vector_P: Tensor, judge: str) -> float:
@@ -579,6 +579,11 @@ class Experiment(Design):
             lambda: _float_parts(data.images),
             torch.from_numpy(counts / counts.sum()),
         )
+
+
+def sample_noise(seed: int) -> np.random.Generator:
+    """The stream of all saved samples, the same for every node and every time."""
+    return stream(seed, EVERYONE, "saved-samples")
 
 
 def _choose(images_u8: np.ndarray, count: int, rng: np.random.Generator) -> Tensor:

@@ -27,8 +27,6 @@ from p2pgan.gan.plain import plain_generator
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.inspect.recognition import Recognitions
-from p2pgan.inspect.summary import summarise
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
@@ -297,32 +295,18 @@ class Run:
 
     def draw_pictures(self) -> list[Path]:
         """Samples of several nodes, score curves, the overlay, and what discriminators have
-        forgotten, if the log says it, into `pictures/`.
+        forgotten, if the log says it, into `pictures/`; the PNG files, each beside a PDF and SVG.
 
         Raises:
             RecordError: if the disk refuses.
         """
         # Here, since a run that draws at its end need not wait for matplotlib at its start.
-        from p2pgan.inspect.pictures import sample_grid, score_curves
-        from p2pgan.inspect.recognition_views import draw_recognition
-        from p2pgan.overlay.picture import draw
+        from p2pgan.inspect.run_figures import draw_run
 
-        folder = self.directory.pictures
-        _make_folder(folder)
-        samples, curves, overlay, discriminators = (
-            folder / f"{name}.png" for name in ("samples", "scores", "overlay", "discriminators")
-        )
+        _make_folder(self.directory.pictures)
         shown = spread_out(self.saved_nodes, PICTURED_NODES)
-        seed, title = self.config.seed, self.directory.path.name
-        if shown:
-            by_node = {node: self.images(node, PICTURED_SAMPLES, seed) for node in shown}
-            sample_grid(by_node, samples, title)
-        recognitions = Recognitions()
-        score_curves({title: summarise(self.directory, recognitions).curves}, curves, title)
-        draw(self.overlay, overlay)
-        if recognitions.last:
-            draw_recognition(recognitions, discriminators, title)
-        return [path for path in (samples, curves, overlay, discriminators) if path.is_file()]
+        images = {node: self.images(node, PICTURED_SAMPLES, self.config.seed) for node in shown}
+        return draw_run(self.directory, self.overlay, self.config.algorithm, images)
 
 
 def _without_best(at: Path) -> CheckpointError:

@@ -23,9 +23,10 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run import compatibility, extension
 from p2pgan.run.checks import check_own_draw
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.first_record import first_record
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.refusals import refuse
-from p2pgan.run.summary import Outcome, begin, run_started, summary, versions
+from p2pgan.run.summary import Outcome, begin, summary, versions
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
 from p2pgan.sim.lockstep import snapshot
@@ -135,7 +136,7 @@ class _Run:
             if ranks.is_first:
                 simulation.records = stack.enter_context(self._log(directory, experiment))
                 if has_new_settings:
-                    simulation.records.write(run_started(experiment.config))
+                    simulation.records.write(first_record(experiment))
             with self.interrupt:  # until all is saved, which a first one shall not break off
                 try:
                     interrupted = self._play(simulation)

@@ -121,6 +121,7 @@ def test_the_differences_lead_from_one_moment_to_the_other(run: Timeline) -> Non
             for name, value in changed.items():
                 shown[name][index] = value
         missing = {"status": 0, "round": 0, "received": 0, "discarded": 0, "dropped": 0}
+        missing |= {"iterations": 0, "pictured": 0, "diverged": False, "sampled": False}
         for name, values in plain(after).items():
             got = [missing.get(name, np.nan) if v is None else v for v in shown[name]]
             if name == "status":

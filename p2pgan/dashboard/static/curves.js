@@ -1,9 +1,9 @@
-/** Scores, consensus and losses over the time of the run. */
+/** Scores, consensus and losses over the iterations of a run, or over its time. */
 
 import uPlot from "./vendor/uPlot.esm.js";
 import { element } from "./dom.js";
 import { color, onTheme } from "./paint.js";
-import { number, time } from "./words.js";
+import { count, number, time } from "./words.js";
 
 /** What is drawn: the curves of each chart by their names in the server's answers. */
 const CHARTS = [
@@ -12,25 +12,74 @@ const CHARTS = [
   { name: "Consensus distance", curves: { consensus_g: "G", consensus_d: "D" } },
   { name: "Loss", curves: { loss_g: "G", loss_d: "D" } },
 ];
-const STROKES = [["--series-1", []], ["--series-2", [7, 4]]];
+/** The curve that has the iterations at the points of another. */
+const AXES = { fid: "scored", ms: "scored", loss_g: "trained", loss_d: "trained", consensus_g: "compared", consensus_d: "compared" };
+const COLORS = [1, 2, 3, 4, 5, 6].map((i) => `--series-${i}`);
+const DASHES = [["solid", []], ["dashed", [7, 4]], ["dotted", [2, 3]]];
+
+/** Runs differ by color, and by dashes once the colors are used up; D is dashed beside G. */
+const colorOf = (run) => COLORS[run % COLORS.length];
+const dashOf = (run, curve = 0) => DASHES[(Math.floor(run / COLORS.length) + curve) % DASHES.length];
+
 const HEIGHT = 132;
 const SYNC = uPlot.sync("time");
+
+/** `iterations` or `time`, for all charts of the page. */
+const chosen = Object.assign(new EventTarget(), { axis: "iterations" });
+
+/** A curve's points with iterations in place of times; what was trained again replaces the old. */
+export function byIterations(curves, name) {
+  const iterations = new Map(curves[AXES[name]]);
+  const points = [];
+  for (const [at_s, ...values] of curves[name] ?? []) {
+    const x = iterations.get(at_s);
+    if (!Number.isFinite(x)) continue;
+    while (points.length && points.at(-1)[0] >= x) points.pop();
+    points.push([x, ...values]);
+  }
+  return points;
+}
 
 export class Curves {
   /** Charts of all curves in `host`. */
   constructor(host) {
     this.host = host;
     this.charts = CHARTS.map((chart) => new Chart(chart));
-    host.replaceChildren(...this.charts.map((chart) => chart.figure));
+    this.runs = [];
+    const options = ["iterations", "time"].map((axis) => element("option", { selected: axis === chosen.axis }, axis));
+    const choice = element("select", { "data-testid": "axis" }, ...options);
+    choice.addEventListener("change", () => {
+      chosen.axis = choice.value;
+      chosen.dispatchEvent(new Event("change"));
+    });
+    chosen.addEventListener("change", () => {
+      choice.value = chosen.axis;
+      this._draw();
+    });
+    this.label = element("label", { class: "field" }, "Curves over", choice);
+    this.head = element("div", { class: "axis" }, this.label);
+    host.replaceChildren(this.head, element("div", { class: "charts" }, ...this.charts.map((chart) => chart.figure)));
     onTheme(() => this.charts.forEach((chart) => chart.build()));
   }
 
   /**
-   * Lists of `[t, mean, least, greatest]` or `[t, value]` by name, on an axis up to `end_s`. Charts
+   * Lists of `[t, mean, least, greatest]` or `[t, value]` by name, of a `run` up to `end_s`. Charts
    * without a point stay if `areComing`, or if they had some: a page that jumps is hard to read.
    */
-  show(curves, end_s, areComing) {
-    for (const chart of this.charts) chart.show(curves, end_s, areComing);
+  show(curves, end_s, areComing, run = {}) {
+    this.compare([{ ...run, curves, end_s, is_live: areComing }]);
+  }
+
+  /** One run, or several in the same charts. */
+  compare(runs) {
+    this.runs = runs;
+    while (this.label.nextSibling) this.label.nextSibling.remove();
+    if (runs.length > 1) this.head.append(...runs.map(keyOf));
+    this._draw();
+  }
+
+  _draw() {
+    if (this.runs.length) for (const chart of this.charts) chart.show(this.runs);
   }
 
   /** What comes next is of another run. */
@@ -41,26 +90,46 @@ export class Curves {
 
 class Chart {
   constructor({ name, hint, curves }) {
-    this.names = Object.keys(curves);
-    this.labels = Object.values(curves);
+    this.curves = curves;
     this.values = element("span", { class: "value" });
-    this.title = element("figcaption", {}, element("b", { title: hint ?? null }, name), this.values);
-    this.place = element("div", { role: "img" });
+    this.title = element("figcaption", {}, element("b", {}, hint ? `${name}, ${hint}` : name), this.values);
+    this.place = element("div", { role: "img", "aria-label": name });
     this.figure = element("figure", { class: "chart" }, this.title, this.place);
+    this.figure.saved = () => ({
+      kind: "chart",
+      x: chosen.axis === "time" ? "time, s" : "iterations",
+      y: name,
+      log: false,
+      series: this.lines.map(({ name, points }) => ({ name, points })),
+      levels: this.real ? { "real images": this.real } : {},
+    });
     this.name = name;
     this.data = null;
     new ResizeObserver(() => this.fit()).observe(this.place);
   }
 
-  show(curves, end_s, areComing) {
-    this.end_s = end_s;
-    const tables = this.names.map((name) => columns(curves[name] ?? []));
-    this.data = uPlot.join(tables);
+  show(runs) {
+    const [isTime, isOne, drawn] = [chosen.axis === "time", runs.length === 1, this.lines?.length];
+    this.lines = runs.flatMap((run, r) =>
+      Object.entries(this.curves).map(([key, label], i) => ({
+        label,
+        name: isOne ? label : `${run.run} ${label}`.trim(),
+        stroke: colorOf(isOne ? i : r),
+        dash: dashOf(r, i)[1],
+        points: (isTime ? (run.curves[key] ?? []) : byIterations(run.curves, key))
+          .filter(([, value]) => Number.isFinite(value))
+          .map(([x, value, least, greatest]) => [x, value, least ?? value, greatest ?? value]),
+      })),
+    );
+    this.data = uPlot.join(this.lines.map(({ points }) => [0, 1, 2, 3].map((i) => points.map((point) => point[i]))));
+    const planned = (run) => (run.is_live || run.at_s < run.end_s) && Number(run.settings?.iterations);
+    this.end = Math.max(this.data[0].at(-1) ?? 0, ...runs.map((run) => (isTime ? run.end_s : planned(run) || 1)));
+    this.real = "fid" in this.curves && isOne ? runs[0].real_fid : null;
     this.hadPoints ||= this.data[0].length > 0;
-    this.figure.hidden = !this.hadPoints && !areComing;
+    this.figure.hidden = !this.hadPoints && !runs.some((run) => run.is_live);
     if (this.figure.hidden) return;
     this.place.classList.toggle("none", this.data[0].length === 0);
-    if (this.plot) this.plot.setData(this.data);
+    if (this.plot && drawn === this.lines.length) this.plot.setData(this.data);
     else this.build();
     this.say(this.plot.cursor.idx);
   }
@@ -75,30 +144,44 @@ class Chart {
       ticks: { show: false },
       font: `11px ${getComputedStyle(document.body).fontFamily}`,
     };
-    const series = this.names.flatMap((_, i) => {
-      const [stroke, dash] = STROKES[i];
+    const series = this.lines.flatMap(({ stroke, dash }) => {
       const points = { size: 5, show: () => this.data[0].length < 3 }; // too few for a line
       const line = { stroke: color(stroke), dash, width: 2, spanGaps: true, points };
       const edge = { ...line, width: 0, points: { show: false } };
       return [line, edge, edge];
     });
-    const bands = this.names.map((_, i) => ({
+    const bands = this.lines.map(({ stroke }, i) => ({
       series: [3 * i + 3, 3 * i + 2],
-      fill: `${color(STROKES[i][0])}2e`,
+      fill: `${color(stroke)}2e`,
     }));
-    const x = { ...axis, size: 24, space: 60, values: (_, ticks) => ticks.map(short) };
+    const x = { ...axis, size: 24, space: 60, values: (_, ticks) => ticks.map(chosen.axis === "time" ? short : number) };
     const y = { ...axis, size: 42, space: 28, values: tickTexts };
     const options = {
       ...this.size(),
       legend: { show: false },
       cursor: { y: false, drag: { x: false }, sync: { key: SYNC.key }, points: { size: 7 } },
-      scales: { x: { time: false, range: () => [0, Math.max(this.end_s, 1e-3)] } },
+      scales: {
+        x: { time: false, range: () => [0, Math.max(this.end, 1e-3)] },
+        y: { range: (_, least, greatest) => uPlot.rangeNum(this.real ? 0 : (least ?? 0), greatest ?? 1, 0.1, true) },
+      },
       axes: [x, y],
       series: [{}, ...series],
       bands,
-      hooks: { setCursor: [(plot) => this.say(plot.cursor.idx)] },
+      hooks: { setCursor: [(plot) => this.say(plot.cursor.idx)], draw: [(plot) => this.drawReal(plot)] },
     };
     this.plot = new uPlot(options, this.data, this.place);
+  }
+
+  /** What real images score, as a dotted line. */
+  drawReal(plot) {
+    const { ctx, bbox } = plot;
+    const [y, px] = [plot.valToPos(this.real, "y", true), uPlot.pxRatio];
+    if (!this.real || y < bbox.top) return;
+    ctx.save();
+    Object.assign(ctx, { fillStyle: color("--good"), textAlign: "left", textBaseline: "bottom" });
+    for (let x = 0; x < bbox.width; x += 5 * px) ctx.fillRect(bbox.left + x, y, 2 * px, px);
+    ctx.fillText("real images", bbox.left + 4 * px, y - px);
+    ctx.restore();
   }
 
   size() {
@@ -116,23 +199,23 @@ class Chart {
       return;
     }
     const at = index ?? this.data[0].length - 1;
-    const said = this.names.map((_, i) => {
+    const said = this.lines.map(({ label }, i) => {
       const [mean, least, greatest] = [1, 2, 3].map((column) => before(this.data[3 * i + column], at));
       const [low, high] = [number(least), number(greatest)];
-      const spread = low === high ? "" : ` (${low} to ${high})`;
-      return `${this.labels[i]} ${number(mean)}${spread}`.trim();
+      const spread = low === high || this.lines.length > 1 ? "" : ` (${low} to ${high})`;
+      return `${label} ${number(mean)}${spread}`.trim();
     });
-    const when = this.data[0][index] === undefined ? "" : ` at ${time(this.data[0][index])}`;
+    const x = this.data[0][index];
+    const when = x === undefined ? "" : ` at ${chosen.axis === "time" ? time(x) : count(x)}`;
     this.values.textContent = said.join(", ") + when;
-    this.place.setAttribute("aria-label", `${this.name} over time: ${this.values.textContent}`);
+    this.place.setAttribute("aria-label", `${this.name} over ${chosen.axis}: ${this.values.textContent}`);
   }
 }
 
-/** Points as columns: moments, values, least and greatest. */
-function columns(all) {
-  const points = all.filter((point) => Number.isFinite(point[1]));
-  const column = (i) => points.map((point) => point[i] ?? point[1] ?? null);
-  return [points.map((point) => point[0]), column(1), column(2), column(3)];
+function keyOf({ run }, index) {
+  const line = element("i");
+  line.style.borderTop = `2px ${dashOf(index)[0]} var(${colorOf(index)})`;
+  return element("span", {}, line, run);
 }
 
 /** The last value that is known at a row; curves of a chart need not have the same moments. */

@@ -1,13 +1,16 @@
 /** One node: how it is, what its generator makes, whom it met and its story. */
 
 import { get } from "./api.js";
+import { called } from "./asking.js";
 import { Curves } from "./curves.js";
 import { byId, calm, element } from "./dom.js";
+import { followMix, holdings } from "./mix.js";
 import { item } from "./news.js";
-import { FATES, count, many, number, stateOf } from "./words.js";
+import { followFilm, noSamples, sheetOf } from "./samples.js";
+import { FATES, count, many, number } from "./words.js";
 
 const FACTS = {
-  round: "Round", fid: "FID", ms: "MS", distance: "Distance",
+  round: "Round", iterations: "Iterations", fid: "FID", ms: "MS", distance: "Distance",
   loss_g: "Loss G", loss_d: "Loss D", received: "Received", discarded: "Of no use", dropped: "Dropped",
 };
 const REFRESH_MS = 2000;
@@ -21,12 +24,19 @@ export class NodePanel {
     back.addEventListener("click", leave);
     this.facts = element("dl", { class: "facts" });
     this.pictures = element("div", { class: "pictures" });
-    this.charts = element("div", { class: "charts" });
+    this.charts = element("div");
+    this.curves = new Curves(this.charts);
+    this.held = element("div", { "data-testid": "held" });
+    this.askFilm = followFilm((film) => this._showSamples(film));
+    this.askMix = followMix((mix) => {
+      this.mix = mix;
+      this.held.replaceChildren(...holdings(mix, this.id));
+    });
     this.peers = element("details", { class: "peers" });
     this.story = element("ol", { class: "story" });
     this.host.append(
       element("div", { class: "head" }, this.name, back),
-      this.facts, this.pictures, this.charts, this.peers, this.story,
+      this.facts, this.pictures, this.held, this.charts, this.peers, this.story,
     );
     this.host.addEventListener("keydown", (event) => event.key === "Escape" && leave());
     this.refresh = calm(() => this.read(), REFRESH_MS);
@@ -43,21 +53,25 @@ export class NodePanel {
     if (isOther) {
       this.sample = null;
       for (const part of [this.pictures, this.peers, this.story]) part.replaceChildren();
-      this.curves = new Curves(this.charts);
+      this.held.replaceChildren(...holdings(this.mix, id));
+      this.visits = (this.visits ?? 0) + 1;
+      this.curves.clear();
       this.curves.show({}, 0, false);
       this.read();
     }
     this.show();
   }
 
-  /** What the overlay's state says of it, without asking the server. */
+  /** What the overlay's state says of it, and its samples if there are new ones. */
   show() {
     if (this.host.hidden) return;
     const { nodes } = this.run;
-    this.name.textContent = `Node ${this.id}`;
-    const state = ["State", stateOf(nodes.status[this.index]).name];
+    this.askFilm(this.run, this.index, this.visits);
+    this.askMix(this.run);
+    this.name.textContent = this.id === "coordinator" ? "Coordinator" : `Node ${this.id}`;
+    const state = ["State", this.run.condition(this.index)];
     const facts = Object.entries(FACTS)
-      .map(([key, name]) => [name, nodes[key][this.index]])
+      .map(([key, name]) => [name, nodes[key]?.[this.index]])
       .filter(([, value]) => value !== null && value !== undefined)
       .map(([name, value]) => [name, number(value)]);
     this.facts.replaceChildren(
@@ -73,32 +87,34 @@ export class NodePanel {
     if (id === undefined) return;
     const told = await get([run.run, "nodes", id], { at_s: run.at_s }).catch(() => null);
     if (!told || id !== this.id || run.run !== this.run.run) return;
-    this.curves.show(told.curves, run.end_s, false);
-    this._showSamples(told.samples);
+    this.curves.show(told.curves, run.end_s, false, run);
     this._showPeers(told.peers);
     this.story.replaceChildren(...told.story.reverse().map((news) => item([news], { seek: this.seek })));
   }
 
   /** The latest images, and a slider to the earlier ones. */
-  _showSamples(samples) {
+  _showSamples(film) {
+    const samples = film?.frames ?? [];
     if (!samples.length) {
-      this.pictures.replaceChildren(element("p", { class: "quiet" }, "No samples saved yet."));
+      this.pictures.replaceChildren(element("p", { class: "quiet" }, noSamples(this.run)));
       return;
     }
     if (!this.pictures.querySelector("img")) this._makePicture();
     const { image, slider } = this;
     const wasLast = this.sample === null || this.sample === Number(slider.max);
-    this.samples = samples;
+    this.film = film;
     slider.max = samples.length - 1;
     slider.hidden = samples.length < 2;
     if (wasLast) this.sample = samples.length - 1;
     slider.value = this.sample = Math.min(this.sample, samples.length - 1);
-    const { url, iterations, count: images } = samples[this.sample];
+    const { record, iterations, count: images } = samples[this.sample];
     const text = `${many(images, "image")} after ${count(iterations)} iterations`;
-    if (image.getAttribute("src") !== `.${url}`) image.src = `.${url}`; // below the page's own path
-    image.alt = `${text}, made by the generator of node ${this.id}`;
+    const src = sheetOf(this.run, film.node, { record, columns: images > 16 ? 8 : 4 });
+    if (image.getAttribute("src") !== src) image.src = src;
+    image.alt = `${text}, made by the generator of ${called(film.node)}`;
     slider.setAttribute("aria-valuetext", `after ${count(iterations)} iterations`);
-    this.caption.textContent = text;
+    const whose = film.node === this.id ? "" : `, by ${called(film.node)}`;
+    this.caption.textContent = text + (film.is_from_checkpoint ? ", made from its checkpoint" : whose);
   }
 
   _makePicture() {
@@ -107,7 +123,7 @@ export class NodePanel {
     this.slider = element("input", { type: "range", min: "0", "aria-label": "Earlier samples" });
     this.slider.addEventListener("input", () => {
       this.sample = Number(this.slider.value);
-      this._showSamples(this.samples);
+      this._showSamples(this.film);
     });
     this.pictures.replaceChildren(element("figure", {}, this.image, this.caption, this.slider));
   }

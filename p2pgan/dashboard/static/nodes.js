@@ -1,7 +1,7 @@
 /** The table of nodes beside the overlay: the same in words, sorted and searched. */
 
 import { byId, element } from "./dom.js";
-import { many, number, stateOf } from "./words.js";
+import { many, number } from "./words.js";
 
 const ROWS = 50; // at first, and with each "more": a thousand at once are slow to lay out
 const COLUMNS = [
@@ -25,6 +25,11 @@ export class Nodes {
     this.rest = element("button", { type: "button", class: "more" });
     this.none = element("p", { class: "quiet", hidden: true }, "No node has such a name.");
     const table = element("table", {}, element("thead", {}, element("tr", {}, ...this.heads)), this.body);
+    table.saved = () => ({
+      kind: "table",
+      head: COLUMNS.map(({ name }) => name),
+      rows: this.found.map((index) => COLUMNS.map(({ key }) => this._value(key, index))),
+    });
     byId("nodes").querySelector(".rows").append(table, this.none, this.rest);
     this.search.addEventListener("input", () => this.show(this.run));
     this.search.addEventListener("keydown", (event) => {
@@ -70,7 +75,7 @@ export class Nodes {
     const found = [...ids.keys()].filter((index) => ids[index].toLowerCase().includes(wanted));
     if (wanted) found.sort((a, b) => ids[a].length - ids[b].length);
     if (this.key === null) return found;
-    const column = this.run.nodes[this.key];
+    const column = ids.map((_, index) => this._value(this.key, index));
     const order = (a, b) => (typeof a === "string" ? a.localeCompare(b, "en", { numeric: true }) : a - b);
     const isKnown = (index) => column[index] !== null && column[index] !== undefined;
     return found.sort(
@@ -79,20 +84,24 @@ export class Nodes {
   }
 
   _row() {
-    const button = element("button", { type: "button", class: "name" });
+    const button = element("button", { type: "button", class: "name cut" });
     const row = element("tr", {}, element("th", { scope: "row" }, button));
     row.append(...COLUMNS.slice(1).map(() => element("td")));
     button.addEventListener("click", () => this.choose(Number(row.dataset.index)));
     return row;
   }
 
+  _value(key, index) {
+    return key === "status" ? this.run.condition(index) : this.run.nodes[key][index];
+  }
+
   _fill(row, index) {
-    const { nodes } = this.run;
     row.dataset.index = index;
-    row.className = nodes.status[index];
+    row.dataset.state = this.run.condition(index);
+    row.cells[0].title = this.run.nodes.ids[index];
     const texts = COLUMNS.map(({ key }) => {
-      const value = nodes[key][index];
-      return key === "ids" ? value : key === "status" ? stateOf(value).name : number(value);
+      const value = this._value(key, index);
+      return typeof value === "string" ? value : number(value);
     });
     texts.forEach((text, i) => {
       const cell = i === 0 ? row.cells[0].firstChild : row.cells[i];

@@ -1,13 +1,16 @@
 /** A run at one moment: the server's state, kept up to date by its frames. */
 
+import { stateOf } from "./words.js";
+
 const COLUMNS = [
   "status", "round", "fid", "ms", "distance", "loss_d", "loss_g", "received",
-  "discarded", "dropped",
+  "discarded", "dropped", "diverged", "iterations", "scored", "pictured", "sampled",
 ];
 const NEWS_MAX = 200;
 
-export class Run {
+export class Run extends EventTarget {
   constructor(state) {
+    super();
     Object.assign(this, state);
   }
 
@@ -31,11 +34,29 @@ export class Run {
       }
     }
     this.edges = frame.edges ?? this.edges;
+    this.drawing = frame.drawing ?? this.drawing;
+    this.messages = frame.messages ?? this.messages;
     Object.assign(this.totals, frame.totals);
     for (const [name, points] of Object.entries(frame.points ?? {})) {
       (this.curves[name] ??= []).push(...points);
     }
     if (frame.news) this.news = [...this.news, ...frame.news].slice(-NEWS_MAX);
+  }
+
+  /** Take in what only the strip's answer says; the event `noted` follows if it is new. */
+  note({ troubles: { stuck = [], dead = [] }, real_fid }) {
+    const key = JSON.stringify([stuck, dead, real_fid]);
+    if (key === this.noted) return;
+    Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), real_fid });
+    this.dispatchEvent(new Event("noted"));
+  }
+
+  /** A node's state in the words of the strip. */
+  condition(index) {
+    const { ids, status, diverged } = this.nodes;
+    if (status[index] === "dead" || this.dead?.has(ids[index])) return "dead";
+    if (diverged?.[index]) return "diverged";
+    return this.stuck?.has(ids[index]) ? "stuck" : stateOf(status[index]).name;
   }
 
   _join({ ids, x, y }) {
@@ -44,7 +65,7 @@ export class Run {
     this.nodes.y.push(...y);
     for (const column of COLUMNS) {
       const empty = column === "status" ? "waiting" : null;
-      this.nodes[column].push(...ids.map(() => empty));
+      this.nodes[column]?.push(...ids.map(() => empty));
     }
   }
 

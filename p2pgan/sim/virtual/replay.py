@@ -17,8 +17,8 @@ from p2pgan.record.rundir import RunDirectory
 OWN_TO_A_PLAY: Final = ("wall",)
 """Fields of a record that differ from one play to the next."""
 
-OWN_TO_A_VERSION: Final = ("versions", "commit")
-"""Fields of the first record that differ from one version to the next."""
+OWN_TO_A_VERSION: Final = ("versions", "commit", "shards", "class_names", "real_fid")
+"""Fields of the first record that differ from one version to the next, or that some lack."""
 
 _decoder: Final = msgspec.json.Decoder(dict[str, Any])
 

@@ -30,10 +30,11 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run import compatibility
 from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment, spread_out
+from p2pgan.run.first_record import first_record
 from p2pgan.run.keeping import keep_if_best
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.refusals import refuse
-from p2pgan.run.summary import attacks, begin, consensus_record, run_started
+from p2pgan.run.summary import attacks, begin, consensus_record
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.parallel.workers import Crew, trainees
@@ -77,6 +78,11 @@ class Progress:
     events: int
     fid: float | None
     """Mean of the last look; `None`: there was none, or somebody has diverged."""
+    scores: tuple[schema.Scores, ...] = ()
+    """New since the last report: of a look, of a coordinator, or of the nodes at their ends."""
+    share: float = 0.0
+    """Of the run that is done, from 0 to 1."""
+    directory: RunDirectory | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -134,7 +140,7 @@ def simulate(
     stage.records = records
     try:
         with exclusive(directory.path), records, Interrupt(on_interrupt) as interrupt:
-            records.write(run_started(design.config, "virtual"))
+            records.write(first_record(design, "virtual"))
             is_interrupted = stage.play(interrupt, on_progress)
     finally:
         stage.close()
@@ -257,6 +263,11 @@ class Stage:
             self.checkers.attach(self.world)
             self.watchers.append(self.checkers.watch)
         self._fid: float | None = None
+        self._scores: dict[str, schema.Scores] = {}
+        self._is_scored = False
+        """Whether `_scores` are complete, and wait for the next report."""
+        self._made: dict[str, int] = {}
+        """Iterations of each node."""
         self._looked_s = 0.0
 
     def _players(self) -> tuple[Trainees | None, Cast]:
@@ -335,12 +346,16 @@ class Stage:
             if interrupt.is_noted and not is_interrupted:
                 is_interrupted = True
                 self.world.stop()
-            if time.monotonic() - shown_s > PROGRESS_EVERY_S:
+            if self._is_scored or time.monotonic() - shown_s > PROGRESS_EVERY_S:
                 shown_s = time.monotonic()
                 on_progress(self.progress())
+                if self._is_scored:
+                    self._scores, self._is_scored = {}, False
         if self.checkers is not None:
             self.checkers.finish()
         self._look_at_end()
+        self._is_scored = True
+        on_progress(replace(self.progress(), share=1.0))
         self.busy_s = time.monotonic() - begun_s - self._looked_s
         return is_interrupted
 
@@ -355,7 +370,17 @@ class Stage:
             iterations=self._together.trained,
             events=world.events,
             fid=self._fid,
+            scores=tuple(self._scores.values()) if self._is_scored else (),
+            share=self._share(),
+            directory=self.directory,
         )
+
+    def _share(self) -> float:
+        """By iterations of the coordinator or of the mean node; by time if that ends it sooner."""
+        config, made = self.design.config, self._made
+        done = made.get(COORDINATOR, sum(made.values()) / len(self.design.nodes))
+        by_time = self.world.timeline.now / (config.virtual.duration_s or math.inf)
+        return min(1.0, max(done / config.iterations, by_time))
 
     def close(self) -> None:
         """Ends the processes that train, if there are any."""
@@ -410,6 +435,7 @@ class Stage:
             self._keep_if_best(node, standing[node], fids[-1])
             self._recognise(node, standing[node])
         self._fid = sum(fids) / len(fids) if fids else None
+        self._is_scored = True
         self._save_samples(standing)
         self._write_consensus(standing)
         if self.records is not None:
@@ -542,5 +568,13 @@ class Stage:
             self._write(schema.FaultInjected(fault=outage.kind, detail=what), node)
 
     def _write(self, body: schema.Body, node: str = EVERYONE, clock: int = 0) -> None:
-        if self.records is not None:
-            self.records.write(body, node=node, clock=clock)
+        if self.records is None:
+            return
+        self.records.write(body, node=node, clock=clock)
+        if isinstance(body, schema.RoundFinished):
+            self._made[node] = body.iterations
+        elif isinstance(body, schema.Scores):
+            self._scores[node] = body
+            if node == COORDINATOR:
+                self._is_scored = True
+                self.records.flush()

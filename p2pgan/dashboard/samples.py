@@ -1,0 +1,111 @@
+"""A node's samples at any moment: those that it saved, or else made from its checkpoint."""
+
+import math
+import threading
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from starlette.concurrency import run_in_threadpool
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+
+from p2pgan.config.training import SAMPLED_MAX
+from p2pgan.dashboard.answers import Json, number
+from p2pgan.dashboard.timeline import Samples
+from p2pgan.dashboard.watched import WatchedRun
+from p2pgan.data.sheets import rearranged
+from p2pgan.errors import RecordError
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.types import COORDINATOR
+
+if TYPE_CHECKING:
+    from p2pgan.run.kept_samples import Made
+
+_GENERATING: Final = threading.Lock()
+"""A map asks for thirty nodes at once; one generator at a time is in memory."""
+
+
+async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
+    """A node's pictures after `end` records, the earliest first; the coordinator's for a worker
+    that saved none."""
+    if not _saved(run, node, end) and _saved(run, COORDINATOR, end):
+        node = COORDINATOR
+    frames = [
+        {"iterations": one.iterations, "count": one.count, "record": one.record + 1}
+        for one in _saved(run, node, end)
+    ]
+    made = None if frames else await _from_checkpoint(run, node, end)
+    if made is not None:
+        frames = [{"iterations": made.iterations, "count": made.count, "record": end}]
+    return {"node": node, "frames": frames, "is_from_checkpoint": made is not None}
+
+
+async def sheet_of(run: WatchedRun, node: str, end: int, images: int, columns: int) -> bytes | None:
+    """The first images of a node's newest picture after `end` records, as a PNG file."""
+    for one in reversed(run.timeline.samples_of(node, end)):
+        if path := run.picture(node, one.iterations):
+            return rearranged(path.read_bytes(), one.count, one.columns, images, columns)
+    made = await _from_checkpoint(run, node, end)
+    return rearranged(made.png, made.count, made.count, images, columns) if made else None
+
+
+def _saved(run: WatchedRun, node: str, end: int) -> list[Samples]:
+    """A copy of a log names pictures that it does not have."""
+    saved = run.timeline.samples_of(node, end)
+    return saved if saved and run.picture(node, saved[-1].iterations) else []
+
+
+async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "Made | None":
+    """Never of a later moment."""
+    own = run.timeline.pictures.between(0, run.timeline.count)
+    own = own[own["node"] == run.timeline.index(node)]
+    rows = own[own["record"] < end]
+    if not len(rows) or not isinstance(run.log, RunDirectory):
+        return None
+    try:
+        last = run.log.checkpoint(node)
+    except RecordError:  # a name that no folder can have
+        return None
+    folder, kept = run.log.path.resolve(), (last, last.with_name("best.safetensors"))
+    paths = [path for path in kept if path.is_file() and path.resolve().is_relative_to(folder)]
+    iterations = math.inf if len(rows) == len(own) else int(rows["iterations"].max())
+    return await run_in_threadpool(_make, run.log.run_toml, paths, iterations) if paths else None
+
+
+def _make(run_toml: Path, paths: list[Path], iterations: float) -> "Made | None":
+    with _GENERATING:
+        from p2pgan.run.kept_samples import kept_samples  # PyTorch takes seconds to load
+
+        return kept_samples(run_toml, paths, iterations)
+
+
+def _asked(run: WatchedRun, request: Request) -> tuple[str, int]:
+    """The node, and the number of records."""
+    node, record = request.path_params["node"], number(request, "record")
+    if run.timeline.index(node) is None:
+        raise HTTPException(404, "expected a node of the run")
+    count = run.timeline.count
+    return node, count if record is None else int(min(max(record, 0), count))
+
+
+def _count(request: Request, name: str, usual: int) -> int:
+    value = number(request, name)
+    if value is not None and value not in range(1, SAMPLED_MAX + 1):
+        raise HTTPException(400, f"expected a whole number from 1 to {SAMPLED_MAX} as `{name}`")
+    return int(value or usual)
+
+
+async def _film(run: WatchedRun, request: Request) -> Response:
+    return Json(await film_of(run, *_asked(run, request)))
+
+
+async def _sheet(run: WatchedRun, request: Request) -> Response:
+    layout = _count(request, "images", SAMPLED_MAX), _count(request, "columns", 8)
+    png = await sheet_of(run, *_asked(run, request), *layout)
+    if png is None:
+        raise HTTPException(404, "expected a node that has saved samples or a generator by then")
+    return Response(png, media_type="image/png")
+
+
+ROUTES: Final = {"/nodes/{node}/film": _film, "/nodes/{node}/sheet.png": _sheet}

@@ -1,0 +1,47 @@
+/** What cards share: a question to the server that follows the moment, and a node's name to click. */
+
+import { get } from "./api.js";
+import { element } from "./dom.js";
+
+/**
+ * A function `(parts, query, version)` that hands the server's answer to `take`; `null` if it has
+ * none. One question is under way at a time, and the same one is not asked twice in a row.
+ */
+export function asking(take) {
+  let [wanted, asked, isBusy] = [null, null, false];
+  return async (parts, query = {}, version = null) => {
+    wanted = { parts, query, key: JSON.stringify([parts, query, version]) };
+    if (isBusy) return;
+    isBusy = true;
+    try {
+      while (asked?.key !== wanted.key) {
+        asked = wanted;
+        const answer = await get(asked.parts, asked.query).catch((trouble) => {
+          if (trouble.kind === "missing") return null;
+          asked = null; // the server is lost: what is shown stays
+        });
+        if (!asked) return;
+        if (String(asked.parts) === String(wanted.parts)) take(answer);
+      }
+    } finally {
+      isBusy = false;
+    }
+  };
+}
+
+/** `node 3`, `the coordinator`. */
+export const called = (id) => (id === "coordinator" ? "the coordinator" : `node ${id}`);
+
+/** A button that opens a node's panel. */
+export function nodeButton(page, id, text = id) {
+  const button = element("button", { type: "button", class: "to-node", title: `Show ${called(id)}` }, text);
+  button.addEventListener("click", () => page.choose(page.run.indexOf(id)));
+  return button;
+}
+
+/** New children for `host`, unless they are as before: the keyboard's focus stays. */
+export function renew(host, ...children) {
+  const fresh = host.cloneNode();
+  fresh.append(...children);
+  if (!fresh.isEqualNode(host)) host.replaceChildren(...fresh.childNodes);
+}

@@ -1,0 +1,65 @@
+/** One generator over time, from the same noise: of the chosen node, or else of the median one. */
+
+import { called } from "./asking.js";
+import { element } from "./dom.js";
+import { followFilm, noSamples, sheetOf } from "./samples.js";
+import { count } from "./words.js";
+
+const FRAME_PX = 78; // at least, with its gap
+const LAYOUT = { images: 6, columns: 2 };
+
+export class Film {
+  constructor(host) {
+    this.title = element("h2", {}, "Samples");
+    this.note = element("p", { class: "quiet" });
+    this.frames = element("div", { class: "frames" });
+    host.append(element("div", { class: "head" }, this.title, this.note), this.frames);
+    this.ask = followFilm((film) => {
+      this.film = film && { ...film, run: this.run };
+      this._draw();
+    });
+    new ResizeObserver(() => requestAnimationFrame(() => this._draw())).observe(this.frames);
+  }
+
+  show(run, index) {
+    const ranked = candidates(run);
+    const median = ranked[(ranked.length - 1) >> 1];
+    // The film stays with its node while ranks change.
+    if (run.run !== this.run?.run || !ranked.includes(this.usual)) this.usual = median;
+    if (run.run !== this.run?.run) this.film = null;
+    this.run = run;
+    this.median = ranked.length > 2 && run.nodes.fid[median] !== null ? run.nodes.ids[median] : null;
+    if (run.count) this.ask(run, index >= 0 ? index : (this.usual ?? 0));
+    if (!this.film) this._draw();
+  }
+
+  _draw() {
+    const { run, node, frames = [], is_from_checkpoint } = this.film ?? {};
+    const median = node === this.median ? ", median by FID" : "";
+    this.title.textContent = frames.length ? `Samples of ${called(node)}${median}` : "Samples";
+    const how = is_from_checkpoint ? "made from its checkpoint" : "the same noise, after so many iterations";
+    this.note.textContent = frames.length ? how : this.film ? noSamples(this.run) : "";
+    const shown = spread(frames, Math.max(2, Math.floor(this.frames.clientWidth / FRAME_PX)));
+    const figures = shown.map(({ iterations, record }) => {
+      const src = sheetOf(run, node, { record, ...LAYOUT });
+      const alt = `Samples after ${count(iterations)} iterations`;
+      const there = [...this.frames.children].find((figure) => figure.firstChild.getAttribute("src") === src);
+      return there ?? element("figure", {}, element("img", { src, alt }), element("figcaption", {}, count(iterations)));
+    });
+    this.frames.replaceChildren(...figures);
+  }
+}
+
+/** Indices of the nodes with the most to show, by FID. */
+function candidates({ nodes }) {
+  const wishes = [(i) => nodes.sampled[i], (i) => nodes.status[i] !== "dead", (i) => nodes.fid[i] !== null];
+  const pictured = [...nodes.ids.keys()].filter((i) => nodes.pictured?.[i]);
+  const found = wishes.reduce((left, wish) => (left.some(wish) ? left.filter(wish) : left), pictured);
+  return found.sort((a, b) => nodes.fid[a] - nodes.fid[b]);
+}
+
+/** At most `most` items, evenly apart, with the first and the last. */
+function spread(items, most) {
+  if (items.length <= most) return items;
+  return Array.from({ length: most }, (_, i) => items[Math.round((i * (items.length - 1)) / (most - 1))]);
+}

@@ -1,0 +1,110 @@
+/** The first look: whether it learns, how far it is, how long it takes, who is worst or in trouble. */
+
+import { asking, called, nodeButton, renew } from "./asking.js";
+import { element } from "./dom.js";
+import { followMix } from "./mix.js";
+import { count, many, number } from "./words.js";
+
+const TONES = { learning: "good", plateau: "good", flat: "warn", worse: "bad", diverged: "bad" };
+const NAMED = 3; // nodes of one trouble
+const SILENCE_MS = 5000; // a run that hangs sends no frames
+
+export class Strip {
+  constructor(host, page) {
+    this.page = page;
+    this.cells = Array.from({ length: 5 }, () =>
+      element("div", {}, element("dt"), element("dd", { class: "big" }), element("dd", { class: "note" })),
+    );
+    this.warnings = element("p", { class: "warnings" });
+    host.append(element("dl", { class: "glance" }, ...this.cells), this.warnings);
+    this.ask = asking((glance) => {
+      host.hidden = !glance;
+      this.glance = glance;
+      if (glance) this.run.note(glance);
+      this._draw();
+    });
+    this.askMix = followMix((mix) => {
+      this.mix = mix;
+      this._draw();
+    });
+    this.host = host;
+  }
+
+  show(run) {
+    this.run = run;
+    const isNow = run.is_live && run.at_s >= run.end_s;
+    this.ask([run.run, "glance"], { at_s: run.at_s, ...(isNow && { live: 1 }) }, performance.now());
+    this.askMix(run);
+    clearTimeout(this.timer);
+    if (isNow) this.timer = setTimeout(() => this.host.offsetParent && this.show(run), SILENCE_MS);
+  }
+
+  _draw() {
+    const { glance } = this;
+    if (!glance) return;
+    const time = { name: "Time", big: [glance.time], note: [glance.time_note] };
+    [learning(glance), progress(glance), time, this._ranks(), this._troubles()].forEach((told, i) => {
+      const [name, big, note] = this.cells[i].children;
+      this.cells[i].dataset.tone = told.tone ?? "";
+      renew(name, told.name);
+      renew(big, ...told.big);
+      renew(note, ...told.note);
+    });
+    this.warnings.textContent = capital(glance.warnings.join("; ").replaceAll("`", ""));
+  }
+
+  _ranks() {
+    const { best, worst, is_shared, fid, trend } = this.glance;
+    const name = "Worst node";
+    if (!worst) {
+      const unscored = trend === "diverged" ? "no node has a finite score" : "no scores to compare";
+      const why = is_shared ? "all share the coordinator's generator" : fid === null ? unscored : "only one has a score";
+      return { name, big: [is_shared ? "None" : "–"], note: [why] };
+    }
+    return {
+      name: trend === "diverged" ? "Worst of the other nodes" : name,
+      big: [nodeButton(this.page, worst.id, `Node ${worst.id}`), element("small", {}, ` FID ${number(worst.fid)}`)],
+      note: ["best: ", nodeButton(this.page, best.id, called(best.id)), `, FID ${number(best.fid)}`],
+    };
+  }
+
+  _troubles() {
+    const { troubles, nodes } = this.glance;
+    const name = "Dead, stuck or diverged";
+    const [first, ...rest] = Object.entries(troubles).map(([what, ids]) => this._trouble(what, ids));
+    const all = `of ${many(nodes, "node")}${this.mix?.is_uneven ? " with uneven shards" : ""}`;
+    if (!first) return { name, big: ["None"], note: [all] };
+    const note = rest.length ? rest.flatMap((parts) => [" · ", ...parts]).slice(1) : [all];
+    return { name, big: first, note, tone: troubles.dead || troubles.diverged ? "bad" : "warn" };
+  }
+
+  /** `Node 2 died`, `Nodes 2, 5, 7 and 9 more stuck`, `All diverged`. */
+  _trouble(what, ids) {
+    const verb = what === "dead" ? " died" : ` ${what}`;
+    if (ids.length === 1) return [nodeButton(this.page, ids[0], capital(called(ids[0]))), verb];
+    if (ids.filter((id) => id !== "coordinator").length === this.glance.nodes) return ["All", verb];
+    const named = ids.slice(0, NAMED).flatMap((id) => [", ", nodeButton(this.page, id)]).slice(1);
+    return ["Nodes ", ...named, ids.length > NAMED ? ` and ${count(ids.length - NAMED)} more` : "", verb];
+  }
+}
+
+function learning({ verdict, trend, fid, first_fid, lowest_fid, real_fid }) {
+  const turn = trend === "worse" && lowest_fid < first_fid ? lowest_fid : null;
+  const way = [first_fid, turn, fid].filter((value) => value !== null).map(number).join(" → ");
+  const none = trend === "diverged" ? "FID is not finite" : "no score";
+  const real = real_fid === null ? "" : ` · real images ${number(real_fid)}`;
+  const note = [element("b", {}, way ? `FID ${way}` : none), real];
+  return { name: "Learning (lower FID is better)", big: [verdict], note, tone: TONES[trend] };
+}
+
+function progress({ standing, title, iterations, total, share }) {
+  const bar = element("progress", { value: share.toFixed(3), "aria-label": "Progress" });
+  return {
+    name: title,
+    big: [count(iterations), element("small", {}, `${total ? ` of ${count(total)}` : ""} iterations`)],
+    note: total ? [bar, ` ${Math.floor(100 * share)}%`] : [],
+    tone: { silent: "bad", stopped: "warn" }[standing],
+  };
+}
+
+const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);

@@ -1,0 +1,35 @@
+"""Whether a run learns, and how long it will take."""
+
+import math
+
+import pytest
+
+from p2pgan.inspect.progress import left_text, mean_fid, time_left_s, trend
+
+
+@pytest.mark.parametrize(
+    ("fids", "expected"),
+    [
+        ([], "unknown"),
+        ([300], "unknown"),
+        ([300, 200], "learning"),
+        ([300, 200, 150, 100, 110], "learning"),
+        ([300, 100, 50, 52, 51], "plateau"),
+        ([300, 310, 295], "flat"),
+        ([300, 100, 250], "worse"),
+        ([300, 400], "worse"),
+        ([300, math.nan], "diverged"),
+    ],
+)
+def test_trends(fids, expected):
+    assert trend(fids) == expected
+
+
+def test_time_left_goes_by_the_pace_so_far():
+    assert [time_left_s(done, 100, 10) for done in (0, 20, 120)] == [None, 40, 0]
+    assert [left_text(left_s) for left_s in (0.2, 700, 7500)] == ["1 s", "12 min", "2 h 5 min"]
+
+
+def test_a_diverged_node_is_not_left_out_of_the_mean():
+    assert (mean_fid([]), mean_fid([1, 3])) == (None, 2)
+    assert math.isnan(mean_fid([1, None]))
