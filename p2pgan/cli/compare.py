@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan.cli.options import Sources, with_sources
+from p2pgan.cli.options import Sources, TrackOption, with_sources
 from p2pgan.cli.recipes import RecipeArgument, recipe_named
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value
@@ -65,6 +65,7 @@ def compare(
         bool,
         typer.Option("--draw-only", help="Train nothing; tables and figures of what is there."),
     ] = False,
+    track: TrackOption = None,
 ) -> None:
     """Train a grid of runs, then make one table and figures of them all.
 
@@ -84,14 +85,14 @@ def compare(
     directory, interrupted = ComparisonDirectory(place), False
     axes: Axes = (algorithms, nodes, seeds, vary or [])
     if draw_only:
-        _check_nothing_said(sources, axes)
+        _check_nothing_said(sources, axes, track)
     else:
         base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes)
         base = fresh_base(base, grid, sources, directory)
         if left_out := without_a_run(grid):
             typer.echo(left_out, err=True)
-        interrupted = _train(base, grid, directory)
+        interrupted = _train(base, grid, directory, track)
     results = write_results(directory)
     if results.mixed:
         typer.echo(f"runs of different code: {'; '.join(results.mixed)}", err=True)
@@ -109,12 +110,12 @@ Axes = tuple[str | None, str | None, int | None, Sequence[str]]
 """`--algorithms`, `--nodes`, `--seeds` and each `--vary`, as typed."""
 
 
-def _check_nothing_said(sources: Sources, axes: Axes) -> None:
+def _check_nothing_said(sources: Sources, axes: Axes, track: list[str] | None) -> None:
     """Refuses what drawing does not heed; the environment may be meant for others."""
     told = [f"--{key.replace('_', '-')}" for key, v in sources.options.items() if v is not None]
     told += ["--config"] * (sources.file is not None) + ["--set"] * bool(sources.assignments)
-    names = ("--algorithms", "--nodes", "--seeds", "--vary")
-    told += [name for name, value in zip(names, axes, strict=True) if value]
+    names = ("--algorithms", "--nodes", "--seeds", "--vary", "--track")
+    told += [name for name, value in zip(names, (*axes, track), strict=True) if value]
     if told:
         raise typer.BadParameter(
             f"draws what is there, and takes no settings: leave out {', '.join(told)}.",
@@ -174,12 +175,15 @@ def _whole(text: str) -> int:
     return int(text)
 
 
-def _train(base: RunConfig, grid: "Grid", directory: "ComparisonDirectory") -> bool:
+def _train(
+    base: RunConfig, grid: "Grid", directory: "ComparisonDirectory", track: list[str] | None
+) -> bool:
     """Runs what is missing, telling about it on stderr; whether it was interrupted."""
     from p2pgan.cli.options import data_dir
     from p2pgan.cli.simulate import place_from
     from p2pgan.comparison.play import compare as run
     from p2pgan.library.grid_progress import grid_progress
+    from p2pgan.library.tracking import Tracking
 
     if place_from(os.environ) is not None:
         raise ConfigError(
@@ -188,5 +192,5 @@ def _train(base: RunConfig, grid: "Grid", directory: "ComparisonDirectory") -> b
             at="compare",
             hint="share the nodes of single runs: `torchrun … -m p2pgan simulate`",
         )
-    with grid_progress() as watcher:
+    with Tracking(track, "--track") as tracking, grid_progress(tracking=tracking) as watcher:
         return run(base, grid, directory, data_dir(), watcher)

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 from p2pgan.cli.dashboard import KeysOption, mirror_of
-from p2pgan.cli.options import Sources
+from p2pgan.cli.options import TRACKERS_HELP, Sources
 from p2pgan.cli.results import ModelOption
 from p2pgan.config.toml import keys_without_code
 from p2pgan.errors import ConfigError
@@ -87,11 +87,14 @@ def tail(
 ) -> None:
     """The last records of all nodes, merged by time, a line each.
 
+    What several neighbors say of a node is told once, unless you ask for a node, kind or peer.
+
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
     from p2pgan.cli.terminal import RecordPrinter
     from p2pgan.inspect.tail import Filter, Since, last_records
     from p2pgan.inspect.tail import follow as following
+    from p2pgan.inspect.words import Narrator
     from p2pgan.record.rundir import open_log
 
     wanted = Filter(
@@ -102,15 +105,17 @@ def tail(
         since=None if since is None else Since.parsed(since),
     )
     log, printer = open_log(run), RecordPrinter(plain=plain, as_json=as_json)
+    is_each = plain or as_json or node or kind or peer
+    retell = (lambda record: record) if is_each else Narrator().retell
     if not follow:
-        records, clock = last_records(log, wanted, last)
+        records, clock = last_records(log, wanted, last, retell)
         if as_json:
             _print_json([record.to_dict() for record in records])
         else:
             printer.show(records, clock)
         return
     try:
-        for records, clock in following(log, wanted, time.sleep, last):
+        for records, clock in following(log, wanted, time.sleep, last, retell):
             printer.show(records, clock)
     except KeyboardInterrupt:
         raise typer.Exit(130) from None
@@ -309,6 +314,38 @@ def export(
         _print_json({"path": str(out), "format": format, "count": count, "of": noun})
     else:
         typer.echo(f"{out}: {count_text(count, noun)}")
+
+
+@app.command()
+def track(
+    run: Run,
+    to: Annotated[list[str], typer.Option(metavar="TRACKER", help=TRACKERS_HELP)],
+    follow: Annotated[
+        bool, typer.Option("--follow", "-f", help="Go on with what is written, until the run ends.")
+    ] = False,
+    node: Annotated[
+        str, typer.Option(metavar="ID", help="Only this daemon, as `node start --track` sends it.")
+    ] = "",
+) -> None:
+    """Send a run, finished or under way, to TensorBoard, Weights & Biases or MLflow.
+
+    A run that the tracker has already is continued.
+
+    Example: p2pgan logs track runs/demo --to tensorboard --follow
+    """
+    from p2pgan.inspect.exports.live import Source, send
+    from p2pgan.inspect.exports.trackers import targets_of
+    from p2pgan.inspect.tail import check_nodes
+    from p2pgan.record.rundir import event_files, open_log
+
+    targets, log = targets_of(to, "--to"), open_log(run)
+    daemons = {file.parent.name for file in event_files(log) if file.parent.parent.name == "nodes"}
+    check_nodes([node] if node else [], daemons, "--node")
+    source = Source(log, run if run.is_dir() else run.parent, node)
+    try:
+        send(source, targets, typer.echo, follow=follow)
+    except KeyboardInterrupt:
+        raise typer.Exit(130) from None
 
 
 @app.command()

@@ -88,6 +88,15 @@ SET_OPTION = Annotated[
     ),
 ]
 
+TRACKERS_HELP = (
+    "tensorboard[:FOLDER], wandb[:PROJECT] or mlflow[:EXPERIMENT]; may be repeated. "
+    "wandb+samples and mlflow+samples send generated images too."
+)
+TrackOption = Annotated[
+    list[str] | None,
+    typer.Option(metavar="TRACKER", help=f"Log while it runs to {TRACKERS_HELP}"),
+]
+
 
 def with_run_options(command: Callable[..., None]) -> Callable[..., None]:
     """Gives a command the shared options and passes it one `RunConfig` as its first argument."""

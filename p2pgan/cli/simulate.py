@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import msgspec
 import typer
 
-from p2pgan.cli.options import Sources, with_sources
+from p2pgan.cli.options import Sources, TrackOption, with_sources
 from p2pgan.cli.recipes import RecipeArgument, print_recipes, recipe_layers
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, keys_without_code, merge, nested
@@ -19,6 +19,7 @@ from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
     from p2pgan.library.resuming import Resumed
+    from p2pgan.library.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
     from p2pgan.sim.parallel.ranks import Place
 
@@ -78,6 +79,7 @@ def simulate(
     pictures: Annotated[
         bool, typer.Option(help="Draw samples, score curves and the overlay.")
     ] = True,
+    track: TrackOption = None,
 ) -> None:
     """Train an overlay of nodes on one machine or several.
 
@@ -88,7 +90,10 @@ def simulate(
     if list_:
         print_recipes(as_json=json)
         return
+    from p2pgan.library.tracking import Tracking
+
     place = place_from(os.environ)
+    tracking = Tracking(track if place is None or place.rank == 0 else None, "--track", resume)
     if resume is not None:
         from p2pgan.library.resuming import resumed
 
@@ -96,7 +101,8 @@ def simulate(
             got = f"`{replay or train}`"
             raise ConfigError(expected="neither `--replay` nor `--train`", got=got, at="--resume")
         run = resumed(resume, sources.given(), out=out, recipe=recipe, wanted_clock=clock)
-        _resume(run, place, json=json, pictures=pictures)
+        with tracking:
+            _resume(run, place, tracking, json=json, pictures=pictures)
         return
     if replay is not None or clock == "virtual":
         _check_one_process(place)
@@ -104,17 +110,21 @@ def simulate(
         _check_alone(sources, recipe, train)
         from p2pgan.cli.virtual import replay_virtual
 
-        replay_virtual(replay, out, as_json=json)
+        with tracking:
+            replay_virtual(replay, out, as_json=json, tracking=tracking)
         return
     config = _trained(sources.config(*recipe_layers(recipe)), clock, train)
     sources.tell_unread(config)
     from p2pgan.library.fresh import fresh
 
     config = fresh(config, sources, "all nodes")
-    _play(config, clock, out, place, json=json, pictures=pictures)
+    with tracking:
+        _play(config, clock, out, place, tracking, json=json, pictures=pictures)
 
 
-def _resume(run: "Resumed", place: "Place | None", *, json: bool, pictures: bool) -> None:
+def _resume(
+    run: "Resumed", place: "Place | None", tracking: "Tracking", *, json: bool, pictures: bool
+) -> None:
     from p2pgan.cli.show import print_results
 
     if run.clock == "virtual":
@@ -123,7 +133,7 @@ def _resume(run: "Resumed", place: "Place | None", *, json: bool, pictures: bool
     for note in run.notes if is_first else ():
         typer.echo(note, err=True)
     if not run.is_over:
-        _play(run.config, run.clock, run.directory, place, json=json, pictures=pictures)
+        _play(run.config, run.clock, run.directory, place, tracking, json=json, pictures=pictures)
     elif is_first:
         print_results(
             run.directory, run.directory.read_summary(), as_json=json, with_pictures=False
@@ -135,6 +145,7 @@ def _play(
     clock: str,
     out: "Path | RunDirectory | None",
     place: "Place | None",
+    tracking: "Tracking",
     *,
     json: bool,
     pictures: bool,
@@ -142,7 +153,7 @@ def _play(
     if clock == "virtual":
         from p2pgan.cli.virtual import run_virtual
 
-        run_virtual(config, out, as_json=json, with_pictures=pictures)
+        run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
         return
     from p2pgan.cli.options import data_dir
     from p2pgan.cli.show import print_results, round_progress
@@ -152,7 +163,8 @@ def _play(
     silence = nullcontext((lambda simulation: None, lambda: None))
     with joined(place, config.device, config.engine.rank_timeout_s) as ranks:
         try:
-            with round_progress() if ranks.is_first else silence as (on_round, on_interrupt):
+            progress = round_progress(tracking=tracking) if ranks.is_first else silence
+            with progress as (on_round, on_interrupt):
                 finished = run(config, data_dir(), out, on_round, on_interrupt, ranks)
         except P2PGanError as error:
             if ranks.is_first or isinstance(error, RankLostError):

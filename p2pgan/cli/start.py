@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from p2pgan.cli.options import Sources, with_sources
+from p2pgan.cli.options import Sources, TrackOption, with_sources
 from p2pgan.cli.terminal import ended_by_interrupt
 from p2pgan.library.wish import Role as Role
 from p2pgan.library.wish import Wish as Wish
@@ -77,6 +77,7 @@ def start(
             "--insecure", help="Listen without --keys even where other machines can call it."
         ),
     ] = False,
+    track: TrackOption = None,
 ) -> None:
     """Run one daemon in the foreground until it is done; Ctrl-C stops it in good order, a second
     one at once.
@@ -93,9 +94,12 @@ def start(
         wish.check_places(join)
         from p2pgan.daemon import process
         from p2pgan.library.planning import plan_node
+        from p2pgan.library.tracking import Tracking
 
+        tracking = Tracking(track, "--track")
         plan, experiment = plan_node(sources, wish, join, _say)
-        status = process.run_node(plan, lambda line: typer.echo(line, err=True), experiment)
+        with tracking.of_node(plan.directory, plan.node):
+            status = process.run_node(plan, lambda line: typer.echo(line, err=True), experiment)
     process.leave_process(status)
 
 

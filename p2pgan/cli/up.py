@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.cli.options import Sources, with_sources
+from p2pgan.cli.options import Sources, TrackOption, with_sources
 from p2pgan.errors import ConfigError
 
 if TYPE_CHECKING:
     from p2pgan.config.run import RunConfig
     from p2pgan.daemon.up.family import Progress
+    from p2pgan.library.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
 
 
@@ -57,6 +58,7 @@ def up(
     pictures: Annotated[
         bool, typer.Option(help="Draw samples, score curves and the overlay.")
     ] = True,
+    track: TrackOption = None,
 ) -> None:
     """Run N real daemons on this machine, exchanging over ZeroMQ.
 
@@ -66,7 +68,9 @@ def up(
     Example: p2pgan up -n 5 --algorithm gossip --iterations 1000
     """
     from p2pgan.daemon.up.forks import warm_up
+    from p2pgan.library.tracking import Tracking
 
+    tracking = Tracking(track, "--track")
     config, directory = _what(sources, out, resume)
     warm_up()  # the children's imports take as long as ours: side by side
     from p2pgan.cli.options import data_dir
@@ -76,7 +80,11 @@ def up(
     from p2pgan.data.fitting import reading_progress
 
     policy = RestartPolicy(when=restart.value, most=restart_max)
-    with _progress(logs=logs) as (on_progress, say, all_news), reading_progress(say):
+    with (
+        tracking,
+        _progress(tracking, logs=logs) as (on_progress, say, all_news),
+        reading_progress(say),
+    ):
         options = supervisor.UpOptions(policy=policy, logs=all_news, resume=directory)
         ended = supervisor.up(
             config, data_dir(), out, on_progress=on_progress, say=say, options=options
@@ -122,37 +130,21 @@ def _what(
 
 @contextmanager
 def _progress(
-    *, logs: bool
+    tracking: "Tracking", *, logs: bool
 ) -> Iterator[tuple[Callable[["Progress"], None], Callable[[str], None], bool]]:
     """A bar over the iterations of all nodes, if stderr is a terminal, and lines above it; whether
     those lines are all news, since there is no bar or somebody wants both."""
     from rich.console import Console
-    from rich.progress import BarColumn, TextColumn, TimeRemainingColumn
-    from rich.progress import Progress as Bar
 
-    columns = (
-        TextColumn("{task.fields[ready]} nodes"),
-        BarColumn(),
-        TextColumn("{task.fields[iterations]}"),
-        TimeRemainingColumn(),
-        TextColumn("{task.fields[scores]}"),
-    )
+    from p2pgan.library.progress import DaemonBar
+
     console = Console(stderr=True, emoji=False)
-    with Bar(*columns, console=console, disable=not console.is_terminal) as bar:
-        task = bar.add_task("up", total=None, ready="0", iterations="starting", scores="")
+    with DaemonBar(console) as bar:
 
         def on_progress(progress: "Progress") -> None:
-            scores = ""
-            if progress.fid is not None and progress.ms is not None:
-                scores = f"FID {progress.fid:.1f}  MS {progress.ms:.2f}"
-            bar.update(
-                task,
-                completed=progress.iterations,
-                total=progress.iterations_total,
-                iterations=f"{progress.iterations}/{progress.iterations_total} iterations",
-                ready=f"{progress.ready}/{progress.nodes}",
-                scores=scores,
-            )
+            if progress.directory:
+                tracking.follow(progress.directory.path)
+            bar.show(progress)
 
         def say(line: str) -> None:
             console.print(line, markup=False, highlight=False, soft_wrap=True)

@@ -13,6 +13,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.inspect.text import count_text
 from p2pgan.library.progress import STOPPING_ALL
 from p2pgan.library.progress import virtual_progress as progress
+from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import replay
 from p2pgan.sim.virtual import run as virtual
@@ -28,13 +29,14 @@ def run_virtual(
     as_json: bool,
     with_pictures: bool,
     name: str | None = None,
+    tracking: Tracking | None = None,
 ) -> RunDirectory:
     """Plays a run, or resumes that of a `RunDirectory`, and shows what came of it.
 
     Raises:
         typer.Exit: with 130, if it was interrupted.
     """
-    with progress() as (on_progress, on_interrupt):
+    with progress(tracking=tracking) as (on_progress, on_interrupt):
         if isinstance(out, RunDirectory):
             finished = resume(config, data_dir(), out, on_progress, on_interrupt)
         else:
@@ -46,10 +48,14 @@ def run_virtual(
     return finished.directory
 
 
-def replay_virtual(first: Path, out: Path | None, *, as_json: bool) -> None:
+def replay_virtual(
+    first: Path, out: Path | None, *, as_json: bool, tracking: Tracking | None = None
+) -> None:
     """Plays a run once more, and says whether it was the same."""
     config, name = replay.first_play(first)
-    second = run_virtual(config, out, as_json=as_json, with_pictures=False, name=name)
+    second = run_virtual(
+        config, out, as_json=as_json, with_pictures=False, name=name, tracking=tracking
+    )
     count = replay.check_same(RunDirectory(first), second)
     Console(stderr=True, emoji=False).print(
         f"the same as {first}: {count_text(count, 'record')}", highlight=False, markup=False
@@ -71,7 +77,11 @@ def check_replay(first: Path, node: str | None) -> int:
             at="--node",
         )
     config, name = replay.first_play(first)
-    with TemporaryDirectory(prefix="p2pgan-replay-") as folder, progress() as (on_progress, stop):
+    is_shown = Console(stderr=True).is_terminal  # a check has no use for lines of scores
+    with (
+        TemporaryDirectory(prefix="p2pgan-replay-") as folder,
+        progress(is_shown=is_shown) as (on_progress, stop),
+    ):
         out = Path(folder) / name
         second = virtual.simulate(config, data_dir(), out, on_progress, stop, name).directory
         return replay.check_same(RunDirectory(first), second)

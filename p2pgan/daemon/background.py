@@ -14,7 +14,7 @@ import threading
 import traceback
 import warnings
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from typing import Final
@@ -43,9 +43,16 @@ class Background:
     Args:
         plan, experiment: what it runs.
         say: takes its lines, in another thread.
+        beside: is entered once the daemon is forked, and left before it counts as ended.
     """
 
-    def __init__(self, plan: NodePlan, experiment: Experiment, say: Say) -> None:
+    def __init__(
+        self,
+        plan: NodePlan,
+        experiment: Experiment,
+        say: Say,
+        beside: AbstractContextManager[object] | None = None,
+    ) -> None:
         self.address = self.control = ""
         self.error: P2PGanError | None = None
         self.started, self.ended = threading.Event(), threading.Event()
@@ -66,6 +73,9 @@ class Background:
             torch.get_num_threads()  # fixes this thread's number before the node sets its own
             self._runner = threading.Thread(target=side.run, name="p2pgan-node", daemon=True)
             self._runner.start()
+        self._beside = ExitStack()
+        if beside is not None:
+            self._beside.enter_context(beside)
         atexit.register(self.stop)
         threading.Thread(target=self._listen, name="p2pgan-news", daemon=True).start()
 
@@ -99,6 +109,7 @@ class Background:
             self.error = _failure(self._plan, "a process that has died")
         self._runner.join()
         self._pipe.close()
+        self._beside.close()
         atexit.unregister(self.stop)
         self.ended.set()
         self.started.set()

@@ -55,8 +55,9 @@ from p2pgan.record.schema import KINDS, Body, CheckpointRestored, NodeStarted
 from p2pgan.record.schema import Record as LogRecord
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.first_record import first_record
 from p2pgan.run.prepare import prepare
-from p2pgan.run.summary import attacks, run_started
+from p2pgan.run.summary import attacks
 from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
 
@@ -408,7 +409,7 @@ class Log:
             self._slow = SlowLinks()
         if resumption is None:
             is_anew = _goes_on(plan, experiment)
-            self._write(run_started(experiment.config, is_anew=is_anew), clock=0)
+            self._write(first_record(experiment, node=plan.node, is_anew=is_anew), clock=0)
         if plan.node in experiment.attackers:
             self._write(attacks(experiment.config), clock=0)
         if resumption is None:

@@ -4,8 +4,8 @@ from typing import Final
 
 import msgspec
 
-from p2pgan.inspect.tail import fields_of
-from p2pgan.inspect.words import DETAILS, Weight, weight_of, words
+from p2pgan.inspect.words import ABOUT_PEERS as ABOUT_PEERS
+from p2pgan.inspect.words import DETAILS, Narrator, Turn, Weight, text_of, weigh
 from p2pgan.record.schema import Record
 
 UNTOLD: Final = (DETAILS - {"run_started"}) | {"round_finished"}
@@ -13,9 +13,6 @@ UNTOLD: Final = (DETAILS - {"run_started"}) | {"round_finished"}
 
 OWN: Final = frozenset({"scores", "checkpoint_saved", "samples_saved", "agreed", "overlay_changed"})
 """What every node does all the time: a line of its story, none of the run's news."""
-
-ABOUT_PEERS: Final = frozenset({"peer_joined", "peer_suspected", "peer_recovered", "peer_lost"})
-"""What all peers of a node say of it: the first that does is news."""
 
 
 class News(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,6 +25,10 @@ class News(msgspec.Struct, frozen=True, kw_only=True):
     kind: str
     weight: Weight
     text: str
+    about: str = ""
+    """The node that it has happened to, if `text` begins with its name."""
+    predicate: str = ""
+    """What follows that name, as far as it is the same for several nodes."""
 
 
 class Chronicle:
@@ -38,28 +39,37 @@ class Chronicle:
         """What everybody wants to know."""
         self.stories: dict[str, list[News]] = {}
         """What each node did and met."""
+        self._narrator = Narrator()
 
-    def tell(self, record: Record, number: int, at_s: float, *, is_turn: bool) -> None:
-        """Takes a record of a kind that is told.
+    def tell(self, record: Record, number: int, at_s: float, *, is_turn: bool = False) -> None:
+        """Takes a record of a kind that is told, or any of a node that is doubted.
 
         Args:
             record: what happened.
             number: of the record in its run.
             at_s: when.
-            is_turn: whether a node is there by it that was not, or the other way round.
+            is_turn: not looked at; the records say it.
         """
-        kind, fields = record.kind, fields_of(record)
-        news = News(
-            id=number,
-            at_s=at_s,
-            node=record.node,
-            kind=kind,
-            weight=weight_of(kind, fields),
-            text=words(kind, fields),
-        )
-        if news.weight == "detail":
+        told = self._narrator.retell(record)
+        if record.kind in UNTOLD or weigh(record) == "detail":
             return
         if record.node:
-            self.stories.setdefault(record.node, []).append(news)
-        if kind not in OWN and (is_turn or kind not in ABOUT_PEERS):
-            self.run.append(news)
+            self.stories.setdefault(record.node, []).append(_news(record, number, at_s))
+        if told is not None and record.kind not in OWN:
+            self.run.append(news := _news(told, number, at_s))
+            if news.about not in ("", record.node):
+                self.stories.setdefault(news.about, []).append(news)
+
+
+def _news(record: Record, number: int, at_s: float) -> News:
+    about, predicate = (record.about, record.predicate) if isinstance(record, Turn) else ("", "")
+    return News(
+        id=number,
+        at_s=at_s,
+        node=record.node,
+        kind=record.kind,
+        weight=weigh(record),
+        text=text_of(record),
+        about=about,
+        predicate=predicate.partition(", process")[0],
+    )

@@ -19,7 +19,7 @@ from p2pgan.inspect.text import (
     natural,
     printable,
 )
-from p2pgan.inspect.words import Weight, weight_of, words
+from p2pgan.inspect.words import REFUSALS, Narrator, Weight, weight_of, words
 from p2pgan.record.rundir import Log
 from p2pgan.record.schema import (
     NodeStarted,
@@ -49,6 +49,14 @@ LEFT_OUT: Final = frozenset({"traffic", "overlay_changed", "run_started", "vecto
                              "vector_judged", "checkpoint_saved", "consensus", "quality",
                              "recognition", "samples_saved"})  # fmt: skip
 """Kinds that are no event in a node's life, or are told in sum."""
+
+LOST: Final = {
+    "left": "{} left",
+    "silent": "took {} for dead",
+    "disconnected": "lost the connection to {}",
+    "detached": "no longer a neighbor of {}",
+}
+"""By the reason for which a peer was lost."""
 
 
 class Chapter(msgspec.Struct, kw_only=True):
@@ -135,7 +143,7 @@ class _Teller:
 
     def __init__(self, node: str) -> None:
         self._node = node
-        self._clock = Clock()
+        self._clock, self._narrator = Clock(), Narrator()
         self.chapters: list[Chapter] = []
         self.writers: set[str] = set()
         self.discarded: Counter[str] = Counter()
@@ -151,6 +159,7 @@ class _Teller:
         is_own = record.node == self._node
         if not is_own and getattr(record.body, "peer", None) != self._node:
             return
+        self._narrator.retell(record)
         if isinstance(record.body, VectorDropped):
             self._dropped(record, record.body, is_own=is_own)
             return
@@ -185,14 +194,12 @@ class _Teller:
                 self._rounds(record).received += 1
             case PeerJoined():
                 self._event(record, "met {}", body.peer)
-            case PeerLost() if body.reason == "left":
-                self._event(record, "{} left", body.peer)
             case PeerLost():
-                self._event(record, f"lost {{}}: {printable(body.reason)}", body.peer)
+                self._event(record, LOST.get(body.reason, "lost {}"), body.peer)
             case PeerSuspected():
-                self._event(record, "suspected {}", body.peer)
+                self._event(record, "{} stopped answering", body.peer)
             case PeerRecovered():
-                self._event(record, "found {} there after all", body.peer)
+                self._event(record, "{} answered again", body.peer)
             case NodeStarted():
                 died = ": it had died" if self._is_up else ""
                 self._event(record, f"{words(record.kind, fields_of(record))}{died}")
@@ -210,15 +217,19 @@ class _Teller:
     def _of_others(self, record: Record) -> None:
         match record.body:
             case PeerSuspected():
-                self._event(record, "suspected by {}", record.node)
+                self._event(record, "stopped answering {}", record.node)
             case PeerRecovered():
-                self._event(record, "found there after all by {}", record.node)
+                self._event(record, "answered {} again", record.node)
+            case PeerLost(reason="silent"):
+                has_died = self._narrator.has_died(self._node)
+                told = "died, noticed by {}" if has_died else "taken for dead by {}"
+                self._event(record, told, record.node)
             case PeerLost() if record.body.reason != "left":
-                self._event(record, f"lost by {{}}: {printable(record.body.reason)}", record.node)
+                self._event(record, LOST.get(record.body.reason, "lost by {}"), record.node)
             case PeerDegraded() if record.body.is_degraded:
-                self._event(record, "said to hang by {}", record.node)
+                self._event(record, "seen to be stuck by {}", record.node)
             case PeerRefused() if record.body.by == "us" and record.body.reason != "leaving":
-                why = printable(record.body.reason)
+                why = REFUSALS.get(record.body.reason) or printable(record.body.reason)
                 self._event(record, f"refused by {{}}: {why}", record.node)
             case _:
                 pass

@@ -22,6 +22,13 @@ _ENVELOPE = set(Envelope.__struct_fields__)
 FOLLOW_EVERY_S = 0.5
 """Seconds between two looks at a log that is followed."""
 
+Retell = Callable[[Record], Record | None]
+"""Takes every record, and gives what is shown in its place."""
+
+
+def _as_it_is(record: Record) -> Record:
+    return record
+
 
 def line_of(record: Record, clock: Clock | None = None) -> str:
     """One line: time, node, kind, and the kind's own fields."""
@@ -142,7 +149,9 @@ class Sieve:
         return self._is_due
 
 
-def last_records(log: Log, wanted: Filter, last: int) -> tuple[list[Record], Clock]:
+def last_records(
+    log: Log, wanted: Filter, last: int, retell: Retell = _as_it_is
+) -> tuple[list[Record], Clock]:
     """The last so many of the wanted records, merged by time, and what tells it; 0: all of them.
 
     Raises:
@@ -151,8 +160,9 @@ def last_records(log: Log, wanted: Filter, last: int) -> tuple[list[Record], Clo
     kept: deque[Record] = deque(maxlen=last or None)
     sieve = Sieve(wanted)
     for record in records_of(log):
-        if sieve.passes(record):
-            kept.append(record)
+        shown = retell(record)
+        if sieve.passes(record) and shown:
+            kept.append(shown)
     check_nodes(wanted.nodes, sieve.writers, "--node")
     return list(kept), sieve.clock
 
@@ -169,7 +179,11 @@ def check_nodes(asked: Iterable[str], writers: set[str], at: str) -> None:
 
 
 def follow(
-    log: Log, wanted: Filter, sleep: Callable[[float], None], last: int = 0
+    log: Log,
+    wanted: Filter,
+    sleep: Callable[[float], None],
+    last: int = 0,
+    retell: Retell = _as_it_is,
 ) -> Iterator[tuple[list[Record], Clock]]:
     """The wanted records as a log grows: first all that are there, then look by look, for ever.
 
@@ -181,6 +195,7 @@ def follow(
         wanted: which records.
         sleep: waits that many seconds; called after a look that found nothing new.
         last: so many at most of those that are there; 0: all.
+        retell: what is shown of each.
     Raises:
         RecordError: if a line is no record.
     """
@@ -194,8 +209,9 @@ def follow(
         found: deque[Record] = deque(maxlen=last or None)
         count = 0
         for count, record in enumerate(chain.from_iterable(news), 1):  # noqa: B007
-            if sieve.passes(record):
-                found.append(record)
+            shown = retell(record)
+            if sieve.passes(record) and shown:
+                found.append(shown)
         yield list(found), sieve.clock
         last = 0
         if not count:

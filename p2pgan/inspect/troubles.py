@@ -194,7 +194,7 @@ class Troubles:
         if self._anew:
             yield f"found no checkpoint to go on from, and began anew: {names_text(self._anew)}"
         if degraded := [one.node for one in nodes if one.degraded]:
-            yield f"showed no sign of life in their work: {names_text(degraded)}"
+            yield f"got stuck in training: {names_text(degraded)}"
         if unsaved := {one.node: one.unsaved for one in nodes if one.unsaved}:
             times = count_text(sum(unsaved.values()), "time")
             yield f"could not save, {times}: {names_text(unsaved)}"

@@ -3,14 +3,25 @@
 A kind that has no sentence here is shown plainly, so that nothing new goes untold.
 """
 
+import math
+import re
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal
 
 from p2pgan.inspect.recognition import FORGOTTEN
+from p2pgan.inspect.standing import Standing
 from p2pgan.inspect.tail import fields_of, head_of, plain
 from p2pgan.inspect.text import Clock, bytes_text, count_text, number_text, printable
-from p2pgan.record.schema import LinkChanged, Record
+from p2pgan.record.schema import (
+    FaultInjected,
+    LinkChanged,
+    NodeStarted,
+    NodeStopped,
+    PeerLost,
+    Record,
+)
+from p2pgan.types import COORDINATOR
 
 Weight = Literal["warning", "news", "progress", "detail"]
 """How much a record matters: always told, told, told now and then, left to `p2pgan logs`."""
@@ -52,6 +63,62 @@ REFUSALS: Final[Mapping[str, str]] = {
 }
 """What people read for the reasons of a handshake that fails, or cannot begin."""
 
+LOSSES: Final[Mapping[str, str]] = {
+    "left": "left",
+    "silent": "died or is cut off",
+    "disconnected": "lost a connection",
+    "detached": "is no longer a neighbor",
+}
+"""What one neighbor knows of a peer that it has lost, by the reason."""
+
+ENDS: Final[Mapping[str, str]] = {
+    "finished": "finished {}",
+    "failed": "failed {}",
+    "crash": "died {}",
+    "stopped": "stopped {}, on request",
+    "interrupted": "stopped {}, interrupted",
+    "terminated": "stopped {}, on a signal",
+    "aborted": "stopped {}, without saving",
+    "refused": "gave up {}, refused by peers",
+    "alone": "gave up {}, left alone",
+    "coordinator gone": "gave up {}, without a coordinator",
+}
+"""How a node ended, by the reason; `{}` is when."""
+
+OUTAGES: Final[Mapping[str, tuple[str, str]]] = {
+    "crash": ("died", "came back"),
+    "absence": ("went offline", "came back online"),
+    "freeze": ("froze", "woke up"),
+    "pause": ("paused training", "resumed training"),
+    "full_disk": ("ran out of disk space", "got disk space back"),
+    "late": ("joined late", "joined late"),
+    "partition": ("the network split", "the network healed"),
+}
+"""The beginning and the end of each simulated fault."""
+
+ABOUT_PEERS: Final = frozenset(
+    {"peer_joined", "peer_suspected", "peer_recovered", "peer_lost", "peer_degraded"}
+)
+"""What all neighbors of a node say of it."""
+
+ABOUT_ITSELF: Final = frozenset({"node_started", "node_stopped", "node_degraded", "fault_injected"})
+
+
+class Turn(Record, frozen=True, kw_only=True):
+    """A record by which something has happened to a node."""
+
+    about: str
+    predicate: str
+    """Such as `died`; it fits one node and several."""
+    weight: Weight
+
+
+def node_name(node: str) -> str:
+    """`node 2` or `the coordinator`; an id that could pass for words is quoted."""
+    if node == COORDINATOR:
+        return "the coordinator"
+    return f"node {node}" if re.fullmatch(r"[\w.-]+", node) else f"node `{printable(node)}`"
+
 
 def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
     """How much a record matters to whoever watches."""
@@ -64,6 +131,8 @@ def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
         case "checkpoint_failed" | "fault_injected" | "sum_failed" | "update_clipped":
             return "warning"
         case "records_dropped":
+            return "warning"
+        case "node_stopped" if fields["reason"] in {"failed", "refused"}:
             return "warning"
         case "peer_lost":
             return "warning" if fields["reason"] in {"silent", "dead"} else "news"
@@ -92,7 +161,7 @@ def words(kind: str, fields: Mapping[str, Any]) -> str:
     elif kind == "link_changed":
         told = way_in_words(LinkChanged(**fields))
     elif "peer" in fields:
-        told = _of_peer(kind, printable(fields["peer"]), fields)
+        told = _of_peer(kind, node_name(fields["peer"]), fields)
     elif kind.startswith("node_"):
         told = _of_node(kind, fields)
     else:
@@ -102,14 +171,26 @@ def words(kind: str, fields: Mapping[str, Any]) -> str:
 
 def weigh(record: Record) -> Weight:
     """As `weight_of`, of a whole record."""
-    return weight_of(record.kind, fields_of(record))
+    return record.weight if isinstance(record, Turn) else weight_of(record.kind, fields_of(record))
+
+
+def text_of(record: Record) -> str:
+    """As `words`, of a whole record."""
+    if isinstance(record, Turn):
+        return f"{node_name(record.about)} {record.predicate}"
+    return words(record.kind, fields_of(record))
+
+
+def sentence(record: Record) -> str:
+    """As `text_of`, where no column says whose record it is."""
+    is_clear = isinstance(record, Turn) or not record.node
+    return text_of(record) if is_clear else f"{node_name(record.node)}: {text_of(record)}"
 
 
 def line_in_words(record: Record, clock: Clock | None = None) -> str:
     """One line: time, node, and the record as a sentence, warnings marked."""
-    fields = fields_of(record)
-    mark = "warning: " if weight_of(record.kind, fields) == "warning" else ""
-    return f"{head_of(record, clock)} {mark}{words(record.kind, fields)}"
+    mark = "warning: " if weigh(record) == "warning" else ""
+    return f"{head_of(record, clock)} {mark}{text_of(record)}"
 
 
 def way_in_words(link: LinkChanged) -> str:
@@ -122,7 +203,7 @@ def way_in_words(link: LinkChanged) -> str:
         case _, "none":
             told = "is reached, and cannot reach us"
         case _ if link.relay is not None:
-            told = f"is linked through `{printable(link.relay)}`"
+            told = f"is linked through {node_name(link.relay)}"
         case "reverse", _:
             told = "cannot be called: its connection serves both ways"
         case _, "reverse":
@@ -130,28 +211,27 @@ def way_in_words(link: LinkChanged) -> str:
         case _:
             told = "is linked directly both ways"
     reason = f" ({printable(link.reason)})" if link.reason else ""
-    return f"peer `{printable(link.peer)}` {told}{reason}"
+    return f"{node_name(link.peer)} {told}{reason}"
 
 
 def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
     match kind:
         case "peer_joined":
-            return f"peer `{peer}` joined"
+            return f"{peer} joined"
         case "peer_suspected":
-            by = f", says `{printable(fields['by'])}`" if fields.get("by") else ""
-            return f"peer `{peer}` suspected: it does not answer{by}"
+            by = f", says {node_name(fields['by'])}" if fields.get("by") else ""
+            return f"{peer} stopped answering{by}"
         case "peer_recovered":
-            return f"peer `{peer}` is there after all"
-        case "peer_degraded" if fields["is_degraded"]:
-            return f"peer `{peer}` is degraded: it answers, and its work does not get on"
+            return f"{peer} answered again"
         case "peer_degraded":
-            return f"peer `{peer}` gets on again"
+            return f"{peer} {_of_node('node_degraded', fields)}"
         case "peer_lost":
-            return f"peer `{peer}` lost: {printable(fields['reason'])}"
+            reason = fields["reason"]
+            return f"{peer} {LOSSES.get(reason) or f'is gone ({printable(reason)})'}"
         case "peer_refused" if fields["by"] == "us":
-            return f"peer `{peer}` refused: {_why(fields.get('detail') or fields['reason'])}"
+            return f"refused {peer}: {_why(fields.get('detail') or fields['reason'])}"
         case "peer_refused":
-            return f"peer `{peer}` refuses us: {_why(fields.get('detail') or fields['reason'])}"
+            return f"{peer} refuses us: {_why(fields.get('detail') or fields['reason'])}"
         case _:
             return ""
 
@@ -191,6 +271,10 @@ def _age(fields: Mapping[str, Any]) -> str:
 
 def _of_fault(fields: Mapping[str, Any]) -> str:
     """What the simulator did to a node, or to an edge."""
+    if fields["fault"] in OUTAGES:
+        when, _, sides = fields.get("detail", "").partition(": ")
+        how = f", {printable(sides)}" if sides and when != "ends" else ""
+        return f"{OUTAGES[fields['fault']][when == 'ends']}{how} (simulated)"
     peer = f" towards `{printable(fields['peer'])}`" if "peer" in fields else ""
     detail = f" {printable(fields['detail'])}" if "detail" in fields else ""
     return f"simulated {printable(fields['fault']).replace('_', ' ')}{peer}{detail}"
@@ -200,14 +284,16 @@ def _of_node(kind: str, fields: Mapping[str, Any]) -> str:
     match kind:
         case "node_started":
             pid = f", process {fields['pid']}" if "pid" in fields else ""
-            return f"is up{pid}"
+            return f"started{pid}"
         case "node_stopped":
             made = count_text(fields["iterations"], "iteration")
+            if end := ENDS.get(fields["reason"]):
+                return end.format(f"after {made}")
             return f"stopped after {made}: {printable(fields['reason'])}"
         case "node_degraded" if fields["is_degraded"]:
-            return "is degraded: its work shows no sign of life"
+            return "got stuck in training"
         case "node_degraded":
-            return "gets on again"
+            return "made progress again"
         case _:
             return ""
 
@@ -226,6 +312,8 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
                 nodes = f"test images of {fields['nodes_all']} nodes"
                 fid += f" ({_figure(fields.get('fid_all'), 1)} against the {nodes})"
             made = f"round {fields['round']}, {fields['iterations']} iterations"
+            if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
+                return f"{made}: diverged, no FID"
             return f"{made}: {fid}, MS {_figure(fields.get('ms'), 2)}"
         case "statistics_shared":
             return f"scores are held against the test images of {fields['nodes']} nodes as well"
@@ -237,13 +325,16 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
         case "records_dropped":
             return f"the disk hung: {count_text(sum(fields['kinds'].values()), 'record')} left out"
         case "agreed":
-            return f"adopted the pair of `{printable(fields['origin'])}`"
+            return f"adopted the networks of {node_name(fields['origin'])}"
         case "overlay_changed":
             gap = fields.get("spectral_gap")
             edges = count_text(fields["edges"], "edge")
             nodes = count_text(fields["nodes"], "node")
             told = "" if gap is None else f", spectral gap {number_text(gap)}"
             return f"the overlay has {nodes} and {edges} now{told}"
+        case "quality":
+            samples = count_text(fields["samples"], "sample")
+            return f"final FID {_figure(fields.get('fid'), 1)} on {samples}"
         case "recognition":
             known = [share for share in fields["classes"] if share is not None]
             forgotten = sum(share < FORGOTTEN for share in known)
@@ -276,6 +367,124 @@ def _why(reason: str) -> str:
 
 def _figure(value: float | None, digits: int) -> str:
     return f"{float('nan') if value is None else value:.{digits}f}"
+
+
+class Narrator:
+    """Tells once what happens to a node, however many neighbors notice.
+
+    A neighbor cannot tell a dead peer from a broken cable; the peer's own log can. A node has
+    `died` if its connection broke, a neighbor gave it up, and its log has ended.
+    """
+
+    def __init__(self) -> None:
+        self._standing = Standing()
+        self._told: dict[str, set[str]] = {}
+        """What was said of each node since it was last known to be well."""
+        self._broken: set[str] = set()
+        """Doubted nodes that have lost a connection."""
+        self._explained: set[str] = set()
+        """Nodes whose silence has a cause that was told."""
+
+    def explain(self, node: str) -> None:
+        """The caller has told why a node is silent; its neighbors add nothing until it starts."""
+        self._explained.add(node)
+
+    def has_died(self, node: str) -> bool:
+        """Whether the log so far says so."""
+        own, is_dead = self._standing.own_status(node), self._standing.status(node) == "dead"
+        return own == "dead" or (is_dead and own is not None and node in self._broken)
+
+    def retell(self, record: Record) -> Record | None:
+        """Takes the next record. It comes back as it is, as a `Turn`, or not if it adds nothing."""
+        if record.kind in ABOUT_PEERS:
+            return self._of_peer(record, fields_of(record)["peer"])
+        if record.kind in ABOUT_ITSELF and record.node:
+            return self._of_itself(record)
+        if record.node in self._standing.doubts:
+            self._standing.add(record)
+        return record
+
+    def _of_itself(self, record: Record) -> Record | None:
+        node, before = record.node, self._standing.own_status(record.node)
+        self._standing.add(record)
+        predicate = text_of(record)
+        match record.body:
+            case NodeStarted():
+                is_told = node in self._explained or "died" in self._told.get(node, ())
+                if before is not None:
+                    again = "restarted" if is_told or before == "stopped" else "died and restarted"
+                    predicate = predicate.replace("started", again)
+                self._forget(node)
+                self._explained.discard(node)
+            case NodeStopped() if before == "dead":
+                return None
+            case NodeStopped():
+                self.explain(node)
+            case FaultInjected() if before == "stopped":
+                return None
+            case FaultInjected(fault="crash", detail="ends"):
+                return None  # its start follows
+            case FaultInjected(fault="absence" | "freeze", detail="ends"):
+                self._explained.discard(node)
+            case FaultInjected(fault="crash" | "absence" | "freeze"):
+                self.explain(node)
+            case FaultInjected() if record.body.fault not in OUTAGES:
+                return record
+        return _turn(record, node, predicate, weigh(record))
+
+    def _of_peer(self, record: Record, peer: str) -> Record | None:
+        standing, before = self._standing, self._standing.status(peer)
+        standing.add(record)
+        status = standing.status(peer)
+        if peer in self._explained:
+            return None
+        if status in ("suspect", "dead"):
+            return self._doubted(record, peer)
+        if (told := self._forget(peer)) and status != "stopped":
+            is_wrong = "died" in told
+            return _turn(record, peer, "answered again" + ", alive after all" * is_wrong, "news")
+        if standing.own_status(peer) is None and status != before:
+            return _turn(record, peer, _predicate(record, peer), weigh(record))
+        return None
+
+    def _doubted(self, record: Record, peer: str) -> Record | None:
+        """The first doubt is told, and what is known once the peer is given up."""
+        reason = record.body.reason if isinstance(record.body, PeerLost) else ""
+        told = self._told.setdefault(peer, set())
+        if reason == "disconnected":
+            self._broken.add(peer)
+        if reason == "silent":
+            predicate = self._verdict(peer)
+        elif not told and (reason == "disconnected" or record.kind == "peer_suspected"):
+            predicate = LOSSES.get(reason, "stopped answering")
+        else:
+            return None
+        if predicate in told:
+            return None
+        told.add(predicate)
+        return _turn(record, peer, predicate, weigh(record))
+
+    def _verdict(self, node: str) -> str:
+        if self.has_died(node):
+            return "died"
+        if self._standing.own_status(node) is None:
+            return "died or got cut off"
+        if self._standing.status(node) == "dead":
+            return "fell silent: dead, frozen or very slow"
+        return "got cut off, but kept running"
+
+    def _forget(self, node: str) -> set[str]:
+        self._broken.discard(node)
+        return self._told.pop(node, set())
+
+
+def _predicate(record: Record, peer: str) -> str:
+    return text_of(record).removeprefix(f"{node_name(peer)} ")
+
+
+def _turn(record: Record, about: str, predicate: str, weight: Weight) -> Turn:
+    fields = {name: getattr(record, name) for name in Record.__struct_fields__}
+    return Turn(**fields, about=about, predicate=predicate, weight=weight)
 
 
 class Teller:
@@ -327,6 +536,7 @@ class MergedView:
     ) -> None:
         self._say, self._warnings_only, self._clock = say, warnings_only, clock
         self._teller = Teller(clock)
+        self.narrator = Narrator()
         self._free, self._filled_s = float(LINES_AT_ONCE), clock()
         self._left_out = 0
 
@@ -337,18 +547,17 @@ class MergedView:
             records: in the order in which they are to be told.
         """
         self._fill()
-        for record in records:
-            fields = fields_of(record)
-            if self._warnings_only and weight_of(record.kind, fields) != "warning":
+        for record in filter(None, map(self.narrator.retell, records)):
+            if self._warnings_only and weigh(record) != "warning":
                 continue
-            told = self._teller.tell(record.node, record.kind, fields)
-            if told is None:
+            is_turn = isinstance(record, Turn)
+            if not (is_turn or self._teller.tell(record.node, record.kind, fields_of(record))):
                 continue
             if self._free < 1:
                 self._left_out += 1
                 continue
             self._free -= 1
-            self._say(f"{head_of(record)} {told}")
+            self._say(line_in_words(record))
 
     def _fill(self) -> None:
         """Makes room for lines as time passes; says first how many had none."""

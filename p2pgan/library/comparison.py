@@ -26,6 +26,7 @@ from p2pgan.library.recipes import recipe_named
 from p2pgan.library.remarks import warn
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
+from p2pgan.library.tracking import Track, Tracking
 from p2pgan.run import saved
 from p2pgan.run.prepare import with_model
 from p2pgan.sim.interrupt import deferred_sigterm
@@ -103,6 +104,7 @@ def compare(
     out: PathLike | None = None,
     config: PathLike | None = None,
     progress: bool = True,
+    track: Track = None,
     **settings: Unpack[Settings],
 ) -> Comparison:
     """Trains a grid of runs and makes tables and figures of them, as `p2pgan compare` does.
@@ -123,7 +125,7 @@ def compare(
         seeds: how many, from `seed` upwards; or each of them.
         vary: more axes, such as `{"train.loss": ["hinge", "lsgan"]}`.
         out: the directory, new or to be continued. Left out: one that is removed when Python ends.
-        overlay, data, model, config, progress, settings: as for `simulate`.
+        overlay, data, model, config, progress, track, settings: as for `simulate`.
     Raises:
         P2PGanError: for whatever cannot be run, before anything is trained.
     """
@@ -137,7 +139,11 @@ def compare(
     warn(without_a_run(grid))
     for name in grid.vary.get("model", [base.model]) if given.images else ():
         given.warn_of_fitting(with_model(replace(base, model=name)))
-    with grid_progress(is_shown=progress) as watcher, deferred_sigterm():
+    with (
+        Tracking(track) as tracking,
+        grid_progress(is_shown=progress, tracking=tracking) as watcher,
+        deferred_sigterm(),
+    ):
         interrupted = play.compare(base, grid, directory, data_dir(), watcher)
     results = write_results(directory)
     if results.mixed:

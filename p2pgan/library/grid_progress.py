@@ -14,6 +14,7 @@ from p2pgan.comparison.grid import Planned
 from p2pgan.data.fitting import reading_progress
 from p2pgan.inspect.text import count_text, number_text, printable
 from p2pgan.library.progress import STOPPING, RoundBar
+from p2pgan.library.tracking import Tracking
 from p2pgan.sim.lockstep.simulation import Simulation
 
 GOES_ON = "the same command goes on; the run that was interrupted starts again"
@@ -25,7 +26,8 @@ class GridProgress:
     Runs take about as long as they have node-iterations; what is left is judged by that.
     """
 
-    def __init__(self, console: Console) -> None:
+    def __init__(self, console: Console, tracking: Tracking | None = None) -> None:
+        self._tracking = tracking
         self._notes: set[str] = set()
         self._console = console
         self._bar: RoundBar | None = None
@@ -58,6 +60,8 @@ class GridProgress:
         self._bar.start()
 
     def on_round(self, simulation: Simulation) -> None:
+        if self._tracking:
+            self._tracking.follow(simulation.directory.path)
         if self._bar is not None:
             self._bar.show(simulation)
 
@@ -100,9 +104,11 @@ def _node_iterations(planned: Planned) -> int:
 
 
 @contextmanager
-def grid_progress(*, is_shown: bool = True) -> Iterator[GridProgress]:
+def grid_progress(
+    *, is_shown: bool = True, tracking: Tracking | None = None
+) -> Iterator[GridProgress]:
     """Who tells on stderr how a comparison goes."""
-    progress = GridProgress(Console(stderr=True, quiet=not is_shown))
+    progress = GridProgress(Console(stderr=True, quiet=not is_shown), tracking)
     try:
         with reading_progress(progress._say):
             yield progress

@@ -17,6 +17,7 @@ from p2pgan.library.paths import PathLike, absolute
 from p2pgan.library.planning import plan_node
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
+from p2pgan.library.tracking import Track, Tracking
 from p2pgan.library.wish import Role, Wish
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import saved
@@ -48,7 +49,7 @@ class Node:
         resume: go on after an earlier start, from its checkpoint.
         insecure: listen without `keys` even where other machines can call.
         progress: whether stderr tells what it does; warnings come either way.
-        nodes, algorithm, model, config, settings: as for `simulate`.
+        nodes, algorithm, model, config, track, settings: as for `simulate`.
     Raises:
         P2PGanError: for settings, code or images that cannot be used.
     """
@@ -72,6 +73,7 @@ class Node:
         insecure: bool = False,
         config: PathLike | None = None,
         progress: bool = True,
+        track: Track = None,
         **settings: Unpack[Settings],
     ) -> None:
         self.id = "" if id is None else str(id)
@@ -88,6 +90,7 @@ class Node:
             insecure=insecure,
         )
         self._wish.check_places(join)
+        self._tracking = Tracking(track)
         named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
         self._given = read_arguments({**settings, **named, "data": data}, config, is_own=True)
         name = self._given.sources.given().get("model", "")
@@ -110,7 +113,8 @@ class Node:
         plan = dataclasses.replace(plan, directory=absolute(plan.directory))
         self.id = plan.node
         run = Run(saved.Run.open(plan.directory), self._given.images, plan.node)
-        daemon = Background(plan, experiment, self._say)
+        tracking = self._tracking.of_node(plan.directory, plan.node)
+        daemon = Background(plan, experiment, self._say, tracking)
         self._started = daemon, run
         try:
             daemon.started.wait()

@@ -1,13 +1,12 @@
-"""How far a simulation is: a bar on a terminal's stderr or in a notebook, and none elsewhere."""
+"""How far a run is, on stderr: a bar on a terminal or in a notebook, else a line per score."""
 
 import html
 import importlib
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import asdict
-from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -17,11 +16,16 @@ from rich.text import Text
 
 from p2pgan.config.scorers import WITHOUT_CLASSES
 from p2pgan.data.fitting import reading_progress
+from p2pgan.gan.scoring.scores import Scores
+from p2pgan.inspect.progress import left_text, mean_fid, time_left_s
 from p2pgan.inspect.text import printable
+from p2pgan.library.tracking import Tracking
+from p2pgan.record import schema
 from p2pgan.run.images import check_small, has_own
 from p2pgan.sim.lockstep.simulation import Simulation
 
 if TYPE_CHECKING:
+    from p2pgan.daemon.up import family
     from p2pgan.sim.virtual import run as virtual
 
 NOTEBOOK_EVERY_S = 0.2
@@ -38,7 +42,7 @@ class Bar(Progress):
             TextColumn("{task.fields[figures]}", markup=False),
             console=console,
             expand=True,
-            disable=console.quiet or console.is_jupyter or not console.is_terminal,
+            disable=console.quiet or console.is_jupyter or not console.is_interactive,
         )
         self._task = self.add_task(description, total=None, figures="")
         self._output: Any = None
@@ -58,6 +62,13 @@ class Bar(Progress):
         )
         if time.monotonic() >= self._shown_s + NOTEBOOK_EVERY_S:
             self._update_notebook()
+
+    def report(self, head: str, *figures: str) -> None:
+        """A line, where no bar is shown. A reader that has gone does not stop the training."""
+        if self.disable and not (self.console.quiet or self.console.is_jupyter):
+            with suppress(OSError):
+                self.console.file.write(printable(f"{head}: {_joined(*figures)}") + "\n")
+                self.console.file.flush()
 
     def stop(self) -> None:
         super().stop()
@@ -84,6 +95,7 @@ class RoundBar(Bar):
     def __init__(self, console: Console, head: str = "") -> None:
         self._costs = ""  # looked at while the bar is made
         self._head = head
+        self._reported = 0
         super().__init__(console, f"{head}preparing, first round")
 
     def get_renderables(self) -> Iterator[RenderableType]:
@@ -96,16 +108,82 @@ class RoundBar(Bar):
         done, experiment = simulation.round, simulation.experiment
         speed = simulation.iterations * experiment.round_nodes / max(simulation.busy_s, 1e-9)
         costs = asdict(simulation.costs)
-        left_s = sum(costs.values()) / done * (experiment.rounds - done)
-        figures = [f"{speed:,.0f} node-iterations/s", f"{timedelta(seconds=round(left_s))} left"]
-        if scores := simulation.scores:
-            fid = sum(score.fid for score in scores) / len(scores)
-            ms = sum(score.ms for score in scores) / len(scores)
-            has_ms = experiment.scorer_name not in WITHOUT_CLASSES
-            figures.insert(0, f"FID {fid:.1f}{f'  MS {ms:.2f}' if has_ms else ''}")
+        left = _left(time_left_s(done, experiment.rounds, sum(costs.values())))
+        scores, has_ms = simulation.scores, experiment.scorer_name not in WITHOUT_CLASSES
         self._costs = split_line(costs)
-        head = f"{self._head}round {done}/{experiment.rounds}"
-        self.move(head, done, experiment.rounds, "  ".join(figures))
+        figures = _joined(
+            scores_text(scores, has_ms=has_ms), f"{speed:,.0f} node-iterations/s", left
+        )
+        self.move(f"{self._head}round {done}/{experiment.rounds}", done, experiment.rounds, figures)
+        if scores and simulation.scored_round == done > self._reported:
+            self._reported = done
+            head = f"{self._head}iteration {simulation.iterations}/{experiment.config.iterations}"
+            self.report(head, scores_text(scores, has_ms=has_ms, has_range=True), left)
+
+
+class VirtualBar(Bar):
+    """A bar over a run in virtual time; the time that is left is real."""
+
+    def __init__(self, console: Console) -> None:
+        super().__init__(console, "preparing")
+        self._scores = ""
+        self._first: tuple[float, float] | None = None
+        """Time and share at the first report."""
+
+    def show(self, now: "virtual.Progress") -> None:
+        """How far it is, how good, and when it will end."""
+        first_s, first = self._first = self._first or (time.monotonic(), now.share)
+        left = _left(time_left_s(now.share - first, 1 - first, time.monotonic() - first_s))
+        head = f"virtual time {now.virtual_s:,.1f} s"
+        up = f"{now.living} of {now.nodes} nodes up" if now.share < 1 else ""
+        if now.scores:
+            self._scores = scores_text(now.scores)
+            scores = scores_text(now.scores, has_range=True)
+            self.report(f"{head} ({now.share:.0%})", scores, up, left)
+        self.move(head, now.share, 1, _joined(self._scores, up, left))
+
+
+class DaemonBar(Bar):
+    """A bar over the iterations of supervised daemons."""
+
+    def __init__(self, console: Console) -> None:
+        super().__init__(console, "starting")
+
+    def show(self, now: "family.Progress") -> None:
+        """How far they are, how good, and when the slowest will end."""
+        rest = f"{now.ready} of {now.nodes} nodes up", _left(now.left_s)
+        done, total = now.iterations, now.iterations_total
+        self.move(
+            f"{done / max(total, 1):.0%}", done, total, _joined(scores_text(now.latest), *rest)
+        )
+        for scores in now.scorings:
+            head = f"iteration {scores[0].iterations}/{now.iterations_each}"
+            self.report(head, scores_text(scores, has_range=True), *rest)
+
+
+def scores_text(
+    scores: Sequence[Scores | schema.Scores], *, has_ms: bool = True, has_range: bool = False
+) -> str:
+    """Means over nodes, or how many have diverged; `has_range` adds the best and the worst FID."""
+    fid = mean_fid(one.fid for one in scores)
+    if fid is None:
+        return ""
+    fids = [one.fid for one in scores if one.fid is not None and math.isfinite(one.fid)]
+    if len(fids) < len(scores):
+        return f"{len(scores) - len(fids)} of {len(scores)} diverged"
+    is_spread = has_range and min(fids) < max(fids)
+    spread = f" ({min(fids):.1f} to {max(fids):.1f})" if is_spread else ""
+    ms = sum(one.ms or math.nan for one in scores) / len(scores)
+    has_ms = has_ms and math.isfinite(ms) and ms != 1  # 1: the scorer knows no classes
+    return _joined(f"FID {fid:.1f}{spread}", f"MS {ms:.2f}" if has_ms else "")
+
+
+def _left(left_s: float | None) -> str:
+    return f"{left_text(left_s)} left" if left_s else ""
+
+
+def _joined(*figures: str) -> str:
+    return "  ".join(filter(None, figures))
 
 
 STOPPING = "Stopping after this round; Ctrl-C again stops at once."
@@ -115,7 +193,7 @@ STOPPING_ALL = "Stopping all nodes; Ctrl-C again stops at once."
 
 @contextmanager
 def round_progress(
-    *, is_shown: bool = True
+    *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[[Simulation], None], Callable[[], None]]]:
     """A bar over the rounds of a simulation; first, what is wrong with
     shards that are images of a node's own.
@@ -133,6 +211,8 @@ def round_progress(
             check_small(
                 experiment.config, experiment.shards, lambda line: print_line(console, line)
             )
+        if tracking:
+            tracking.follow(simulation.directory.path)
         bar.show(simulation)
 
     with RoundBar(console) as bar, reading_progress(partial(print_line, console)):
@@ -141,21 +221,19 @@ def round_progress(
 
 @contextmanager
 def virtual_progress(
-    *, is_shown: bool = True
+    *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[["virtual.Progress"], None], Callable[[], None]]]:
     """A bar over virtual time.
 
     Yields what is to be told how far the run is, and what at an interrupt.
     """
     console = Console(stderr=True, quiet=not is_shown)
-    bar = Bar(console, "preparing")
+    bar = VirtualBar(console)
 
     def show(now: "virtual.Progress") -> None:
-        figures = [f"{now.living} of {now.nodes} nodes up", f"{now.events:,} events"]
-        if now.fid is not None:
-            figures.insert(0, f"FID {now.fid:.1f}")
-        head = f"virtual time {now.virtual_s:,.0f} s"
-        bar.move(head, min(now.virtual_s, now.horizon_s), now.horizon_s, "  ".join(figures))
+        if tracking and now.directory:
+            tracking.follow(now.directory.path)
+        bar.show(now)
 
     with bar, reading_progress(partial(print_line, console)):
         yield show, lambda: console.print(f"{STOPPING_ALL}\n{KEPT}")

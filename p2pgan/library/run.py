@@ -304,6 +304,19 @@ class Run:
             write_export(self._saved, self._node(node), path, Path(own) if own else None, _say)
         return path
 
+    def track(self, to: str | list[str], *, follow: bool = False) -> None:
+        """Sends scores and losses to trackers, as `p2pgan logs track` does.
+
+        Args:
+            to: as `track` of `simulate`. A run that a tracker has already is continued.
+            follow: go on with what is written, until the run has ended.
+        """
+        from p2pgan.inspect.exports.live import Source, send, to_stderr
+        from p2pgan.inspect.exports.trackers import targets_of
+
+        source = Source(self._saved.directory, self.path, self._own or "")
+        send(source, targets_of(to, "to"), to_stderr, follow=follow)
+
     def save(self, out: PathLike) -> "Run":
         """Copies the run directory, such as a temporary one, into a new or empty folder; the copy.
 

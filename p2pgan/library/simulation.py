@@ -15,6 +15,7 @@ from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
 from p2pgan.library.sources import check_clock
+from p2pgan.library.tracking import Track, Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import saved
 from p2pgan.run.prepare import with_model
@@ -36,6 +37,7 @@ def simulate(
     resume: PathLike | None = None,
     config: PathLike | None = None,
     progress: bool = True,
+    track: Track = None,
     **settings: Unpack[Settings],
 ) -> Run:
     """Trains an overlay of nodes on this machine, as `p2pgan simulate` does.
@@ -63,7 +65,9 @@ def simulate(
         resume: the directory of a simulation that goes on, with its own settings. `iterations` is
             a new total; pass `data` in memory and your own code again.
         config: a TOML file of settings; arguments win over it.
-        progress: whether a terminal or a notebook shows how far it is.
+        progress: whether stderr or a notebook shows how far it is: a bar, or a line per score.
+        track: where to log while it runs: `tensorboard[:FOLDER]`, `wandb[:PROJECT]`,
+            `mlflow[:EXPERIMENT]`, or a list of them.
         settings: any other key of the configuration, tables as dictionaries.
     Raises:
         P2PGanError: for whatever cannot be run, read or written.
@@ -71,14 +75,15 @@ def simulate(
     named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
     given = read_arguments({**settings, **named, "data": data}, config)
     if resume is None:
-        path = _begin(given, recipe, clock, out, is_shown=progress)
+        with Tracking(track) as tracking:
+            path = _begin(given, recipe, clock, out, tracking, is_shown=progress)
     else:
         path = absolute(resume)
         old = resumed(path, given.sources.given(), out=out, recipe=recipe, wanted_clock=clock)
         warn("; ".join(old.notes))
-        if not old.is_over:
-            with deferred_sigterm():
-                _play(old.config, old.clock, old.directory, is_shown=progress)
+        with Tracking(track, resumed=path) as tracking, deferred_sigterm():
+            if not old.is_over:
+                _play(old.config, old.clock, old.directory, tracking, is_shown=progress)
     run = Run(saved.Run.open(path), given.images)
     warn("; ".join(run.summary["warnings"]))
     if run.interrupted:
@@ -87,7 +92,13 @@ def simulate(
 
 
 def _begin(
-    given: Arguments, recipe: PathLike | None, clock: str, out: PathLike | None, *, is_shown: bool
+    given: Arguments,
+    recipe: PathLike | None,
+    clock: str,
+    out: PathLike | None,
+    tracking: Tracking,
+    *,
+    is_shown: bool,
 ) -> Path:
     """Plays a new run; where it lies."""
     wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
@@ -98,20 +109,22 @@ def _begin(
         given.warn_of_fitting(with_model(wanted))
     path = temporary(wanted.algorithm) if out is None else absolute(out)
     with deferred_sigterm():
-        _play(wanted, clock, path, is_shown=is_shown)
+        _play(wanted, clock, path, tracking, is_shown=is_shown)
     return path
 
 
-def _play(config: RunConfig, clock: str, out: Path | RunDirectory, *, is_shown: bool) -> None:
+def _play(
+    config: RunConfig, clock: str, out: Path | RunDirectory, tracking: Tracking, *, is_shown: bool
+) -> None:
     if clock == "virtual":
         from p2pgan.sim.virtual import run as virtual
         from p2pgan.sim.virtual.resuming import resume
 
-        with virtual_progress(is_shown=is_shown) as (on_progress, on_interrupt):
+        with virtual_progress(is_shown=is_shown, tracking=tracking) as (on_progress, on_interrupt):
             if isinstance(out, RunDirectory):
                 resume(config, data_dir(), out, on_progress, on_interrupt)
             else:
                 virtual.simulate(config, data_dir(), out, on_progress, on_interrupt)
     else:
-        with round_progress(is_shown=is_shown) as (on_round, on_interrupt):
+        with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
             lockstep.simulate(config, data_dir(), out, on_round, on_interrupt)

@@ -82,7 +82,7 @@ def test_a_single_log_will_do(run: RunDirectory) -> None:
 def test_tail_shows_the_last_records(run: RunDirectory) -> None:
     lines = output("tail", run.path).splitlines()
     assert len(lines) == 20
-    assert lines[-1] == "00:00:31.000 n2       is up, process 29"
+    assert lines[-1] == "00:00:31.000 n2       node n2 died and restarted, process 29"
     (line,) = output("tail", run.path, "--last", 1, "--plain").splitlines()
     assert line == "00:00:31.000 n2       node_started     pid=29"
     assert len(output("tail", run.path, "--last", 0).splitlines()) == 32

@@ -192,7 +192,7 @@ class Standing:
     iterations = 20
 
     def __init__(self, round_: int, scored: int) -> None:
-        self.round = round_
+        self.round = self.scored_round = round_
         self.scores = [self.score] * scored
 
 
@@ -208,8 +208,11 @@ def bar(monkeypatch: pytest.MonkeyPatch, *, is_terminal: bool, width: int = 80) 
     return re.split(r"[\r\n]+", re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", file.getvalue()))
 
 
-def test_the_bar_is_for_terminals_only(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert bar(monkeypatch, is_terminal=False) == [""]
+def test_a_terminal_gets_a_bar_and_a_pipe_a_line_per_score(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert bar(monkeypatch, is_terminal=False) == [
+        "iteration 20/3000: FID 20.0  MS 3.00  11 s left",
+        "",
+    ]
     assert "preparing" in "".join(bar(monkeypatch, is_terminal=True))
 
 
@@ -221,7 +224,7 @@ def test_the_bar_says_how_far_how_fast_how_good_and_how_long(
     lines = bar(monkeypatch, is_terminal=True, width=width)
     (line,) = {line.strip() for line in lines if line.startswith("round 2/4")}
     assert "━━" in line
-    assert line.endswith("FID 20.0  MS 3.00  6,000 node-iterations/s  0:00:11 left")
+    assert line.endswith("FID 20.0  MS 3.00  6,000 node-iterations/s  11 s left")
     assert "training 8.0 s, exchanges 0.5 s, scores 2.0 s, log and checkpoints 0.1 s" in map(
         str.strip, lines
     )
@@ -234,7 +237,7 @@ def test_a_narrow_terminal_shortens_the_bars_lines(monkeypatch: pytest.MonkeyPat
 def test_a_site_with_few_images_is_told_of_once(monkeypatch: pytest.MonkeyPatch) -> None:
     shards = {"a": range(300), "b": range(6)}
     monkeypatch.setattr(Standing.experiment, "shards", shards)
-    lines = bar(monkeypatch, is_terminal=False, width=200)
+    lines = bar(monkeypatch, is_terminal=False, width=200)[:-2]
     assert [line.partition(":")[0] for line in lines if line] == ["warning"] * 2
     assert all("6 images of `b`" in line for line in lines if line)
 

@@ -51,13 +51,15 @@ def is_running(pid: int) -> bool:
 def test_one_json_document_and_nothing_else_on_stdout(tmp_path: Path) -> None:
     arguments = ["-n", "3", "--algorithm", "gossip-ind", "--iterations", "60", "--json"]
     done = subprocess.run(
-        command(*arguments, "--out", "run"),
+        command(*arguments, "--out", "run", "--track", "tensorboard"),
         cwd=tmp_path,
         capture_output=True,
         text=True,
         timeout=DEADLINE_S,
     )
     assert done.returncode == 0, done.stderr
+    assert done.stderr.count("iteration 60/60: FID ") == 1
+    assert len(list(tmp_path.glob("run/tensorboard/run-*/nodes/*/events.*"))) == 3
     summary = json.loads(done.stdout)
     assert (summary["algorithm"], summary["nodes"], summary["iterations"]) == ("gossip-ind", 3, 60)
     assert summary == json.loads((tmp_path / "run" / "summary.json").read_text())

@@ -61,7 +61,7 @@ def test_without_networks_there_is_nothing_to_draw(
     result = run(app, *TINY, "--train", train, "--out", "here", "--json")
     assert json.loads(result.stdout)["virtual"]["survivors"] == 3
     assert result.stdout == (tmp_path / "here/summary.json").read_text()
-    assert result.stderr == ""
+    assert {line[:12] for line in result.stderr.splitlines()} == {"virtual time"}
     assert not (tmp_path / "here/pictures").exists()
 
 

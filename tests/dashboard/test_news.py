@@ -14,8 +14,8 @@ def test_all_peers_say_it_and_the_first_is_news(say: Callable[..., Record]) -> N
     assert [(news.id, news.at_s, news.node, news.weight) for news in told.run] == [
         (4, 1.5, "a", "warning")
     ]
-    assert told.run[0].text == "peer `x` lost: silent"
-    assert [len(told.stories[node]) for node in "ab"] == [1, 1]
+    assert told.run[0].text == "node x died or got cut off"
+    assert [len(told.stories[node]) for node in "abx"] == [1, 1, 1]
 
 
 def test_what_each_does_all_the_time_is_left_to_its_story(say: Callable[..., Record]) -> None:

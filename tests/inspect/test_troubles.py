@@ -107,7 +107,7 @@ def test_each_kind_of_trouble_has_its_line(troubles: Any) -> None:
     assert list(found.warnings()) == [
         "stopped, failed: `a`",
         "found no checkpoint to go on from, and began anew: `a`",
-        "showed no sign of life in their work: `a`",
+        "got stuck in training: `a`",
         "could not save, 2 times: `b`",
         "left out 14 lesser records while their disk hung: `b`",
         "1 masked round without a sum: a share is missing",

@@ -11,15 +11,23 @@ from p2pgan.inspect.words import (
     PROGRESS_S,
     REFUSALS,
     MergedView,
+    Narrator,
     Teller,
+    sentence,
     weight_of,
     words,
 )
 from p2pgan.protocol.messages import RefusalCode
 from p2pgan.record.schema import (
     AnyBody,
+    FaultInjected,
+    NodeStarted,
+    NodeStopped,
     PeerJoined,
+    PeerLost,
+    PeerRecovered,
     PeerRefused,
+    PeerSuspected,
     Record,
     RoundFinished,
     Unknown,
@@ -62,23 +70,23 @@ def record(body: AnyBody | Unknown, node: str = "n3", kind: str = "") -> Record:
             {"is_anew": True},
             "warning: no checkpoint to go on from: the run begins anew",
         ),
-        ("fault_injected", {"fault": "freeze", "detail": "begins"}, "warning: simulated freeze"),
-        ("peer_joined", {"peer": "1"}, "peer `1` joined"),
-        ("peer_joined", {"peer": "\x1b[2Jz"}, "peer `\\x1b[2Jz` joined"),
-        ("peer_suspected", {"peer": "1"}, "peer `1` suspected: it does not answer"),
-        ("peer_suspected", {"peer": "1", "by": "2"}, "it does not answer, says `2`"),
-        ("peer_recovered", {"peer": "1", "state": "dead"}, "peer `1` is there after all"),
-        ("peer_degraded", {"peer": "1", "is_degraded": True}, "peer `1` is degraded"),
-        ("peer_degraded", {"peer": "1", "is_degraded": False}, "peer `1` gets on again"),
-        ("node_started", {"pid": 7}, "is up, process 7"),
-        ("node_stopped", {"reason": "finished", "iterations": 1}, "after 1 iteration: finished"),
-        ("node_degraded", {"is_degraded": True}, "warning: is degraded"),
-        ("node_degraded", {"is_degraded": False}, "gets on again"),
-        ("peer_lost", {"peer": "1", "reason": "left"}, "peer `1` lost: left"),
-        ("peer_lost", {"peer": "1", "reason": "silent"}, "warning: peer `1` lost: silent"),
-        ("peer_refused", {"peer": "1", "reason": "run", "by": "us"}, "warning: peer `1` refused:"),
-        ("peer_refused", {"peer": "1", "reason": "new", "by": "them"}, "`1` refuses us: new"),
-        ("scores", {"round": 2, "iterations": 4, "ms": 3.0}, "4 iterations: FID nan, MS 3.00"),
+        ("fault_injected", {"fault": "freeze", "detail": "begins"}, "warning: froze (simulated)"),
+        ("peer_joined", {"peer": "1"}, "node 1 joined"),
+        ("peer_joined", {"peer": "\x1b[2Jz"}, "node `\\x1b[2Jz` joined"),
+        ("peer_suspected", {"peer": "1"}, "node 1 stopped answering"),
+        ("peer_suspected", {"peer": "1", "by": "2"}, "stopped answering, says node 2"),
+        ("peer_recovered", {"peer": "1", "state": "dead"}, "node 1 answered again"),
+        ("peer_degraded", {"peer": "1", "is_degraded": True}, "node 1 got stuck"),
+        ("peer_degraded", {"peer": "1", "is_degraded": False}, "node 1 made progress again"),
+        ("node_started", {"pid": 7}, "started, process 7"),
+        ("node_stopped", {"reason": "finished", "iterations": 1}, "finished after 1 iteration"),
+        ("node_degraded", {"is_degraded": True}, "warning: got stuck"),
+        ("node_degraded", {"is_degraded": False}, "made progress again"),
+        ("peer_lost", {"peer": "1", "reason": "left"}, "node 1 left"),
+        ("peer_lost", {"peer": "1", "reason": "silent"}, "warning: node 1 died or is cut off"),
+        ("peer_refused", {"peer": "1", "reason": "run", "by": "us"}, "warning: refused node 1:"),
+        ("peer_refused", {"peer": "1", "reason": "new", "by": "them"}, "node 1 refuses us: new"),
+        ("scores", {"round": 2, "iterations": 4, "ms": 3.0}, "4 iterations: diverged, no FID"),
         (
             "records_dropped",
             {"kinds": {"a": 2, "b": 5}},
@@ -86,7 +94,7 @@ def record(body: AnyBody | Unknown, node: str = "n3", kind: str = "") -> Record:
         ),
         ("sum_failed", {"round": 3, "reason": "x"}, "warning: round 3 has no sum: x"),
         ("update_clipped", {"round": 3, "values": 2}, "round 3: 2 values of the update clipped"),
-        ("agreed", {"origin": "4", "votes": 3}, "adopted the pair of `4`"),
+        ("agreed", {"origin": "4", "votes": 3}, "adopted the networks of node 4"),
         ("overlay_changed", {"nodes": 5, "edges": 1}, "5 nodes and 1 edge now"),
         ("checkpoint_failed", {"reason": "no room"}, "warning: not saved: no room"),
         ("checkpoint_restored", {"path": "a", "iterations": 2}, "goes on from a, after 2 iter"),
@@ -149,7 +157,11 @@ def test_a_vector_is_a_sentence_that_ends_with_its_id(
 @pytest.mark.parametrize(
     ("kind", "fields", "told"),
     [
-        ("fault_injected", {"fault": "full_disk", "detail": "ends"}, "simulated full disk ends"),
+        (
+            "fault_injected",
+            {"fault": "full_disk", "detail": "ends"},
+            "got disk space back (simulated)",
+        ),
         ("fault_injected", {"fault": "delay", "peer": "1"}, "simulated delay towards `1`"),
         ("consensus", {"g": 0.5}, "consensus distance of G 0.5, of D -"),
         (
@@ -201,7 +213,7 @@ def test_a_merged_view_names_time_and_node() -> None:
     said: list[str] = []
     sent = VectorSent(peer="1", round=2, nets=["G"], exchange="x", bytes=4)
     MergedView(said.append).show([record(sent), record(PeerJoined(peer="1"))])
-    assert said == ["07:08:09.012 n3       peer `1` joined"]
+    assert said == ["07:08:09.012 n3       node 1 joined"]
 
 
 def test_a_merged_view_can_hold_itself_to_warnings() -> None:
@@ -210,7 +222,7 @@ def test_a_merged_view_can_hold_itself_to_warnings() -> None:
     odd = record(Unknown(raw={"kind": "odd"}), kind="odd")
     refused = record(PeerRefused(peer="1", reason="run", by="us"))
     view.show([record(PeerJoined(peer="1")), refused, odd])
-    assert [line.split(maxsplit=2)[2][:12] for line in said] == ["warning: pee"]
+    assert [line.split(maxsplit=2)[2][:12] for line in said] == ["warning: ref"]
 
 
 def test_a_flood_is_cut_off_and_counted() -> None:
@@ -218,10 +230,10 @@ def test_a_flood_is_cut_off_and_counted() -> None:
     clock = Clock()
     said: list[str] = []
     view = MergedView(said.append, clock=clock)
-    view.show([record(PeerJoined(peer="1"))] * (LINES_AT_ONCE + 7))
+    view.show([record(PeerJoined(peer=f"a{i}")) for i in range(LINES_AT_ONCE + 7)])
     assert len(said) == LINES_AT_ONCE
     clock.now_s = 1.0
-    view.show([record(PeerJoined(peer="2"))] * 100)
+    view.show([record(PeerJoined(peer=f"b{i}")) for i in range(100)])
     assert said[LINES_AT_ONCE].startswith("(7 lines more")
     assert len(said) == LINES_AT_ONCE + LINES_PER_S
     clock.now_s = 1000.0
@@ -236,3 +248,45 @@ def test_what_is_left_out_of_progress_takes_no_room() -> None:
     view.show([record(RoundFinished(round=1, iterations=1))] * 1000)
     view.show([record(PeerJoined(peer="1"))])
     assert len(said) == 1
+
+
+START, ROUND = NodeStarted(), RoundFinished(round=1, iterations=1)
+BROKEN, SILENT, LEFT = (
+    PeerLost(peer="2", reason=why) for why in ("disconnected", "silent", "left")
+)
+DOUBT, BACK = PeerSuspected(peer="2"), PeerRecovered(peer="2", state="dead")
+CRASH, END = FaultInjected(fault="crash"), NodeStopped(reason="finished", iterations=9, rounds=1)
+
+
+@pytest.mark.parametrize(
+    ("bodies", "told"),
+    [
+        ([START, BROKEN, DOUBT, SILENT, START, BACK], "started|lost a connection|died|restarted"),
+        (
+            [START, BROKEN, ROUND, SILENT, BACK],
+            "started|lost a connection|got cut off, but kept running|answered again",
+        ),
+        (
+            [START, DOUBT, SILENT],
+            "started|stopped answering|fell silent: dead, frozen or very slow",
+        ),
+        ([START, DOUBT, ROUND, BROKEN, SILENT], "started|stopped answering|died"),
+        (
+            [START, BROKEN, SILENT, BACK],
+            "started|lost a connection|died|answered again, alive after all",
+        ),
+        ([BROKEN, SILENT], "lost a connection|died or got cut off"),
+        ([START, START], "started|died and restarted"),
+        ([START, CRASH, BROKEN, SILENT], "started|died (simulated)"),
+        ([START, LEFT, END, CRASH, SILENT], "started|finished after 9 iterations"),
+        ([PeerJoined(peer="2"), LEFT], "joined|left"),
+    ],
+)
+def test_what_three_neighbors_notice_is_told_once_and_no_more_than_is_known(bodies, told):
+    records = [
+        record(body, node)
+        for body in bodies
+        for node in ("abc" if getattr(body, "peer", None) else "2")
+    ]
+    turns = [one for one in map(Narrator().retell, records) if one and one.body != ROUND]
+    assert [sentence(one) for one in turns] == [f"node 2 {one}" for one in told.split("|")]

@@ -24,8 +24,9 @@ from p2pgan.daemon.up.children import Post, grace_s, guard
 from p2pgan.daemon.up.forks import warm_up
 from p2pgan.daemon.up.restarts import WINDOW_S, RestartPolicy, Restarts
 from p2pgan.data.datasets import OWN, SITES, kind_of
+from p2pgan.inspect.progress import time_left_s
 from p2pgan.inspect.text import count_text
-from p2pgan.inspect.words import MergedView
+from p2pgan.inspect.words import MergedView, node_name
 from p2pgan.node.roles import whole_overlay
 from p2pgan.record.reader import Follower, in_time
 from p2pgan.record.rundir import RunDirectory
@@ -58,6 +59,14 @@ class Progress:
     fid: float | None = None
     """Mean over nodes of their latest scores."""
     ms: float | None = None
+    latest: Sequence[Scores] = ()
+    """Of each node that has not failed."""
+    scorings: Sequence[Sequence[Scores]] = ()
+    """Scores of each iteration that all living nodes have been scored at since the last report."""
+    iterations_each: int = 0
+    left_s: float | None = None
+    """Until the slowest living node is done; `None`: it is too early to say."""
+    directory: RunDirectory | None = None
 
 
 @dataclass(kw_only=True)
@@ -76,6 +85,15 @@ class Child:
     scores: Scores | None = None
     gone_s: float | None = None
     """When it ended; `None`: it is there, perhaps since somebody has started it again by hand."""
+    first_round: tuple[int, float] | None = None
+    """Iterations and time at the end of the first round since its start."""
+    round_s: float = 0.0
+    """Time at the end of its latest round."""
+
+    def left_s(self, total: int) -> float | None:
+        """Until it has made so many iterations, at its pace since its first round."""
+        first, first_s = self.first_round or (self.iterations, 0.0)
+        return time_left_s(self.iterations - first, total - first, self.round_s - first_s)
 
     @property
     def is_over(self) -> bool:
@@ -113,6 +131,9 @@ class Family:
         self._kill_at_s: float | None = None
         self._wish: signal.Signals | None = None
         """What all were asked last; whoever is started in that moment has to hear of it too."""
+        self._scores: dict[int, dict[str, Scores]] = {}
+        """By iterations and node, until they are reported."""
+        self._reported = 0
         self._left: set[str] = set()
         """Who was killed since the coordinator was long gone."""
         context = warm_up()
@@ -240,6 +261,8 @@ class Family:
             self._start_again(say)
             self._insist()
             self._kill_left()
+        if self._scores:
+            on_progress(self._progress())
 
     def _look(self, view: MergedView) -> None:
         """Takes note of what the logs have new, by time."""
@@ -248,6 +271,8 @@ class Family:
             for record in child.follower.poll():
                 _note(child, record)
                 new.append(record)
+                if isinstance(body := record.body, Scores) and body.iterations > self._reported:
+                    self._scores.setdefault(body.iterations, {})[child.node] = body
         view.show(sorted(new, key=in_time))
         present = [child.is_up or child.process is None for child in self.children]
         if self.ready_s is None and all(present):
@@ -264,8 +289,9 @@ class Family:
         expected = {0, 130, -signal.SIGTERM, -signal.SIGINT} if asked else {0}
         if code == EXIT_ALONE:  # it is done: another start would change nothing
             self.failed[child.node] = "it never met a neighbor"
-            say(f"node `{child.node}` failed: {self.failed[child.node]}")
+            say(f"{node_name(child.node)} failed: {self.failed[child.node]}")
         elif code not in expected:
+            view.narrator.explain(child.node)
             self._fail(child, self._cause(child, code), say)
 
     def _fail(self, child: Child, cause: str, say: Callable[[str], None]) -> None:
@@ -276,13 +302,13 @@ class Family:
             child.again_at_s = child.restarts.after_failure(now)
         if child.again_at_s is not None:
             wait_s = child.again_at_s - now
-            say(f"node `{child.node}` failed: {cause}; it is started again in {wait_s:g} s")
+            say(f"{node_name(child.node)} died: {cause}; it is started again in {wait_s:g} s")
             return
         if child.restarts.count and not asked:
             times = count_text(self.policy.most, "restart")
             cause += f", after {times} within {WINDOW_S:g} s"
         self.failed[child.node] = cause
-        say(f"node `{child.node}` failed: {cause}")
+        say(f"{node_name(child.node)} died: {cause}")
 
     def _start_again(self, say: Callable[[str], None]) -> None:
         """Starts those whose time has come; who stops the run wants none of them."""
@@ -298,7 +324,7 @@ class Family:
                 except (OSError, EOFError) as error:  # the others need not suffer for it
                     self._fail(child, f"no process for it: {error!r}", say)
                 else:
-                    say(f"node `{child.node}` is started again")
+                    say(f"{node_name(child.node)} is started again")
 
     def _cause(self, child: Child, code: int | None) -> str:
         """Why a node has failed; who was killed had no time to say it."""
@@ -313,6 +339,9 @@ class Family:
         counted = self.children
         if self.experiment.algorithm.has_coordinator:  # its iterations are everybody's
             counted = [child for child in counted if child.node == COORDINATOR]
+        living = [child for child in counted if not child.is_over]
+        total = self.experiment.config.iterations
+        lefts_s = [child.left_s(total) for child in living]
         return Progress(
             iterations=sum(child.iterations for child in counted),
             iterations_total=self.experiment.config.iterations * len(counted),
@@ -320,7 +349,21 @@ class Family:
             nodes=len(self.children),
             fid=_mean([score.fid for score in scores]),
             ms=_mean([score.ms for score in scores]),
+            latest=[child.scores for child in counted if child.scores and child.is_up],
+            scorings=self._take_scorings(living),
+            iterations_each=total,
+            left_s=max((left_s for left_s in lefts_s if left_s is not None), default=None),
+            directory=self.directory,
         )
+
+    def _take_scorings(self, living: Sequence[Child]) -> list[list[Scores]]:
+        whole = [
+            step
+            for step, scores in sorted(self._scores.items())
+            if all(child.node in scores or child.iterations > step for child in living)
+        ]
+        self._reported = max([self._reported, *whole])
+        return [list(self._scores.pop(step).values()) for step in whole]
 
     # -- stopping ----------------------------------------------------------------------------------
 
@@ -382,10 +425,12 @@ def _note(child: Child, record: Record) -> None:
     match record.body:
         case NodeStarted():
             child.is_up, child.gone_s, child.scores = True, None, None
+            child.first_round = None
         case NodeStopped():
             child.gone_s = time.monotonic()
         case RoundFinished():
-            child.iterations = record.body.iterations
+            child.iterations, child.round_s = record.body.iterations, record.time_s
+            child.first_round = child.first_round or (child.iterations, child.round_s)
         case Scores():
             child.scores = record.body
         case _:

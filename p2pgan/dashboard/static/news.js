@@ -11,7 +11,7 @@ const NAMES_MAX = 3; // of nodes that the same has happened to
  * without `choose` it is clear whose news it is.
  */
 export function item(group, { seek, choose }) {
-  const { at_s, weight, text } = group[0];
+  const { at_s, weight, text, predicate } = group[0];
   const title = "Look at this moment";
   const moment = element("button", { type: "button", class: "moment", title }, time(at_s));
   moment.addEventListener("click", () => seek(at_s));
@@ -19,14 +19,14 @@ export function item(group, { seek, choose }) {
   const said = element("span", { class: "text" });
   if (weight === "warning") said.append(element("span", { class: "unseen" }, "Warning: "));
   if (choose) said.append(...names(group, choose));
-  said.append(text);
+  said.append((choose && predicate) || text);
   return element("li", { class: weight }, moment, mark, said);
 }
 
 const natural = new Intl.Collator("en", { numeric: true }).compare;
 
 function names(group, choose) {
-  const ids = [...new Set(group.map(({ node }) => node).filter(Boolean))].sort(natural);
+  const ids = [...new Set(group.map(({ node, about }) => about || node).filter(Boolean))].sort(natural);
   if (!ids.length) return [];
   const parts = ids.slice(0, NAMES_MAX).flatMap((id, i) => {
     const name = element("button", { type: "button", class: "who" }, id);
@@ -34,15 +34,17 @@ function names(group, choose) {
     return i === 0 ? [name] : [", ", name];
   });
   const left = ids.length - NAMES_MAX;
-  return [ids.length > 1 ? "Each of " : "Node ", ...parts, left > 0 ? ` and ${left} more: ` : ": "];
+  const noun = ids.length > 1 ? "Nodes " : ids[0] === "coordinator" ? "The " : "Node ";
+  return [noun, ...parts, left > 0 ? ` and ${left} more` : "", group[0].about ? " " : ": "];
 }
 
 /** Neighbors in the list that say the same are one. */
 function grouped(news) {
   const groups = [];
+  const said = ({ predicate, text }) => predicate || text;
   for (const one of news) {
     const last = groups.at(-1);
-    if (last?.[0].text === one.text) last.push(one);
+    if (last && said(last[0]) === said(one)) last.push(one);
     else groups.push([one]);
   }
   return groups;

@@ -222,7 +222,7 @@ def test_a_killed_node_is_named_and_the_others_go_on(tmp_path: Path) -> None:
     )
     outcome, said = run(config, out, on_progress)
     assert list(outcome.failed) == ["1"]
-    assert any("`1` failed: ended by signal 9" in line for line in said)
+    assert any("node 1 died: ended by signal 9" in line for line in said)
     stopped = {r.node: r.body.reason for r in records_of(RunDirectory(out))
                if isinstance(r.body, NodeStopped)}  # fmt: skip
     assert stopped == {"0": "finished", "2": "finished"}
@@ -256,7 +256,7 @@ def test_a_killed_node_can_be_started_again(tmp_path: Path) -> None:
     assert outcome.summary["restarts"] == {"1": 1}
     told = "ended by signal 9 (Killed), after 1 restart within 60 s"
     assert outcome.failed == {"1": told}
-    assert any("`1` failed" in line and "started again in 1 s" in line for line in said)
+    assert any("node 1 died" in line and "started again in 1 s" in line for line in said)
     assert sum("warning: no checkpoint" in line for line in said) == 1
     addresses = {r.body.address for r in records_of(RunDirectory(out))
                  if r.node == "1" and isinstance(r.body, NodeStarted)}  # fmt: skip

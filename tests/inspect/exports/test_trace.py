@@ -97,8 +97,8 @@ def test_vectors_leave_marks_and_arrows(run: RunDirectory, tmp_path: Path) -> No
 
 def test_people_read_of_peers_and_of_the_end(run: RunDirectory, tmp_path: Path) -> None:
     moments = dict(named(events_of(run, tmp_path / "trace.json"), "i"))
-    assert moments["peer `c` lost: silent"] == 32.0
-    assert moments["stopped after 40 iterations: finished"] == 33.0
+    assert moments["node c died or is cut off"] == 32.0
+    assert moments["finished after 40 iterations"] == 33.0
 
 
 def test_scores_are_counters(run: RunDirectory, tmp_path: Path) -> None:

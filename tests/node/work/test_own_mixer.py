@@ -48,7 +48,7 @@ def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, ov
         monkeypatch.setattr("p2pgan.library.planning._check_same_code", lambda *_: None)
         with p2pgan.Node("other", join=member.address, **other):
             lines = iter(lambda: said.get(timeout=60), None)
-            assert "`0`" in next(line for line in lines if "refuses us" in line)
+            assert "node 0" in next(line for line in lines if "refuses us" in line)
         with p2pgan.Node("new", join=member.address, algorithm=renamed, **newcomer):
             assert calls.poll(60)
             count, overlay = calls.recv()

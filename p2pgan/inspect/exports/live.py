@@ -1,0 +1,213 @@
+"""A log sent to a tracker while it grows, here or by a process of its own (`serve`)."""
+
+import hashlib
+import heapq
+import json
+import os
+import queue
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from itertools import chain, islice
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from p2pgan.config.toml import flat
+from p2pgan.errors import P2PGanError
+from p2pgan.inspect.exports.series import Point, Series
+from p2pgan.inspect.exports.trackers import End, Target, Tracked, Tracker
+from p2pgan.record.order import in_time
+from p2pgan.record.reader import Follower
+from p2pgan.record.rundir import Log, RunDirectory, event_files
+from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RunStarted
+from p2pgan.text.escaping import printable
+
+LOOK_S: Final = 1.0
+"""Between two looks at the log."""
+
+RETRY_S: Final = 60.0
+"""Until a tracker that has failed is tried again."""
+
+PATIENCE_S: Final = 60.0
+"""What a tracker has for the rest, once the training is over."""
+
+POINTS_AT_ONCE: Final = 1000
+
+UNSENT: Final = frozenset({"data", "keys"})
+"""Settings that say where a site's images and secrets lie."""
+
+Say = Callable[[str], None]
+
+
+class Source(NamedTuple):
+    """What is sent."""
+
+    log: Log
+    folder: Path
+    """For the files of trackers."""
+    node: str = ""
+    """The only daemon whose log is read."""
+
+
+class Feed:
+    """One log on its way to one tracker, whose run is opened at the first point."""
+
+    def __init__(self, source: Source, target: Target, say: Say) -> None:
+        self._source, self._target, self._say = source, target, say
+        self._series = Series(source.log, has_samples=target.has_samples)
+        self._followers: dict[Path, Follower] = {}
+        self._tracker: Tracker | None = None
+        self._first: Record | None = None
+        self._config: dict[str, Any] = {}
+        self._ends: dict[str, str] = {}
+        """Why each node has stopped; empty for one that has not."""
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the run has ended, by what was read. Simulators score stopped nodes too."""
+        log = self._source.log
+        if isinstance(log, RunDirectory) and log.events in self._followers:
+            return log.summary.is_file()
+        return bool(self._ends) and not self._series.living
+
+    def look(self) -> None:
+        """Sends what is new.
+
+        Raises:
+            P2PGanError: if the log cannot be read, or the tracker fails.
+        """
+        self._send(self._series.points(self._records()))
+        self._send(self._series.over_nodes(is_last=False))
+
+    def close(self, *, is_over: bool) -> None:
+        """Sends the rest, and says how the run has ended if it has. Raises as `look`."""
+        self.look()
+        self._send(self._series.over_nodes(is_last=is_over))
+        if self._tracker is None and self._first is not None:
+            self._say(f"{self._target.name}: the log has no round or score to send")
+        is_whole = set(self._ends.values()) - {""} == {"finished"}
+        self.leave("running" if not is_over else "finished" if is_whole else "stopped")
+
+    def leave(self, end: End = "running") -> None:
+        """Closes the tracker's run, if it is open. Raises as `look`."""
+        tracker, self._tracker = self._tracker, None
+        if tracker is not None:
+            with self._client():
+                tracker.close(end)
+
+    def _records(self) -> Iterator[Record]:
+        for path in event_files(self._source.log):
+            if self._source.node in ("", path.parent.name):
+                self._followers.setdefault(path, Follower(path))
+        news = (chain.from_iterable(one.gulps()) for one in self._followers.values())
+        for record in heapq.merge(*news, key=in_time):
+            if self._first is None or record.wall < self._first.wall:
+                self._first = record
+            match record.body:
+                case RunStarted():
+                    self._config = record.body.config
+                case NodeStarted():
+                    self._ends[record.node] = ""
+                case NodeStopped():
+                    self._ends[record.node] = record.body.reason
+            yield record
+
+    def _send(self, points: Iterator[Point]) -> None:
+        while some := list(islice(points, POINTS_AT_ONCE)):
+            with self._client():
+                if self._tracker is None:
+                    self._tracker = self._target.open(self._tracked())
+                    self._say(printable(f"{self._target.name}: {self._tracker.where}"))
+                self._tracker.write(some)
+
+    def _tracked(self) -> Tracked:
+        assert self._first is not None
+        name = "-".join(filter(None, [self._first.run, self._source.node]))
+        digest = hashlib.sha256(f"{name} {self._first.wall}".encode()).hexdigest()
+        config = {key: value for key, value in flat(self._config).items() if key not in UNSENT}
+        return Tracked(digest[:16], name, config, self._source.folder)
+
+    @contextmanager
+    def _client(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # clients raise classes of their own and of their libraries
+            got = printable(" ".join(f"{type(error).__name__}: {error}".split())[:500])
+            expected = "a tracker that takes the run"
+            raise P2PGanError(expected=expected, got=got, at=self._target.name) from error
+
+
+def send(source: Source, targets: Sequence[Target], say: Say, *, follow: bool) -> None:
+    """Sends what a log holds; with `follow` also what comes, until the run has ended.
+
+    Raises:
+        P2PGanError: if the log cannot be read, or a tracker fails.
+    """
+    feeds = [Feed(source, target, say) for target in targets]
+    try:
+        while True:
+            for feed in feeds:
+                feed.look()
+            if not follow or all(feed.is_over for feed in feeds):
+                break
+            time.sleep(LOOK_S)
+        for feed in feeds:
+            feed.close(is_over=feed.is_over)
+    finally:
+        for feed in feeds:
+            with suppress(P2PGanError):
+                feed.leave()
+
+
+def keep_sending(source: Source, target: Target, say: Say, over: threading.Event) -> None:
+    """Sends until the run is `over`. After a failure it tries again, and last at the end."""
+    has_failed = False
+    while True:
+        feed, is_last = Feed(source, target, say), over.is_set()
+        try:
+            while not over.wait(LOOK_S):
+                feed.look()
+            feed.close(is_over=True)
+            return
+        except (P2PGanError, OSError) as error:
+            with suppress(P2PGanError):
+                feed.leave()
+            if is_last:
+                say(f"warning: {error}; `p2pgan logs track` sends the run later")
+                return
+            if not has_failed:
+                say(f"warning: {error}; training goes on, and the tracker is tried again")
+            has_failed = True
+            over.wait(RETRY_S)
+
+
+def serve(name: str, place: str, has_samples: bool) -> None:
+    """The process of one tracker. Each line of stdin names the next run and ends the one before;
+    an empty line, or the death of the parent, ends the last."""
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a scheduler's, to all: the run saves first
+    runs: queue.Queue[tuple[Source, threading.Event] | None] = queue.Queue()
+
+    def listen() -> None:
+        over = threading.Event()
+        while line := sys.stdin.readline().strip():
+            over.set()
+            (log, folder, node), over = json.loads(line), threading.Event()
+            runs.put((Source(RunDirectory(Path(log)), Path(folder), node), over))
+        over.set()
+        runs.put(None)
+        time.sleep(2 * PATIENCE_S)
+        os._exit(1)  # the client hangs, and no parent is left to end it
+
+    threading.Thread(target=listen, daemon=True).start()
+    while run := runs.get():
+        keep_sending(run[0], Target(name, place, has_samples), to_stderr, run[1])
+
+
+def to_stderr(line: str) -> None:
+    """A reader that has gone stops nothing."""
+    with suppress(OSError, ValueError):
+        sys.stderr.write(f"{line}\n")
+        sys.stderr.flush()

@@ -1,0 +1,128 @@
+"""Scores, losses, consensus and samples of a log as points over iterations, while it grows."""
+
+from array import array
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from statistics import fmean
+from typing import Final, NamedTuple
+
+from p2pgan.inspect.standing import Standing
+from p2pgan.record.rundir import Log, RunDirectory, check_node_id
+from p2pgan.record.schema import Consensus, NodeStarted, Record, RoundFinished, SamplesSaved, Scores
+from p2pgan.types import COORDINATOR
+
+OVER_NODES: Final[Mapping[str, Callable[[Iterable[float]], float]]] = {
+    "mean": fmean,
+    "lowest": min,
+    "highest": max,
+}
+"""Series of all nodes, and what makes their values."""
+
+_PNG: Final = b"\x89PNG\r\n\x1a\n"
+
+
+class Point(NamedTuple):
+    """One value of one curve."""
+
+    of: str
+    """`nodes/ID`, or a key of `OVER_NODES`."""
+    name: str
+    step: int
+    wall_s: float
+    value: float | bytes
+    """A number, or a PNG file."""
+
+
+class Series:
+    """Makes points of the records of a log."""
+
+    def __init__(self, log: Log, *, has_samples: bool = True) -> None:
+        self._log, self._has_samples = log, has_samples
+        self._standing = Standing()
+        self._reached: dict[str, int] = {}
+        """Iterations of each node."""
+        self._waiting: defaultdict[tuple[int, str], array[float]] = defaultdict(lambda: array("d"))
+        """Wall times and values in turn, by step and name, until all nodes have passed the step."""
+        self._summed: dict[str, int] = {}
+        """The last step of each name that was summed up."""
+
+    @property
+    def living(self) -> list[str]:
+        """Nodes that have started, and have neither stopped nor died."""
+        status = self._standing.status
+        return [node for node in self._reached if status(node) not in ("stopped", "dead")]
+
+    def points(self, records: Iterable[Record]) -> Iterator[Point]:
+        """Those of single nodes, and the consensus distance; most records have none.
+
+        Raises:
+            RecordError: for an id that cannot name a folder.
+        """
+        for record in records:
+            self._standing.add(record)
+            match body := record.body:
+                case NodeStarted():
+                    self._reached.setdefault(record.node, 0)
+                case RoundFinished():
+                    self._reached[record.node] = body.iterations
+                    found = {"loss/discriminator": body.loss_d, "loss/generator": body.loss_g}
+                    yield from self._of_node(record, body.iterations, found)
+                case Scores():
+                    group = "score" if body.after is None else f"score_after_{body.after}"
+                    names = ("fid", "ms", "fid_all", "epsilon")
+                    found = {f"{group}/{name}": getattr(body, name) for name in names}
+                    yield from self._of_node(record, body.iterations, found)
+                case Consensus():
+                    yield from self._consensus(body, record.wall.timestamp())
+                case SamplesSaved() if self._has_samples and (png := self._picture(body)):
+                    wall_s = record.wall.timestamp()
+                    yield Point(_of(record.node), "samples", body.iterations, wall_s, png)
+
+    def over_nodes(self, *, is_last: bool) -> Iterator[Point]:
+        """`OVER_NODES` at the steps that all living nodes, or their coordinator, have passed.
+
+        Args:
+            is_last: whether no more records will come, so that no step waits.
+        """
+        leaders = [COORDINATOR] if COORDINATOR in self._reached else self.living
+        passed = min((self._reached[node] for node in leaders), default=0)
+        for step, name in sorted(key for key in self._waiting if is_last or key[0] < passed):
+            numbers, self._summed[name] = self._waiting.pop((step, name)), step
+            for of, over in OVER_NODES.items():
+                yield Point(of, name, step, max(numbers[::2]), over(numbers[1::2]))
+
+    def _of_node(
+        self, record: Record, step: int, found: Mapping[str, float | None]
+    ) -> Iterator[Point]:
+        of, wall_s = _of(record.node), record.wall.timestamp()
+        for name, value in found.items():
+            if value is not None:
+                if step > self._summed.get(name, -1):
+                    self._waiting[step, name].extend((wall_s, value))
+                yield Point(of, name, step, wall_s, value)
+
+    def _consensus(self, body: Consensus, wall_s: float) -> Iterator[Point]:
+        step = body.iterations or max(self._reached.values(), default=0)
+        for name, value in (("generator", body.g), ("discriminator", body.d)):
+            if value is not None:
+                yield Point("mean", f"consensus/{name}", step, wall_s, value)
+        for node, distance in (body.distances or {}).items():
+            yield Point(_of(node), "consensus/generator", step, wall_s, distance)
+
+    def _picture(self, saved: SamplesSaved) -> bytes:
+        """Nothing if it is gone, or lies outside the run."""
+        from p2pgan.inspect.pictures import smoothed_sheet
+
+        if not isinstance(self._log, RunDirectory):
+            return b""
+        place = (self._log.path / saved.path).resolve()
+        if not place.is_relative_to(self._log.path.resolve()) or not place.is_file():
+            return b""
+        data = place.read_bytes()
+        is_png = data.startswith(_PNG) and len(data) > 25
+        return smoothed_sheet(data, saved.count, saved.columns) if is_png else b""
+
+
+def _of(node: str) -> str:
+    check_node_id(node, at="node of a record")
+    return f"nodes/{node}"

@@ -1,0 +1,270 @@
+"""Experiment trackers, each by its own client: TensorBoard, Weights & Biases and MLflow.
+
+Servers and credentials are the clients' affair, by their own files and environment variables.
+"""
+
+import json
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final, Literal, NamedTuple, Protocol, Self
+
+from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.inspect.exports.series import OVER_NODES, Point
+from p2pgan.inspect.exports.tensorboard import EventFiles
+from p2pgan.text.escaping import printable, shell_word
+
+NODES_MAX: Final = 32
+"""So many nodes have curves of their own at a service, where each curve is a chart."""
+
+PROJECT: Final = "p2pgan"
+
+End = Literal["finished", "stopped", "running"]
+
+
+class Tracked(NamedTuple):
+    """A run as a tracker knows it."""
+
+    id: str
+    """The same whenever this log is sent, so that the tracker's run goes on."""
+    name: str
+    config: Mapping[str, Any]
+    folder: Path
+    """For the client's files."""
+
+
+class Tracker(Protocol):
+    """One run in a tracker."""
+
+    where: str
+    """How a user finds it."""
+
+    def write(self, points: Sequence[Point]) -> None:
+        """Takes further points of the log, which is sent from its beginning."""
+
+    def close(self, end: End) -> None:
+        """Sends what waits."""
+
+
+class TensorBoard:
+    """Event files; those of an earlier sending of the same run are replaced."""
+
+    def __init__(self, run: Tracked, place: str) -> None:
+        root = Path(place).expanduser() if place else run.folder / "tensorboard"
+        folder = root / f"{_word(run.name)[:100]}-{run.id[:6]}"
+        folder.mkdir(parents=True, exist_ok=True)
+        for earlier in list(folder.rglob(EventFiles.PATTERN)):
+            earlier.unlink()
+        self._files, self.where = (
+            EventFiles(folder),
+            f"view with: tensorboard --logdir {shell_word(root)}",
+        )
+
+    def write(self, points: Sequence[Point]) -> None:
+        self._files.write(points)
+
+    def close(self, end: End) -> None:
+        """Nothing waits."""
+
+
+class WeightsAndBiases:
+    """Its own step must never fall, as that of a slow node does; so `iterations` is the axis."""
+
+    STEPS: Final = "p2pgan_last_steps"
+    """In the summary: how far each curve has been sent."""
+
+    def __init__(self, run: Tracked, place: str) -> None:
+        import wandb
+
+        # Output, code and machine would be those of the process that reads the log.
+        settings = wandb.Settings(
+            console="off",
+            silent=True,
+            disable_git=True,
+            save_code=False,
+            x_save_requirements=False,
+            x_disable_meta=True,
+            x_disable_stats=True,
+        )
+        entity, _, project = place.rpartition("/")
+        self._run = wandb.init(
+            entity=entity or None,
+            project=project or wandb.setup().settings.project or PROJECT,
+            id=run.id,
+            name=run.name,
+            config=dict(run.config),
+            dir=run.folder,
+            resume="allow",
+            allow_val_change=True,
+            reinit="create_new",
+            settings=settings,
+        )
+        self._run.define_metric("*", step_metric="iterations")
+        self._steps = json.loads(self._run.summary.get(self.STEPS, "{}"))
+        self._keys = _Keys(lambda key: self._steps.get(key, -1))
+        sync = f"offline; later: wandb sync {shell_word(Path(self._run.dir).parent)}"
+        self.where = sync if self._run.offline else str(self._run.url)
+
+    def write(self, points: Sequence[Point]) -> None:
+        import wandb
+
+        rows: defaultdict[int, dict[str, Any]] = defaultdict(dict)
+        for key, point in self._keys.unsent(points):
+            self._steps[key] = point.step
+            if isinstance(point.value, bytes):
+                with _file(point.step, point.value) as file:
+                    self._run.log({"iterations": point.step, key: wandb.Image(file)})
+            else:
+                rows[point.step][key] = point.value
+        for step in sorted(rows):
+            self._run.log({"iterations": step, **rows[step]})
+        self._run.summary[self.STEPS] = json.dumps(self._steps)
+
+    def close(self, end: End) -> None:
+        self._run.finish(exit_code=255 if end == "stopped" else 0)  # its own code for Ctrl-C
+
+
+class MLflow:
+    """Settings are parameters, which keep their first values; samples are artifacts."""
+
+    STATUSES: Final = {"finished": "FINISHED", "stopped": "KILLED"}
+
+    def __init__(self, run: Tracked, place: str) -> None:
+        from mlflow import MlflowClient, entities, environment_variables
+
+        client = self._client = MlflowClient()
+        name = place or environment_variables.MLFLOW_EXPERIMENT_NAME.get() or PROJECT
+        known = client.get_experiment_by_name(name)
+        experiment = known.experiment_id if known else client.create_experiment(name)
+        if found := client.search_runs([experiment], f"tags.p2pgan_id = '{run.id}'"):
+            self._id = found[0].info.run_id
+            client.update_run(self._id, status="RUNNING")
+        else:
+            made = client.create_run(experiment, tags={"p2pgan_id": run.id}, run_name=run.name)
+            self._id = made.info.run_id
+            params = [entities.Param(key, str(value)) for key, value in run.config.items()]
+            client.log_batch(self._id, params=params)
+        self._keys = _Keys(self._last_step if found else lambda key: -1)
+        self.where = f"experiment `{name}`, run {self._id}"
+
+    def _last_step(self, key: str) -> int:
+        return max((one.step for one in self._client.get_metric_history(self._id, key)), default=-1)
+
+    def write(self, points: Sequence[Point]) -> None:
+        from mlflow.entities import Metric
+
+        metrics = []
+        for key, point in self._keys.unsent(points):
+            if isinstance(point.value, bytes):
+                with _file(point.step, point.value) as file:
+                    self._client.log_artifact(self._id, file, key)
+            else:
+                metrics.append(Metric(key, point.value, round(point.wall_s * 1000), point.step))
+        self._client.log_batch(self._id, metrics=metrics)
+
+    def close(self, end: End) -> None:
+        if end in self.STATUSES:
+            self._client.set_terminated(self._id, self.STATUSES[end])
+
+
+class _Keys:
+    """Names of curves where all nodes share a run: `score/fid/mean`, `nodes/2/score/fid`.
+
+    Args:
+        last_step: that the tracker had of a key before; asked once.
+    """
+
+    def __init__(self, last_step: Callable[[str], int]) -> None:
+        self._last_step = last_step
+        self._before: dict[str, int] = {}
+        self._nodes: set[str] = set()
+
+    def unsent(self, points: Iterable[Point]) -> Iterator[tuple[str, Point]]:
+        for point in points:
+            if point.of in OVER_NODES:
+                key = f"{point.name}/{point.of}"
+            elif self._has_room(point.of) or isinstance(point.value, bytes):
+                key = f"nodes/{_word(point.of.removeprefix('nodes/'))}/{point.name}"
+            else:
+                continue
+            if key not in self._before:
+                self._before[key] = self._last_step(key)
+            if point.step > self._before[key]:
+                yield key, point
+
+    def _has_room(self, node: str) -> bool:
+        if len(self._nodes) < NODES_MAX:
+            self._nodes.add(node)
+        return node in self._nodes
+
+
+def _word(text: str) -> str:
+    """With codes for the signs that a path or a key may not have."""
+    return re.sub(r"[^\w.-]", lambda found: f"_{ord(found[0]):x}", text)
+
+
+@contextmanager
+def _file(step: int, png: bytes) -> Iterator[str]:
+    with TemporaryDirectory(prefix="p2pgan-") as folder:
+        (path := Path(folder) / f"{step:08}.png").write_bytes(png)
+        yield str(path)
+
+
+TRACKERS: Final[Mapping[str, tuple[Callable[[Tracked, str], Tracker], str, str]]] = {
+    "tensorboard": (TensorBoard, "tensorboardX", "export"),
+    "wandb": (WeightsAndBiases, "wandb", "wandb"),
+    "mlflow": (MLflow, "mlflow", "mlflow"),
+}
+"""What opens each, the module of its client, and the extra that brings it."""
+
+
+class Target(NamedTuple):
+    """Where a user wants a run: `NAME[+samples][:PLACE]`."""
+
+    name: str
+    place: str
+    has_samples: bool
+    """Generated images can resemble private ones: a service gets them on request only."""
+
+    @classmethod
+    def parsed(cls, text: str, at: str) -> Self:
+        """One whose client is installed.
+
+        Raises:
+            ConfigError: for any other.
+        """
+        head, _, place = text.partition(":")
+        name = head.removesuffix("+samples")
+        if name not in TRACKERS:
+            raise unknown_name(ConfigError, "a tracker", name, TRACKERS, at)
+        if "://" in place:
+            raise ConfigError(
+                expected="a local folder, or the name of a project or an experiment",
+                got=f"an address, `{printable(place.partition('://')[0])}://…`",
+                at=at,
+                hint="servers are named by `MLFLOW_TRACKING_URI` and `WANDB_BASE_URL`",
+            )
+        _, module, extra = TRACKERS[name]
+        if not getattr(find_spec(module), "origin", None):  # a folder `wandb` of logs has none
+            hint = f"`pip install 'p2pgan[{extra}]'`"
+            raise ConfigError(expected=f"the package {module}", got="none", at=at, hint=hint)
+        return cls(name, place, name != head or name == "tensorboard")
+
+    def open(self, run: Tracked) -> Tracker:
+        """The run in the tracker, new or continued."""
+        return TRACKERS[self.name][0](run, self.place)
+
+
+def targets_of(track: object, at: str) -> list[Target]:
+    """Of `None`, one text or several; each once.
+
+    Raises:
+        ConfigError: for anything else, and as `Target.parsed`.
+    """
+    texts = [] if track is None else track if isinstance(track, list | tuple) else [track]
+    targets = [Target.parsed(str(text), at) for text in texts]
+    return list({(target.name, target.place): target for target in targets}.values())

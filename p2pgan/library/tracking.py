@@ -1,0 +1,132 @@
+"""Trackers beside a run. Each reads the log in a process of its own, so that a client that hangs,
+crashes or prints cannot touch the training or its stdout.
+
+Trackers are no settings: only an option or an argument names one, never a file or a peer.
+"""
+
+import json
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final, Self
+
+from p2pgan.inspect.exports.live import PATIENCE_S, to_stderr
+from p2pgan.inspect.exports.trackers import Target, targets_of
+
+Track = str | list[str] | tuple[str, ...] | None
+
+_PROGRAM: Final = (
+    "import json, sys; sys.path[:], target = json.loads(sys.argv[1]); "
+    "from p2pgan.inspect.exports.live import serve; serve(*target)"
+)
+
+_QUIET_S: Final = 5.0
+"""A wait that needs no word."""
+
+_LATER: Final = "`p2pgan logs track` sends the run later"
+
+
+class Tracking:
+    """The trackers of one command; they start with its first run.
+
+    Args:
+        track: as the user has named them.
+        at: the option or the argument, for errors.
+        resumed: the run that goes on. Virtual time plays it aside and moves the log there.
+    Raises:
+        ConfigError: for a tracker that is unknown or not installed.
+    """
+
+    def __init__(self, track: Track, at: str = "track", resumed: Path | None = None) -> None:
+        self._targets, self._resumed = targets_of(track, at), resumed
+        self._senders: list[_Sender] = []
+        self._run: Path | None = None
+
+    def follow(self, run: Path, node: str = "") -> None:
+        """Has a run sent, or one daemon of it; the run before is over. A repeated call is free."""
+        if run == self._run:
+            return
+        self._run = run
+        while self._targets:
+            target = self._targets.pop(0)
+            try:
+                self._senders.append(_Sender(target))
+            except OSError as error:
+                to_stderr(f"warning: no process for {target.name}: {error}; {_LATER}")
+        paths = [str(path.absolute()) for path in (run, self._resumed or run)]
+        for sender in self._senders:
+            sender.order(json.dumps([*paths, node]))
+
+    @contextmanager
+    def of_node(self, run: Path, node: str) -> Iterator[None]:
+        """While entered, one daemon's log is sent."""
+        with self:
+            self.follow(run, node)
+            yield
+
+    def close(self) -> None:
+        """Waits until all is sent, for `PATIENCE_S` at most or until Ctrl-C."""
+        senders, self._senders = self._senders, []
+        for sender in senders:
+            sender.order("")
+        end_s = time.monotonic() + PATIENCE_S
+        with suppress(KeyboardInterrupt, subprocess.TimeoutExpired):
+            for sender in senders:
+                sender.wait(end_s)
+        for sender in senders:
+            sender.end()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if self._resumed is not None and (kind is None or self._run is not None):
+            self.follow(self._resumed)
+        self.close()
+
+
+class _Sender:
+    """The process of one tracker. All that it prints goes to our stderr, above any bar."""
+
+    def __init__(self, target: Target) -> None:
+        self._name = target.name
+        self.process = subprocess.Popen(
+            [sys.executable, "-P", "-c", _PROGRAM, json.dumps([[*map(str, sys.path)], target])],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            bufsize=0,
+            start_new_session=True,  # Ctrl-C is the training's, whose last records are still sent
+        )
+        self._relay = threading.Thread(target=self._pass_on, name="p2pgan-tracker", daemon=True)
+        self._relay.start()
+
+    def order(self, line: str) -> None:
+        assert self.process.stdin is not None
+        with suppress(OSError):  # it has died, which `end` tells
+            self.process.stdin.write(f"{line}\n".encode())
+
+    def wait(self, end_s: float) -> None:
+        try:
+            self.process.wait(min(_QUIET_S, end_s - time.monotonic()))
+        except subprocess.TimeoutExpired:
+            to_stderr(f"{self._name}: sending the rest; Ctrl-C skips it")
+            self.process.wait(end_s - time.monotonic())
+
+    def end(self) -> None:
+        assert self.process.stdin is not None
+        self.process.kill()
+        self.process.stdin.close()
+        self._relay.join(_QUIET_S)  # a client's own children may hold the pipe
+        if self.process.wait():
+            to_stderr(f"warning: {self._name} did not finish; {_LATER}")
+
+    def _pass_on(self) -> None:
+        assert self.process.stdout is not None
+        with self.process.stdout as lines:
+            for line in lines:
+                to_stderr(line.decode(errors="replace").rstrip())

@@ -1,0 +1,55 @@
+"""A growing log reaches a tracker."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from p2pgan.errors import P2PGanError
+from p2pgan.inspect.exports import live
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import NodeStarted, NodeStopped, RunStarted, Scores
+
+SCORES = Scores(round=1, iterations=10, fid=4.0, samples=5)
+
+
+@pytest.fixture
+def source(tmp_path, write):
+    log, first = RunDirectory(tmp_path), RunStarted(config={"seed": 1, "data": "x"}, versions={})
+    for node in "ab":
+        write(log.node_events(node), [(node, body) for body in (first, NodeStarted(), SCORES)])
+    return live.Source(log, tmp_path, "a")
+
+
+def sent(target):
+    return [
+        point.of for call in target.open.return_value.write.call_args_list for point in call.args[0]
+    ]
+
+
+def test_one_daemon_is_followed_to_its_end(source, write, monkeypatch):
+    def meanwhile(_):
+        assert sent(target) == ["nodes/a"]
+        end = NodeStopped(reason="finished", iterations=10, rounds=1)
+        write(source.log.node_events("a"), [("a", end)])
+
+    monkeypatch.setattr(live, "time", Mock(sleep=meanwhile))
+    live.send(source, [target := Mock()], Mock(), follow=True)
+    assert sent(target) == ["nodes/a", "mean", "lowest", "highest"]
+    assert target.open.call_args.args[0][1:3] == ("trial-a", {"seed": 1})
+    target.open().close.assert_called_once_with("finished")
+
+
+def test_a_failing_client_is_one_error(source):
+    with pytest.raises(P2PGanError, match="ValueError: no key"):
+        live.send(
+            source, [Mock(open=Mock(side_effect=ValueError("no\nkey")))], Mock(), follow=False
+        )
+
+
+def test_beside_a_run_it_warns_once_and_tries_again(source):
+    target, said = Mock(), []
+    target.open.side_effect = [OSError(), OSError(), target.open.return_value]
+    over = Mock(is_set=lambda: False, wait=lambda _: target.open.call_count == 3)
+    live.keep_sending(source, target, said.append, over)
+    assert [line.startswith("warning") for line in said] == [True, False]
+    assert len(sent(target)) == 4

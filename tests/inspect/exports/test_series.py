@@ -1,0 +1,28 @@
+"""Means of a growing log."""
+
+import pytest
+
+from p2pgan.inspect.exports.series import Series
+from p2pgan.record.reader import Follower
+from p2pgan.record.schema import FaultInjected, NodeStarted, RoundFinished
+
+
+def rounds(node, loss):
+    return [(node, RoundFinished(round=i, iterations=10 * i, loss_g=loss)) for i in (1, 2)]
+
+
+@pytest.mark.parametrize(
+    ("later", "mean"), [(rounds("b", 3.0), 2.0), ([("b", FaultInjected(fault="crash"))], 1.0)]
+)
+def test_a_mean_waits_for_a_slow_node_and_not_for_a_dead_one(tmp_path, write, later, mean):
+    log = tmp_path / "events.jsonl"
+    series, follower = Series(log), Follower(log)
+
+    def means(lines, is_last=False):
+        write(log, lines)
+        points = [*series.points(follower.poll()), *series.over_nodes(is_last=is_last)]
+        return [(one.step, one.value) for one in points if one.of == "mean"]
+
+    assert means([("a", NodeStarted()), ("b", NodeStarted()), *rounds("a", 1.0)]) == []
+    assert means(later) == [(10, mean)]
+    assert means([], is_last=True) == [(20, mean)]
