@@ -3,6 +3,7 @@
 import time
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final
@@ -11,17 +12,20 @@ from urllib.parse import quote
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.dashboard import messages
 from p2pgan.dashboard.moment import FIGURES, Moment, curves, flights, plain, points
 from p2pgan.dashboard.news import News
 from p2pgan.dashboard.timeline import BEFORE, Timeline, thinned
-from p2pgan.errors import OverlayError, RecordError
+from p2pgan.errors import OverlayError, P2PGanError, RecordError
+from p2pgan.overlay.bends import NODE_SHARE, Form, bends
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import positions
+from p2pgan.overlay.layout import as_used, form_of, positions, star_around
 from p2pgan.record.order import Order
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import Log, RunDirectory, event_files
 from p2pgan.record.schema import Record
+from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
 # Where the nodes of a run stand on the page: x and y in [0, 1], y downwards.
@@ -43,14 +47,28 @@ class Places:
     def __init__(self, overlay: Overlay | None) -> None:
         self._overlay = overlay
         self._xy_N2 = np.zeros((0, 2))
+        self.form: Form = "free" if overlay is None else form_of(overlay)
+        self._drawn: tuple[object, dict[str, Any]] = None, {}
 
     def upto(self, count: int) -> npt.NDArray[np.float64]:
         """The places of the first `count` nodes, shape (count, 2)."""
         if self._overlay is not None:
-            self._xy_N2, self._overlay = _fitted(positions(self._overlay)), None
+            self._xy_N2, self._overlay = _fitted(positions(self._overlay), self.form), None
         while len(self._xy_N2) < count:
             self._xy_N2 = np.vstack([self._xy_N2, self._emptiest()])
         return self._xy_N2[:count]
+
+    def surround(self, hub: int, count: int) -> None:
+        """Lays out a star of so many nodes, unless an overlay or a page has fixed their places."""
+        if self._overlay is None and not len(self._xy_N2):
+            star_N2 = _fitted(positions(star_around(map(str, range(count - 1)))), "star")
+            self._xy_N2, self.form = np.insert(star_N2[1:], hub, star_N2[0], axis=0), "star"
+
+    def drawing(self, count: int, edges: list[list[int]]) -> dict[str, Any]:
+        """As `drawing_of`, for the first `count` nodes; the latest answer is kept."""
+        if self._drawn[0] != (count, edges):
+            self._drawn = (count, edges), drawing_of(self.form, self.upto(count), edges)
+        return self._drawn[1]
 
     def _emptiest(self) -> npt.NDArray[np.float64]:
         line = np.linspace(MARGIN, 1 - MARGIN, _SIDE)
@@ -61,9 +79,20 @@ class Places:
         return free_K2[[int(away_KN.min(axis=1).argmax())]]
 
 
-def _fitted(where_N2: npt.NDArray[np.float64]) -> npt.NDArray[np.float64]:
+def drawing_of(
+    form: Form, xy_N2: npt.NDArray[np.float64], edges: list[list[int]]
+) -> dict[str, Any]:
+    """What the page needs beside places: their form, the size of nodes, the course of each edge."""
+    found = bends(form, xy_N2, xy_N2[np.array(edges, dtype=np.intp)], center=0.5)
+    rounded = [[[round(x, 4), round(y, 4)] for x, y in bend] for bend in found]
+    return {"form": form, "node_share": NODE_SHARE[form], "bends": rounded}
+
+
+def _fitted(where_N2: npt.NDArray[np.float64], form: Form) -> npt.NDArray[np.float64]:
     """Into the unit square, without stretching; `y` turned downwards."""
     low, high = where_N2.min(axis=0), where_N2.max(axis=0)
+    if form in ("circle", "star"):  # their center lies in the middle
+        low, high = -np.ones(2), np.ones(2)
     extent = max(float((high - low).max()), 1e-9)
     middle = (where_N2 - (low + high) / 2) / extent
     placed_N2: npt.NDArray[np.float64] = 0.5 + (1 - 2 * MARGIN) * middle * [1.0, -1.0]
@@ -98,7 +127,7 @@ class WatchedRun:
     """
 
     def __init__(self, name: str, log: Log, clock: Callable[[], float] = time.time) -> None:
-        self.name, self._log, self._clock = name, log, clock
+        self.name, self.log, self._clock = name, log, clock
         overlay = _overlay_of(log)
         self.timeline, self.places = Timeline(overlay), Places(overlay)
         self._followers: dict[Path, Follower] = {}
@@ -111,11 +140,7 @@ class WatchedRun:
     @property
     def is_live(self) -> bool:
         """Whether more is to come."""
-        files = event_files(self._log)
-        written_s = max(map(_written_s, files), default=0.0)
-        if isinstance(self._log, RunDirectory) and self._log.summary.is_file():
-            return written_s > self._log.summary.stat().st_mtime + LAST_WORDS_S
-        return self._clock() - written_s < QUIET_S
+        return is_live(self.log, self._clock())
 
     def look(self) -> Iterator[None]:
         """Takes what is new, some hundred records at a time: others have their turn in between.
@@ -139,7 +164,7 @@ class WatchedRun:
 
     def _news(self) -> Iterator[Record]:
         """Records that were written since the last look, in order."""
-        for path in event_files(self._log):
+        for path in event_files(self.log):
             self._followers.setdefault(path, Follower(path))
         news = {path: follower.gulps() for path, follower in self._followers.items()}
         batches = self._order.merge(news) if len(news) > 1 else chain(*news.values())
@@ -150,6 +175,8 @@ class WatchedRun:
         run = self.timeline
         record = run.count if at_s is None else run.number_at(at_s)
         moment = Moment(run, record)
+        if (hub := run.index(COORDINATOR)) is not None:
+            self.places.surround(hub, len(run.nodes))
         x_N, y_N = self.places.upto(moment.known).round(4).T
         figures = {
             name: [plain(name, value) for value in moment.figures[name].tolist()]
@@ -170,7 +197,8 @@ class WatchedRun:
                 "y": y_N.tolist(),
                 **figures,
             },
-            "edges": self.edges(record),
+            **self._network(moment),
+            "messages": messages.totals(run, record),
             "totals": moment.totals,
             "curves": self._curves(record),
             "news": self.news(0, record),
@@ -193,9 +221,22 @@ class WatchedRun:
     def edges(self, record: int) -> list[list[int]]:
         """Pairs of nodes that the overlay joins at the start, and those that have met since; some
         of them, where there are more than anybody can tell apart."""
+        pairs_E2 = self._pairs(record)
+        edges: list[list[int]] = pairs_E2[thinned(len(pairs_E2), EDGES_MAX)].tolist()
+        return edges
+
+    def _pairs(self, record: int) -> npt.NDArray[Any]:
+        """All edges. With a coordinator they are its star, also where workers have met."""
+        hub, count = self.timeline.index(COORDINATOR), self.timeline.known(record)
+        if hub is not None and hub < count:
+            return np.array([sorted((hub, node)) for node in range(count) if node != hub])
         links = self.timeline.links.between(BEFORE, record)
-        links = links[thinned(len(links), EDGES_MAX)]
-        return [[one, other] for _, one, other in links.tolist()]
+        return np.column_stack([links["one"], links["other"]])
+
+    def _network(self, moment: Moment) -> dict[str, Any]:
+        edges = self.edges(moment.record)
+        left_out = {"left_out": len(self._pairs(moment.record)) - len(edges)}
+        return {"edges": edges, "drawing": self.places.drawing(moment.known, edges) | left_out}
 
     def news(self, first: int, end: int) -> list[News]:
         """The latest lines of the records from `first` on, before `end`."""
@@ -213,8 +254,11 @@ class WatchedRun:
         if count > known:
             x_N, y_N = self.places.upto(count)[known:].round(4).T
             frame["joined"] = {"ids": run.nodes[known:count], "x": x_N.tolist(), "y": y_N.tolist()}
-        if len(run.links.between(first, end)):
-            frame["edges"] = self.edges(end)
+        if count > known or len(run.links.between(first, end)):
+            frame |= self._network(after)
+        if len(run.messages.between(first, end)):
+            frame["messages"] = messages.totals(run, end)
+            shown += messages.flights(run, first, end)
         added = points(run, after, first)
         return frame | {
             "flights": shown,
@@ -234,12 +278,20 @@ class WatchedRun:
         Logs name their files, and a log may come from anybody.
         """
         saved = self.timeline.samples.get(node, {}).get(iterations)
-        if saved is None or not isinstance(self._log, RunDirectory) or "\0" in saved.path:
+        if saved is None or not isinstance(self.log, RunDirectory) or "\0" in saved.path:
             return None
-        folder = self._log.path.resolve()
+        folder = self.log.path.resolve()
         path = (folder / saved.path).resolve()
         is_inside = path.is_relative_to(folder) and path.suffix == ".png"
         return path if is_inside and path.is_file() else None
+
+
+def is_live(log: Log, now_s: float) -> bool:
+    """Whether more is to come in a log, at a wall time in seconds since 1970."""
+    written_s = max(map(_written_s, event_files(log)), default=0.0)
+    if isinstance(log, RunDirectory) and log.summary.is_file():
+        return written_s > log.summary.stat().st_mtime + LAST_WORDS_S
+    return now_s - written_s < QUIET_S
 
 
 def _written_s(log: Path) -> float:
@@ -254,9 +306,12 @@ def _overlay_of(log: Log) -> Overlay | None:
     if not isinstance(log, RunDirectory) or not log.overlay_json.is_file():
         return None
     try:
-        return read(log.overlay_json)
+        overlay = read(log.overlay_json)
     except OverlayError:
         return None
+    with suppress(P2PGanError):
+        return as_used(overlay, log.read_run_toml().get("algorithm"))
+    return overlay
 
 
 # --------------------------------------------------------------------------------------------------

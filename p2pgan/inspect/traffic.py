@@ -5,8 +5,9 @@ simulated runs, the vectors that it sent are counted. The formulas are of `p2pga
 since they need the sizes of models, which no log holds.
 """
 
-from collections.abc import Iterable, Mapping
-from typing import Any, Literal
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -51,6 +52,21 @@ DIRECTIONS: dict[str, Direction] = {
 }
 """Which way each kind of vector goes, those of a round first. All other kinds are the protocol's
 own messages, which go any way and carry nothing."""
+
+COUNTED: Final = tuple(kind for kind in UNRECORDED if COORDINATOR in DIRECTIONS[kind])
+"""Kinds between a coordinator and its workers that only `traffic` records tell of."""
+
+
+def counted_in(body: TrafficBody) -> Iterator[tuple[str, bool, Tally]]:
+    """A node's messages of the kinds in `COUNTED`: kind, whether it sent them, and how many.
+
+    The record names no peer. A worker has only one for these kinds, so the workers' records say
+    what went over each edge of the star.
+    """
+    for is_sent, tallies in ((True, body.sent), (False, body.received)):
+        for kind in COUNTED:
+            if kind in tallies and tallies[kind].messages > 0:
+                yield kind, is_sent, tallies[kind]
 
 
 class Prediction(msgspec.Struct, frozen=True, kw_only=True):
@@ -99,6 +115,8 @@ class Measured:
     def __init__(self) -> None:
         self.config: dict[str, Any] = {}
         """The resolved configuration; empty: nobody says."""
+        self.spokes: Counter[tuple[str, str]] = Counter()
+        """Messages of `COUNTED` by sender and receiver, provided the run has a coordinator."""
         self._told: dict[str, dict[str, Tally]] = {}
         self._vectors: dict[str, dict[str, Tally]] = {}
         self._rounds: dict[str, int] = {}
@@ -114,6 +132,9 @@ class Measured:
                 self.config = self.config or body.config
             case TrafficBody():
                 count_sent(self._told.setdefault(node, {}), body)
+                for _, is_sent, tally in counted_in(body) if node != COORDINATOR else ():
+                    ends = (node, COORDINATOR) if is_sent else (COORDINATOR, node)
+                    self.spokes[ends] += tally.messages
             case VectorSent():
                 count_vector(self._vectors.setdefault(node, {}), node, body)
             case RoundFinished():

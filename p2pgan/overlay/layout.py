@@ -1,16 +1,20 @@
 """Where the nodes of an overlay are drawn: by family, where the family has a natural form."""
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
+import networkx as nx
 import numpy as np
 import numpy.typing as npt
 from scipy.linalg import cho_factor, cho_solve
 from scipy.sparse import csr_array
 from scipy.sparse.csgraph import shortest_path
+from scipy.spatial import KDTree
 
+from p2pgan.overlay.bends import Form, along, bends, curves
 from p2pgan.overlay.graph import Overlay
+from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
 # Positions whose distances are those of the graph, as nearly as the plane allows.
@@ -142,24 +146,53 @@ Positions = npt.NDArray[np.float64]
 """Shape (N, 2), in a unit of its own, y upwards."""
 
 
+CIRCLE_MAX: Final = 60
+"""Random overlays of up to so many nodes lie on a circle, where no edge passes under a node."""
+
+_RANDOM: Final = ("random-regular", "erdos-renyi", "barabasi-albert")
+
+
+def star_around(nodes: Iterable[str]) -> Overlay:
+    """The coordinator, joined to each of the other nodes."""
+    workers = (node for node in nodes if node != COORDINATOR)
+    return Overlay("star", nx.star_graph([COORDINATOR, *workers]))
+
+
+def as_used(overlay: Overlay, algorithm: object) -> Overlay:
+    """The overlay that an algorithm talks over: FL-GAN and MD-GAN use a star, whatever is set."""
+    return star_around(overlay.nodes) if algorithm in ("fl-gan", "md-gan") else overlay
+
+
+def form_of(overlay: Overlay) -> Form:
+    """How the nodes are arranged. The hub of a star is its first node."""
+    family = overlay.family.partition(":")[0]
+    count = len(overlay.nodes)
+    if overlay.nodes[0] == COORDINATOR or (family == "star" and count > 2):
+        return "star"
+    is_complete = overlay.graph.number_of_edges() == count * (count - 1) // 2
+    if is_complete or family in ("ring", "watts-strogatz"):
+        return "circle"
+    if sides(overlay) is not None:
+        return "torus" if family == "torus" else "grid"
+    is_few = family in _RANDOM and count <= CIRCLE_MAX and len(overlay.components()) == 1
+    return "circle" if is_few else "free"
+
+
 def positions(overlay: Overlay) -> Positions:
     """Where the nodes are drawn.
 
     Returns:
         Shape (N, 2), in node order.
     """
-    family = overlay.family.partition(":")[0]
-    count = len(overlay.nodes)
-    shape = sides(overlay)
-    is_complete = overlay.graph.number_of_edges() == count * (count - 1) // 2
-    if is_complete or family in ("ring", "watts-strogatz"):
+    form, count, shape = form_of(overlay), len(overlay.nodes), sides(overlay)
+    if form == "circle":
         return _circle(count)
-    if family == "star":
+    if form == "star":
         return np.vstack([np.zeros((1, 2)), _circle(count - 1)])
     if shape is not None:
         row_N, column_N = np.divmod(np.arange(count), shape[1])
         return np.column_stack([column_N, -row_N]).astype(np.float64)
-    return _by_pieces(overlay)
+    return _apart(_by_pieces(overlay))
 
 
 def sides(overlay: Overlay) -> tuple[int, int] | None:
@@ -181,28 +214,30 @@ def square_around(where_N2: Positions) -> tuple[Positions, float]:
 def shape_of_edges(overlay: Overlay) -> Callable[[Positions], list[Positions]]:
     """What makes lines of an edge's two ends: most are straight, those around a torus have two
     parts, and chords of a circle are bent."""
-    if overlay.family.startswith("torus") and sides(overlay) is not None:
-        return _around
-    if overlay.family.startswith("watts-strogatz"):
-        # On a small circle straight chords are plain to see.
-        bend = 0.3 * min(1.0, len(overlay.nodes) / 40)
-        return lambda ends: _bent(ends, bend)
-    return lambda ends: [ends]
+    form = form_of(overlay)
+    if form not in ("circle", "torus"):
+        return lambda ends: [ends]
+    where_N2 = positions(overlay)
+
+    def lines(ends: Positions) -> list[Positions]:
+        (bend,) = bends(form, where_N2, ends[np.newaxis])
+        return [along(curve, 17 if form == "circle" else 2) for curve in curves(ends, bend)]
+
+    return lines
 
 
-def _around(ends: Positions) -> list[Positions]:
-    """The edge around a torus as a stub that leaves at either border; others as they are."""
-    if np.abs(ends[1] - ends[0]).max() <= 1:
-        return [ends]
-    step = np.sign(ends[1] - ends[0]) * 0.45
-    return [np.stack([ends[0], ends[0] - step]), np.stack([ends[1], ends[1] + step])]
-
-
-def _bent(ends: Positions, bend: float) -> list[Positions]:
-    """A curve towards the center of the circle: short straight chords would hide on it."""
-    t_K1 = np.linspace(0, 1, 17)[:, np.newaxis]
-    control = (1 - bend) * ends.mean(axis=0)
-    return [(1 - t_K1) ** 2 * ends[0] + 2 * t_K1 * (1 - t_K1) * control + t_K1**2 * ends[1]]
+def _apart(where_N2: Positions) -> Positions:
+    """Pushes crowded nodes apart: stress alone puts those with the same neighbors on one spot."""
+    count = len(where_N2)
+    least = 0.7 * float(np.ptp(where_N2, axis=0).max()) / np.sqrt(count)
+    where_N2 = where_N2 + 0.01 * least * _circle(count)
+    for _ in range(STEPS_MAX):
+        away_NK, near_NK = KDTree(where_N2).query(where_N2, k=range(2, min(count, 7) + 1))
+        if away_NK.min() > 0.9 * least:
+            break
+        push_NK = 0.5 * np.maximum(0, least / np.maximum(away_NK, 1e-12) - 1)
+        where_N2 += (push_NK[..., None] * (where_N2[:, None] - where_N2[near_NK])).sum(axis=1)
+    return where_N2
 
 
 def _circle(count: int) -> Positions:

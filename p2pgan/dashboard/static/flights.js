@@ -1,7 +1,8 @@
 /** Exchanges on their way, and rings around nodes that come, are suspected or die. */
 
 import { isStill } from "./dom.js";
-import { color, fit, trace } from "./paint.js";
+import { color, fit, trace, traceCurve } from "./paint.js";
+import { along } from "./scene.js";
 
 const FLIGHT_MS = 700;
 const SPREAD_MS = 100; // of one frame's exchanges, which did not start all at once
@@ -9,11 +10,17 @@ const RING_MS = 1600;
 const TAILS_MAX = 150; // flights; the tails of more are hairlines, which cost a tenth
 const LIT_MS = 1000; // without motion, an edge is lit for so long, and all change together
 
-/** How the networks that travel are told apart. */
+const KEYS = { name: "keys", shape: "bar", color: "--quiet" };
+
+/** What travels. No shape is that of a node's state, but the cross: it always means a loss. */
 export const NETS = {
-  G: { name: "generator", shape: "circle", color: "--series-2" },
-  D: { name: "discriminator", shape: "square", color: "--series-3" },
-  GD: { name: "both", shape: "diamond", color: "--series-4" },
+  G: { name: "generator", shape: "dart", color: "--series-2" },
+  D: { name: "discriminator", shape: "tack", color: "--series-3" },
+  GD: { name: "both", shape: "darts", color: "--series-4" },
+  batches: { name: "images", shape: "cards", color: "--series-1" },
+  feedback: { name: "feedback", shape: "arrow", color: "--series-5" },
+  shares: KEYS,
+  relay: { ...KEYS, name: "keys passed on" },
   lost: { name: "dropped or of no use", shape: "cross", color: "--bad" },
 };
 
@@ -43,7 +50,8 @@ export class Flights {
     const now = performance.now();
     flights.forEach(([from, to, nets, fate], i) => {
       const start = now + (SPREAD_MS * i) / flights.length;
-      this.flights.push({ from, to, nets, is_lost: fate === "dropped", start });
+      const way = this.map.scene.way(from, to);
+      this.flights.push({ way, nets, is_lost: fate === "dropped", start });
     });
     this.flown += flights.length;
     this.go();
@@ -85,23 +93,21 @@ export class Flights {
     for (const flight of this.flights) {
       const share = (now - flight.start) / FLIGHT_MS;
       if (share < 0) continue;
-      const [[ax, ay], [bx, by]] = [map.at(flight.from), map.at(flight.to)];
       const gone = flight.is_lost ? Math.min(share, 0.5) : share;
       const kind = flight.is_lost && share >= 0.5 ? "lost" : flight.nets;
-      const tail = Math.max(0, gone - 0.12);
+      const piece = Math.floor(gone * flight.way.length);
+      const [curve, head] = [map.zoomed(flight.way[piece]), gone * flight.way.length - piece];
       if (!kinds.has(kind)) kinds.set(kind, []);
-      kinds.get(kind).push([
-        ax + (bx - ax) * gone, ay + (by - ay) * gone, ax + (bx - ax) * tail, ay + (by - ay) * tail,
-      ]);
+      kinds.get(kind).push([...along(curve, head), ...along(curve, Math.max(0, head - 0.12))]);
     }
-    const size = Math.min(4, Math.max(2.5, 0.5 * map.radius));
+    const size = Math.min(5, Math.max(2.5, 0.5 * map.scene?.radius));
     const isCrowd = this.flights.length > TAILS_MAX;
     for (const [kind, places] of kinds) {
       const look = NETS[kind] ?? NETS.GD;
       context.fillStyle = context.strokeStyle = color(look.color);
       if (kind !== "lost") {
         context.globalAlpha = isCrowd ? 1 : 0.4;
-        context.lineWidth = isCrowd ? 1 : size;
+        context.lineWidth = isCrowd ? 1 : size / 2;
         context.beginPath();
         for (const [x, y, tx, ty] of places) {
           context.moveTo(tx, ty);
@@ -111,7 +117,10 @@ export class Flights {
         context.globalAlpha = 1;
       }
       context.beginPath();
-      for (const [x, y] of places) trace(context, look.shape, x, y, kind === "lost" ? size + 2 : size);
+      for (const [x, y, tx, ty] of places) {
+        if (kind === "lost") trace(context, look.shape, x, y, size + 2);
+        else trace(context, look.shape, x, y, size, Math.atan2(y - ty, x - tx));
+      }
       context.fill();
     }
   }
@@ -120,12 +129,11 @@ export class Flights {
   _light() {
     const { context, map } = this;
     context.lineWidth = 2;
-    for (const { from, to, nets, is_lost } of this.lit) {
+    for (const { way, nets, is_lost } of this.lit) {
       context.strokeStyle = color((NETS[is_lost ? "lost" : nets] ?? NETS.GD).color);
       context.setLineDash(is_lost ? [4, 4] : []);
       context.beginPath();
-      context.moveTo(...map.at(from));
-      context.lineTo(...map.at(to));
+      for (const curve of way) traceCurve(context, map.zoomed(curve));
       context.stroke();
     }
     context.setLineDash([]);
@@ -139,7 +147,7 @@ export class Flights {
       context.lineWidth = 3;
       context.strokeStyle = color(variable);
       context.beginPath();
-      context.arc(...map.at(index), map.radius + 4 + 30 * share, 0, 2 * Math.PI);
+      context.arc(...map.at(index), map.radiusOf(index) + 4 + 30 * share, 0, 2 * Math.PI);
       context.stroke();
     }
     context.globalAlpha = 1;

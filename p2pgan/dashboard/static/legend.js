@@ -2,8 +2,11 @@
 
 import { byId, element } from "./dom.js";
 import { NETS } from "./flights.js";
-import { color, glyph, onTheme, ramp } from "./paint.js";
+import { color, glyph, onTheme, tone } from "./paint.js";
 import { FATES, STATES, bytes, count, many, number } from "./words.js";
+
+/** What the vectors of an algorithm carry, where that is not any of the networks. */
+const CARRIED = { "md-gan": ["D"] };
 
 export class Legend {
   constructor(map) {
@@ -29,10 +32,11 @@ export class Legend {
     this.run = run;
     this._showTotals();
     const [states, span] = [run.states(), this.map.span()];
-    const shown = JSON.stringify([[...states], span?.map(number), this.map.by]);
+    const kinds = [...Object.keys(run.messages ?? {}), ...(CARRIED[run.settings.algorithm] ?? ["G", "D", "GD"]), "lost"];
+    const shown = JSON.stringify([[...states], span?.map(number), this.map.by, kinds]);
     if (shown === this.shown) return;
     this.shown = shown;
-    const nets = Object.values(NETS).map((net) => entry(net.shape, color(net.color), net.name));
+    const nets = kinds.map((kind) => NETS[kind]).map((net) => entry(net.shape, color(net.color), net.name));
     byId("legend").replaceChildren(
       element("div", {}, ...this._entries(states, span)),
       element("div", {}, "Exchanges: ", ...nets),
@@ -53,23 +57,29 @@ export class Legend {
   }
 
   _showTotals() {
-    const { totals, count: nodes, edges } = this.run;
+    const { totals, count: nodes, edges, messages, drawing } = this.run;
     const told = Object.entries(FATES)
       .filter(([key]) => Number.isFinite(totals[key]))
       .map(([key, name]) => element("span", {}, element("b", {}, count(totals[key])), ` ${name}`));
     if (Number.isFinite(totals.bytes)) {
       told.push(element("span", {}, element("b", {}, bytes(totals.bytes))));
     }
+    const others = Object.entries(messages ?? {}).map(([kind, [sent, size]]) =>
+      element("span", {}, `${NETS[kind].name}: `, element("b", {}, count(sent)), " messages, ", element("b", {}, bytes(size))),
+    );
+    if (others.length) told.unshift(...others, element("span", {}, "networks:"));
+    const all = edges.length + (drawing?.left_out ?? 0);
+    if (all > edges.length) told.push(element("span", {}, `${count(edges.length)} of ${many(all, "edge")} drawn`));
     byId("totals").replaceChildren(...told);
-    const there = `${many(nodes, "node")} and ${many(edges.length, "edge")}`;
+    const there = `${many(nodes, "node")} and ${many(all, "edge")}`;
     byId("map").setAttribute("aria-label", `Overlay of ${there}; the table of nodes says the same.`);
   }
 }
 
 const entry = (shape, filled, ...text) => element("span", {}, glyph(shape, filled), ...text);
 
-function scale([least, greatest]) {
+function scale([best, worst]) {
   const bar = element("i", { class: "scale" });
-  bar.style.background = `linear-gradient(to right, ${ramp(0)}, ${ramp(1)})`;
-  return element("span", {}, number(least), bar, number(greatest));
+  bar.style.background = `linear-gradient(to right, ${tone(0)}, ${tone(1)})`;
+  return element("span", {}, `better ${number(best)}`, bar, `${number(worst)} worse`);
 }

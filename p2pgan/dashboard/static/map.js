@@ -7,17 +7,22 @@
 
 import cytoscape from "./vendor/cytoscape.esm.min.mjs";
 import { calm, element, isStill } from "./dom.js";
+import { Faces } from "./faces.js";
 import { Flights } from "./flights.js";
-import { color, fit, ink, onTheme, ramp, trace } from "./paint.js";
-import { stateOf } from "./words.js";
+import { LABEL_PX, placeLabels, shortened } from "./labels.js";
+import { CORNERS, color, fit, ink, onTheme, tone, trace, traceCurve } from "./paint.js";
+import { Scene } from "./scene.js";
+import { number, stateOf } from "./words.js";
 
-const MARGIN = 30; // pixels around the nodes
 const REACH = 6; // pixels beside a node that still mean it
-const STRETCH = 1.4; // a wide map is used to this many times its height
 const NODES_MS = 200; // between two looks of the nodes that only the run has changed
-const LABELS_MAX = 60; // nodes; more of them show their names when they are large enough
-const LABEL_RADIUS = 8;
-const RIM_RADIUS = 5; // smaller nodes have no rim, which costs more than they do
+const FACES_MAX = 32; // nodes; more of them show their samples under the pointer
+const LABELS_MAX = 60; // nodes in view; of more, the notable ones have names
+const SYMBOL_RADIUS = 13; // the largest
+const RIM_RADIUS = 4; // smaller nodes have no rim, which costs more than they do
+const FOUR_RADIUS = 21; // smaller nodes show one sample, not four
+const SCORES = { fid: "FID", ms: "MS", distance: "distance" };
+const UNTROUBLED = ["up", "stopped", "waiting"];
 
 export class OverlayMap {
   /** `choose(index)` is called for a node that is clicked, with -1 for the ground. */
@@ -38,7 +43,10 @@ export class OverlayMap {
       boxSelectionEnabled: false,
     });
     const [edges, flights, nodes] = [0, 1, 2].map(() => element("canvas", { class: "above" }));
-    host.append(edges, flights, nodes);
+    this.tip = element("div", { class: "tip", hidden: true });
+    host.append(edges, flights, nodes, this.tip);
+    host.saved = () => this.saved();
+    this.faces = new Faces(() => this.paint());
     this.canvases = { edges, nodes };
     this.flights = new Flights(flights, this);
     this.cy.on("tap", (event) => choose(this.nearest(event.renderedPosition)));
@@ -74,6 +82,7 @@ export class OverlayMap {
 
   /** Show another state. */
   show(run) {
+    if (run.run !== this.run?.run) this.faces.clear();
     this.run = run;
     this.flights.clear();
     this.place();
@@ -81,14 +90,8 @@ export class OverlayMap {
 
   /** Positions in pixels of the map as it is when nothing is zoomed. */
   place() {
-    const { x, y } = this.run.nodes;
-    const room = [this.width - 2 * MARGIN, this.height - 2 * MARGIN];
-    const wide = Math.max(1, Math.min(room[0], STRETCH * room[1]));
-    const high = Math.max(1, Math.min(room[1], STRETCH * room[0]));
-    this.x = x.map((share) => this.width / 2 + (share - 0.5) * wide);
-    this.y = y.map((share) => this.height / 2 + (share - 0.5) * high);
-    const each = Math.sqrt((wide * high) / Math.max(1, x.length));
-    this.radius = Math.min(13, Math.max(2.5, 0.16 * each));
+    this.hasFaces = this.run.count <= FACES_MAX;
+    this.scene = new Scene(this.run, this.width, this.height, this.hasFaces);
     this.paint({ edges: true });
   }
 
@@ -114,11 +117,11 @@ export class OverlayMap {
 
   /** Index of the node at a point of the map; -1 if there is none. */
   nearest({ x, y }) {
-    let [found, least] = [-1, this.radius * Math.sqrt(this.view.zoom) + REACH];
+    let [found, least] = [-1, Infinity];
     for (let index = 0; index < (this.run?.count ?? 0); index += 1) {
       const [at_x, at_y] = this.at(index);
       const distance = Math.hypot(at_x - x, at_y - y);
-      if (distance < least) [found, least] = [index, distance];
+      if (distance < Math.min(least, 1.2 * this.radiusOf(index) + REACH)) [found, least] = [index, distance];
     }
     return found;
   }
@@ -143,8 +146,20 @@ export class OverlayMap {
 
   /** Where a node is drawn. */
   at(index) {
+    return this.zoomed(this.scene.places[index]);
+  }
+
+  /** Points of the scene, x and y in turn, as they are seen. */
+  zoomed(points) {
     const { zoom, x, y } = this.view;
-    return [this.x[index] * zoom + x, this.y[index] * zoom + y];
+    return points.map((value, i) => value * zoom + (i % 2 ? y : x));
+  }
+
+  /** The room of a node, which its samples fill. */
+  radiusOf(index) {
+    const { hub, hubRadius, radius } = this.scene;
+    const grown = (index === hub ? hubRadius : radius) * this.view.zoom;
+    return Math.max(1, Math.min(grown, this.hasFaces ? 100 : SYMBOL_RADIUS));
   }
 
   /** Draw the nodes with the next picture of the screen, and the edges if they look different. */
@@ -159,117 +174,190 @@ export class OverlayMap {
     });
   }
 
-  /** Least and greatest value that the colors tell apart; a twentieth at each end may lie beyond. */
+  /** Best and worst value that the colors tell apart; a twentieth at each end may lie beyond. */
   span() {
     const known = (this.run.nodes[this.by] ?? []).filter(Number.isFinite).sort((a, b) => a - b);
     if (this.by === "status" || !known.length) return null;
     const last = known.length - 1;
-    return [known[Math.floor(last / 20)], known[Math.ceil(last - last / 20)]];
+    const ends = [known[Math.floor(last / 20)], known[Math.ceil(last - last / 20)]];
+    return this.by === "ms" ? ends.reverse() : ends;
+  }
+
+  /** All that is drawn, in pixels, for a file of vectors. */
+  saved() {
+    const { width, height, scene, run } = this;
+    return {
+      kind: "map", width, height, radius: this.radiusOf(), by: SCORES[this.by] ?? null, span: this.span(),
+      nodes: this._marks().map((mark) => (
+        { ...mark, corners: CORNERS[mark.shape] ?? null, hollow: mark.shape === "ring" }
+      )),
+      edges: scene.edges.flat().map((curve) => this.zoomed(curve)),
+      links: run.edges,
+    };
+  }
+
+  /** How each node looks. */
+  _marks() {
+    const { run } = this;
+    const span = this.span();
+    const marks = run.nodes.ids.map((id, index) => {
+      const status = run.nodes.status[index];
+      const { name: state, shape, color: own } = stateOf(status);
+      const [[x, y], room] = [this.at(index), this.radiusOf(index)];
+      const image = this.hasFaces ? this.faces.of(run, index, room < FOUR_RADIUS ? 1 : 2) : null;
+      const value = span ? run.nodes[this.by][index] : null;
+      const isDiverged = run.nodes.diverged?.[index];
+      const share = isDiverged ? 1 : shareOf(value, span);
+      const isTroubled = !UNTROUBLED.includes(status);
+      const scored = share === null ? color("--line") : tone(share);
+      return {
+        id, index, x, y, state, shape, image, value, share, isTroubled, label: null,
+        radius: image ? room : Math.min(room, SYMBOL_RADIUS),
+        fill: this.by === "status" || (isTroubled && share === null) ? color(own) : scored,
+        stateColor: color(own),
+        trouble: isTroubled ? state : isDiverged ? "diverged" : run.stuck?.has(id) ? "stuck" : null,
+      };
+    });
+    this._name(marks);
+    return marks;
+  }
+
+  /** Give labels to the nodes in view: first, and in a crowd only, to the notable ones. */
+  _name(marks) {
+    const { context, width, height, scene } = this;
+    const seen = marks.filter(({ x, y, radius: r }) => x > -r && y > -r && x < width + r && y < height + r);
+    const ranked = seen.filter(({ value }) => value !== null).sort((a, b) => a.value - b.value);
+    const notable = [marks[this.chosen], ...seen.filter(({ trouble }) => trouble), marks[scene.hub], ranked.at(-1), ranked[0]];
+    const isFew = seen.length <= LABELS_MAX;
+    const named = new Set([...notable.filter(Boolean).slice(0, LABELS_MAX), ...(isFew ? seen : [])]);
+    const wishes = [...named].map((mark) => {
+      const name = shortened(mark.id, 16);
+      const hasValue = mark.value !== null && (this.hasFaces || !isFew);
+      const note = mark.trouble ?? (hasValue ? number(mark.value) : null);
+      const texts = [...(note ? [`${name} · ${note}`] : []), name, shortened(mark.id, 7)];
+      return { mark, texts, edges: scene.directions(mark.index) };
+    });
+    context.font = `${LABEL_PX}px ${this.font}`;
+    placeLabels(wishes, seen, this, (text) => context.measureText(text).width);
   }
 
   _drawEdges() {
-    const { edges: context, run } = this;
-    const places = run.nodes.ids.map((_, index) => this.at(index));
+    const { edges: context } = this;
+    const curves = this.scene.edges.flat().map((curve) => this.zoomed(curve));
     context.clearRect(0, 0, this.width, this.height);
     context.beginPath();
     let length = 0;
-    for (const [a, b] of run.edges) {
-      const [[ax, ay], [bx, by]] = [places[a], places[b]];
-      context.moveTo(ax, ay);
-      context.lineTo(bx, by);
-      length += Math.hypot(bx - ax, by - ay);
+    for (const curve of curves) {
+      traceCurve(context, curve);
+      length += Math.hypot(curve[4] - curve[0], curve[5] - curve[1]);
     }
     // The more of the ground they would cover, the fainter they are.
-    context.globalAlpha = Math.max(0.06, 0.9 / (1 + (1.5 * length) / (this.width * this.height)));
+    const ground = this.width * this.height * this.view.zoom ** 2;
+    context.globalAlpha = Math.max(0.06, 1 / (1 + (3 * length) / ground));
     context.strokeStyle = color("--edge");
     context.stroke();
   }
 
   _draw() {
-    const { context, run, width, height } = this;
-    const radius = this.radius * Math.sqrt(this.cy.zoom());
-    context.clearRect(0, 0, width, height);
-    this._drawNeighbors(context);
-    const isNamed = run.count <= LABELS_MAX || radius >= LABEL_RADIUS;
-    for (const [look, indices] of this._looks()) {
-      const [shape, filled] = look.split("|");
-      context.beginPath();
-      for (const index of indices) trace(context, shape, ...this.at(index), radius);
-      context.fillStyle = filled;
-      if (shape === "ring") this._rim(context, filled, 2);
-      else if (radius >= RIM_RADIUS) this._rim(context, color("--surface"), 4);
-      if (shape !== "ring") context.fill();
-      // Pale ones would be lost on the ground.
-      if (this.by !== "status" && radius >= RIM_RADIUS) this._rim(context, color("--quiet"), 1);
-      const isRoomy = shape === "circle" || shape === "square";
-      if (isNamed) indices.forEach((index) => this._label(index, radius, isRoomy ? filled : null));
-    }
-    for (const index of [this.hovered, this.chosen]) {
-      if (index < 0 || index >= run.count) continue;
-      context.beginPath();
-      context.arc(...this.at(index), radius + 4.5, 0, 2 * Math.PI);
-      context.lineWidth = 2.5;
-      context.strokeStyle = color("--text");
-      context.stroke();
-      if (!isNamed) this._label(index, radius + 3, null);
-    }
-  }
-
-  _rim(context, drawn, width) {
-    context.strokeStyle = drawn;
-    context.lineWidth = width;
-    context.stroke();
-  }
-
-  /** Nodes by shape and color, so that each look is drawn in one go. */
-  _looks() {
-    const span = this.span();
-    const looks = new Map();
-    for (let index = 0; index < this.run.count; index += 1) {
-      const { shape, color: own } = stateOf(this.run.nodes.status[index]);
-      const look = `${shape}|${this.by === "status" ? color(own) : this._tone(index, span)}`;
-      if (!looks.has(look)) looks.set(look, []);
-      looks.get(look).push(index);
-    }
-    return looks;
-  }
-
-  _tone(index, span) {
-    const value = this.run.nodes[this.by][index];
-    if (!span || !Number.isFinite(value)) return color("--line");
-    return ramp((value - span[0]) / (span[1] - span[0] || 1));
-  }
-
-  _drawNeighbors(context) {
-    if (this.chosen < 0) return;
-    const own = this.run.edges.filter((edge) => edge.includes(this.chosen));
-    context.beginPath();
-    for (const [a, b] of own) {
-      context.moveTo(...this.at(a));
-      context.lineTo(...this.at(b));
-    }
-    context.lineWidth = own.length > 20 ? 0.5 : 2;
-    context.strokeStyle = color("--accent");
-    context.stroke();
-  }
-
-  /** The name of a node: on it, if there is room on its color, else below. */
-  _label(index, radius, ground) {
-    const [x, y] = this.at(index);
     const { context } = this;
-    const name = this.run.nodes.ids[index];
-    context.font = `12px ${this.font}`;
-    context.textAlign = "center";
-    if (ground && context.measureText(name).width < 1.6 * radius) {
-      context.fillStyle = ink(ground);
-      context.fillText(name, x, y + 4);
-      return;
+    const marks = this._marks();
+    context.clearRect(0, 0, this.width, this.height);
+    context.lineJoin = context.lineCap = "round";
+    for (const index of new Set([this.hovered, this.chosen])) if (marks[index]) this._highlight(marks[index]);
+    for (const mark of marks) {
+      if (mark.image) this._drawFace(mark);
+      else this._drawSymbol(mark);
     }
-    context.lineWidth = 3;
-    context.lineJoin = "round";
-    context.strokeStyle = color("--surface");
-    context.fillStyle = color("--text");
-    context.strokeText(name, x, y + radius + 13);
-    context.fillText(name, x, y + radius + 13);
+    for (const mark of marks) if (mark.label) this._drawLabel(mark);
+    this._showTip(marks[this.hovered]);
   }
+
+  _stroke(drawn, width) {
+    this.context.strokeStyle = drawn;
+    this.context.lineWidth = width;
+    this.context.stroke();
+  }
+
+  _fill(filled) {
+    this.context.fillStyle = filled;
+    this.context.fill();
+  }
+
+  _square(x, y, radius) {
+    this.context.beginPath();
+    this.context.roundRect(x - radius, y - radius, 2 * radius, 2 * radius, radius / 5);
+  }
+
+  _drawSymbol({ shape, x, y, radius, fill }) {
+    this.context.beginPath();
+    trace(this.context, shape, x, y, radius);
+    this._fill(shape === "ring" ? color("--surface") : fill);
+    if (shape === "ring") this._stroke(fill, Math.min(2, radius / 2));
+    else if (radius >= RIM_RADIUS) this._stroke(color("--quiet"), 0.75);
+  }
+
+  /** Samples in a frame of the node's color; in trouble they fade behind the state's symbol. */
+  _drawFace(mark) {
+    const { context } = this;
+    const { x, y, radius, image, fill } = mark;
+    const inner = radius - Math.min(4, radius / 6);
+    this._square(x, y, radius);
+    this._fill(fill);
+    context.save();
+    this._square(x, y, inner);
+    context.clip();
+    context.imageSmoothingQuality = "high";
+    context.drawImage(image, x - inner, y - inner, 2 * inner, 2 * inner);
+    context.globalAlpha = 0.75;
+    if (mark.isTroubled) this._fill(color("--surface"));
+    context.restore();
+    if (mark.isTroubled) this._drawSymbol({ ...mark, radius: 0.55 * radius, fill: mark.stateColor });
+  }
+
+  /** A node's edges, and a line around it. */
+  _highlight({ index, x, y, radius, image }) {
+    const { context, scene } = this;
+    const own = [...scene.neighbors[index].keys()].flatMap((peer) => scene.way(index, peer));
+    context.beginPath();
+    for (const curve of own) traceCurve(context, this.zoomed(curve));
+    this._stroke(color("--accent"), own.length > 20 ? 0.75 : 2);
+    context.beginPath();
+    if (image) this._square(x, y, radius + 2);
+    else trace(context, "circle", x, y, 1.2 * radius + 2);
+    this._stroke(color("--text"), 2);
+  }
+
+  _drawLabel({ label: { text, x, y, inside }, fill, trouble }) {
+    const { context } = this;
+    Object.assign(context, { textAlign: "center", lineWidth: 3, strokeStyle: color("--surface") });
+    context.fillStyle = inside ? ink(fill) : color(trouble ? "--bad" : "--text");
+    if (!inside) context.strokeText(text, x, y + 4);
+    context.fillText(text, x, y + 4);
+  }
+
+  /** Samples, name, state and score of the node under the pointer. */
+  _showTip(mark) {
+    const { tip, run } = this;
+    tip.hidden = !mark;
+    if (!mark) return tip.replaceChildren();
+    const by = this.by in SCORES ? this.by : "fid";
+    const [image, value] = [this.faces.of(run, mark.index, 2), run.nodes[by][mark.index]];
+    tip.replaceChildren(
+      image ?? "",
+      element("b", {}, `Node ${mark.id}`),
+      element("span", {}, mark.trouble ?? mark.state),
+      value === null ? "" : `${SCORES[by]} ${number(value)}`,
+    );
+    const [away, wide, high] = [mark.radius + 10, tip.offsetWidth, tip.offsetHeight];
+    const left = mark.x + away + wide > this.width ? mark.x - away - wide : mark.x + away;
+    tip.style.left = `${Math.max(0, left)}px`;
+    tip.style.top = `${Math.max(0, Math.min(this.height - high, mark.y - high / 2))}px`;
+  }
+}
+
+/** Where a value lies from the best, 0, to the worst, 1. */
+function shareOf(value, span) {
+  if (value === null) return null;
+  const [best, worst] = span;
+  return best === worst ? 0 : Math.min(1, Math.max(0, (value - best) / (worst - best)));
 }

@@ -12,6 +12,10 @@ export class Matrix {
     this.host = byId("matrix").querySelector(".cells");
     this.what = byId("what");
     this.what.addEventListener("change", () => this.read());
+    this.host.saved = () => {
+      const { ids = [], values = [] } = this.told ?? {};
+      return { kind: "matrix", what: this.what.selectedOptions[0].text, ids, values };
+    };
     onTheme(() => this.show());
     // It may be large: it is read only when somebody looks.
     this.isSeen = false;
@@ -94,7 +98,7 @@ export class Matrix {
         context.fillRect(to, from, 1, 1);
       }),
     );
-    const said = element("output", {}, `Darkest: ${this.text(this.most)}`);
+    const said = element("output", {}, `Greatest: ${this.text(this.most)}`);
     this.cell = [0, 0];
     const say = (from, to) => {
       this.cell = [from, to].map((i) => Math.min(size - 1, Math.max(0, i)));

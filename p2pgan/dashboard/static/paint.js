@@ -41,20 +41,23 @@ export function ink(ground) {
 const rgb = (hex) => [1, 3, 5].map((start) => parseInt(hex.slice(start, start + 2), 16));
 const hex = (channels) => `#${channels.map((c) => c.toString(16).padStart(2, "0")).join("")}`;
 
-/** Color of a share in [0, 1] between the theme's `--low` and `--high`, in 16 steps. */
-export function ramp(share) {
+/** Color of a score: 0 is the best, 1 the worst, whichever score it is. */
+export const tone = (share) => ramp(share, ["--better", "--worse"]);
+
+/** Color of a share in [0, 1] between two of the theme, by default those of amounts; 16 steps. */
+export function ramp(share, ends = ["--low", "--high"]) {
   const step = Math.round(15 * Math.min(1, Math.max(0, share)));
-  const name = `ramp ${step}`;
+  const name = `${ends[0]} ${step}`;
   if (!known.has(name)) {
-    const [low, high] = [rgb(color("--low")), rgb(color("--high"))];
+    const [low, high] = ends.map((end) => rgb(color(end)));
     const mixed = low.map((from, i) => Math.round(from + ((high[i] - from) * step) / 15));
     known.set(name, hex(mixed));
   }
   return known.get(name);
 }
 
-/** Corners of shapes with about the area of a circle of radius 1. */
-const CORNERS = {
+/** Corners of shapes with about the area of a circle of radius 1: states, then messages. */
+export const CORNERS = {
   square: [[-0.85, -0.85], [0.85, -0.85], [0.85, 0.85], [-0.85, 0.85]],
   diamond: [[0, -1.25], [1.25, 0], [0, 1.25], [-1.25, 0]],
   triangle: [[0, -1.3], [1.2, 0.85], [-1.2, 0.85]],
@@ -62,20 +65,33 @@ const CORNERS = {
     [0, -0.4], [0.75, -1.15], [1.15, -0.75], [0.4, 0], [1.15, 0.75], [0.75, 1.15],
     [0, 0.4], [-0.75, 1.15], [-1.15, 0.75], [-0.4, 0], [-1.15, -0.75], [-0.75, -1.15],
   ],
+  dart: [[1.4, 0], [-1, 1], [-0.4, 0], [-1, -1]],
+  tack: [[1, -1.2], [1, 1.2], [0.3, 1.2], [0.3, 0.35], [-1.2, 0.35], [-1.2, -0.35], [0.3, -0.35], [0.3, -1.2]],
+  darts: [[1.5, 0], [0, 1], [0, 0.1], [-1.4, 1], [-1.4, -1], [0, -0.1], [0, -1]],
+  cards: [[-1.1, -1.1], [0.4, -1.1], [0.4, -0.4], [1.1, -0.4], [1.1, 1.1], [-0.4, 1.1], [-0.4, 0.4], [-1.1, 0.4]],
+  arrow: [[1.4, 0], [0.1, 1.1], [0.1, 0.35], [-1.3, 0.35], [-1.3, -0.35], [0.1, -0.35], [0.1, -1.1]],
+  bar: [[-0.4, -1.2], [0.4, -1.2], [0.4, 1.2], [-0.4, 1.2]],
 };
 
-/** Add a shape to the path of a canvas. */
-export function trace(context, shape, x, y, r) {
+/** Add a shape to the path of a canvas, turned by an angle. */
+export function trace(context, shape, x, y, r, angle = 0) {
   const corners = CORNERS[shape];
   if (!corners) {
     context.moveTo(x + r, y);
     context.arc(x, y, r, 0, 2 * Math.PI);
     return;
   }
-  const [[first_x, first_y]] = corners;
-  context.moveTo(x + r * first_x, y + r * first_y);
-  for (const [dx, dy] of corners) context.lineTo(x + r * dx, y + r * dy);
-  context.closePath();
+  const [cos, sin] = [r * Math.cos(angle), r * Math.sin(angle)];
+  const [last_x, last_y] = corners.at(-1);
+  context.moveTo(x + cos * last_x - sin * last_y, y + sin * last_x + cos * last_y);
+  // Closed by its last corner: `closePath` takes the longer the more shapes a path has.
+  for (const [dx, dy] of corners) context.lineTo(x + cos * dx - sin * dy, y + sin * dx + cos * dy);
+}
+
+/** Add a quadratic curve to the path of a canvas. */
+export function traceCurve(context, [ax, ay, cx, cy, bx, by]) {
+  context.moveTo(ax, ay);
+  context.quadraticCurveTo(cx, cy, bx, by);
 }
 
 /** A shape as a small picture for a legend; its name stands beside it. */

@@ -1,31 +1,46 @@
 """An overlay as a map: what each node came to, and how much went over each edge."""
 
+import itertools
+import math
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, Literal
 
 import msgspec
+import numpy as np
 from markupsafe import Markup
 
 from p2pgan.inspect.drawing.charts import shortened
-from p2pgan.inspect.drawing.svg import Element, Levels, at, drawing, element, path, stretched
+from p2pgan.inspect.drawing.svg import Element, Levels, at, drawing, element
+from p2pgan.overlay.bends import NODE_SHARE, bends, curves, gap
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import Positions, positions, shape_of_edges, square_around
+from p2pgan.overlay.layout import Positions, form_of, positions
 
 State = Literal["ended", "up", "stopped", "gone", "unheard"]
 """Of a node: it came to its end; is at work; stopped before its end; is gone without a word, or has
-crashed; has no record of its own. Each has a shape."""
+crashed; has no record of its own. Each has the shape that it has on the dashboard."""
 
-NAMED_MAX: Final = 40
+NAMED_MAX: Final = 60
 """Of more nodes only those have their names that are worth one."""
 
 CROWD: Final = 600
 """Of more edges, those that carried nothing are left out, and the others drawn the paler the less
 they carried: where they cross, they add up."""
 
-_INSIDE_MAX: Final = 3
-"""Names of so many letters fit into their nodes."""
+SIDE: Final = 440
+"""Units across the map. All in it scales together, so what is apart stays apart on a phone."""
 
+CROSS: Final = (
+    (0, -0.4), (0.75, -1.15), (1.15, -0.75), (0.4, 0), (1.15, 0.75), (0.75, 1.15),
+    (0, 0.4), (-0.75, 1.15), (-1.15, 0.75), (-0.4, 0), (-1.15, -0.75), (-0.75, -1.15),
+)  # fmt: skip
+"""Corners of the symbol of a dead node, in radii."""
+
+_MARGIN: Final = 32
+_RADIUS_MAX: Final = 13.0
+_HALF_LINE: Final = 8.0
+_SIDES_82: Final = np.array([(0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)])
+_NARROW: Final = "0123456789abcdefghijklnopqrstuvxyz-_."
 _NAME_LENGTH_MAX: Final = 12
 
 
@@ -52,85 +67,112 @@ def overlay_map(
         vectors: that went over an edge, by its ends in either order, or both.
         told: what the map shows, for those who do not see it.
     """
-    where_N2 = positions(overlay)
-    center, half = square_around(where_N2)
-
-    def into_square(where: Positions) -> list[list[float]]:
-        shares: list[list[float]] = ((where - center) * [1, -1] / (2 * half) + 0.5).tolist()
-        return shares
-
-    radius_px = min(16.0, max(3.0, 420 / len(overlay.nodes)))
-    edges = _edges(overlay, where_N2, vectors)
-    parts = [
-        stretched(
-            *(
-                element("path", d="".join(path(into_square(line)) for line in lines), class_=look)
-                for look, lines in edges
-            )
-        )
-    ]
-    for node, (x, y) in zip(overlay.nodes, into_square(where_N2), strict=True):
-        mark = marks[node]
-        children = [element("title", mark.told), shape(mark.state, mark.level, radius_px)]
-        if len(node) <= _INSIDE_MAX and radius_px >= 10:
-            on = f"middle on-{mark.level or 0}"
-            children.append(element("text", node, dy="0.35em", class_=on))
-        elif mark.is_notable or len(overlay.nodes) <= NAMED_MAX:
-            children.append(_name_beside(node, (x, y), radius_px))
-        parts.append(at(x, y, *children, class_="node"))
-    return drawing("map", told, parts)
+    form, where_N2 = form_of(overlay), positions(overlay) * [1, -1]
+    if form not in ("circle", "star"):
+        where_N2 -= (where_N2.min(axis=0) + where_N2.max(axis=0)) / 2
+    half = max(float(np.abs(where_N2).max()), 1e-9) + 0.5 * (form == "torus")
+    where_N2 = SIDE / 2 + where_N2 * (SIDE / 2 - _MARGIN) / half
+    radii_N = np.full(len(where_N2), np.clip(NODE_SHARE[form] * gap(where_N2), 1, _RADIUS_MAX))
+    if form == "star":
+        radii_N[0] = _RADIUS_MAX
+    paths: defaultdict[str, list[str]] = defaultdict(list)
+    leaving: list[list[Positions]] = [[] for _ in overlay.nodes]
+    looks = _edge_looks(overlay, vectors)
+    ends_E22 = where_N2[np.array(list(looks), dtype=np.intp)]
+    for (i, j), bend in zip(looks, bends(form, where_N2, ends_E22, SIDE / 2), strict=True):
+        pieces = curves(where_N2[[i, j]], bend)
+        paths[looks[i, j]] += [
+            "M{:g} {:g}Q{:g} {:g} {:g} {:g}".format(*p.round(1).flat) for p in pieces
+        ]
+        leaving[i].append(pieces[0][1] - where_N2[i])
+        leaving[j].append(pieces[-1][1] - where_N2[j])
+    parts = [element("path", d="".join(paths[look]), class_=look) for look in sorted(paths)]
+    in_order = {node: marks[node] for node in overlay.nodes}
+    names = dict(_names(in_order, where_N2, radii_N, leaving))
+    for (node, mark), (x, y), radius in zip(in_order.items(), where_N2, radii_N, strict=True):
+        children = [element("title", mark.told), shape(mark.state, mark.level, radius)]
+        children += [names[node]] if node in names else []
+        parts.append(at(x / SIDE, y / SIDE, *children, class_="node"))
+    return drawing("map scores", told, parts, box=(SIDE, SIDE))
 
 
 def shape(state: State, level: int | None, radius_px: float) -> Element:
     """A node around the origin; the same shapes make the map's key."""
     r = radius_px
-    look = f"state-{state} level-{level}" if level else f"state-{state} unscored"
+    fill = f"level-{level}" if level else "unscored"
+    look = {"class_": f"state-{state} {fill}", "stroke_width": min(1.2, r / 6)}
     match state:
-        case "stopped":
-            side = 1.8 * r
-            return element("rect", x=-side / 2, y=-side / 2, width=side, height=side, class_=look)
+        case "ended" | "stopped":
+            side = 1.7 * r
+            return element("rect", x=-side / 2, y=-side / 2, width=side, height=side, **look)
         case "gone":
-            corners = (
-                f"0,{-1.35 * r:.4g} {1.3 * r:.4g},{0.95 * r:.4g} {-1.3 * r:.4g},{0.95 * r:.4g}"
-            )
-            return element("polygon", points=corners, class_=look)
-        case "up":
-            inner = element("circle", r=r, class_=look)
-            return element("g", element("circle", r=r + 3, class_="halo"), inner)
+            corners = " ".join(f"{r * x:.4g},{r * y:.4g}" for x, y in CROSS)
+            return element("polygon", points=corners, **look)
         case _:
-            return element("circle", r=r, class_=look)
+            return element("circle", r=r, **look)
 
 
-def _edges(
-    overlay: Overlay, where_N2: Positions, vectors: Mapping[tuple[str, str], int]
-) -> Iterable[tuple[str, list[Positions]]]:
-    """Classes and lines of all edges of about the same traffic, the busiest last."""
+def _edge_looks(
+    overlay: Overlay, vectors: Mapping[tuple[str, str], int]
+) -> dict[tuple[int, int], str]:
+    """Classes of the edges that are drawn, by their traffic."""
     names = overlay.nodes
-    bend = shape_of_edges(overlay)
     carried = {
         (i, j): vectors.get((names[i], names[j]), 0) + vectors.get((names[j], names[i]), 0)
         for i, peers in enumerate(overlay.neighbor_indices())
         for j in peers
         if i < j
     }
-    is_crowd = len(carried) > CROWD
+    is_crowd, is_star = len(carried) > CROWD, form_of(overlay) == "star"
     levels = Levels.of(count for count in carried.values() if count)
-    lines: defaultdict[int, list[Positions]] = defaultdict(list)
-    for (i, j), count in carried.items():
-        if count or not is_crowd:
-            lines[levels(count) if count else 0] += bend(where_N2[[i, j]])
-    crowd = " crowded" if is_crowd else ""
-    return [(f"edge busy-{level}{crowd}", lines[level]) for level in sorted(lines)]
+    crowd = " crowded" if is_crowd else " fine" if len(names) > NAMED_MAX / 2 else ""
+    return {
+        ends: "edge aside" if is_star and ends[0] else f"edge busy-{count and levels(count)}{crowd}"
+        for ends, count in carried.items()
+        if count or not is_crowd
+    }
 
 
-def _name_beside(node: str, place: tuple[float, float], radius_px: float) -> Element:
-    """Away from the middle, where there are fewer edges; long names above or below, where they do
-    not leave the map."""
-    (x, y), name = place, shortened(node, _NAME_LENGTH_MAX)
-    gap = radius_px + 5
-    if len(name) <= _INSIDE_MAX and abs(x - 0.5) > 0.25:
-        is_left = x < 0.5
-        dx, look = (-gap, "end beside") if is_left else (gap, "beside")
-        return element("text", name, dx=dx, dy="0.35em", class_=look)
-    dy = -gap if y <= 0.5 else gap + 9
-    return element("text", name, dy=dy, class_="middle beside")
+def _names(
+    marks: Mapping[str, Mark],
+    where_N2: Positions,
+    radii_N: Positions,
+    leaving: Sequence[Sequence[Positions]],
+) -> Iterator[tuple[str, Element]]:
+    """Names that have room, on their nodes or beside them; notable nodes choose first."""
+    middles_K2, halves_K2 = where_N2, np.outer(radii_N, [1.2, 1.2])
+    for index, (node, mark) in sorted(
+        enumerate(marks.items()), key=lambda n: not n[1][1].is_notable
+    ):
+        if not mark.is_notable and len(marks) > NAMED_MAX:
+            return
+        if mark.state != "gone" and max(_width(node) / 2, _HALF_LINE) <= 0.85 * radii_N[index]:
+            yield node, element("text", node, dy="0.35em", class_=f"middle on-{mark.level or 0}")
+            continue
+        texts = shortened(node, _NAME_LENGTH_MAX), shortened(node, 5)
+        for name, side_2 in itertools.product(texts, _sides(leaving[index])):
+            half_2 = np.array([_width(name) / 2 + 1, _HALF_LINE])
+            x, y = side_2 * (halves_K2[index] + half_2 + (0.1 if side_2.all() else 2))
+            middle_2 = where_N2[index] + (x, y)
+            is_inside = (np.abs(middle_2 - SIDE / 2) + half_2 <= SIDE / 2).all()
+            if (
+                is_inside
+                and (np.abs(middles_K2 - middle_2) >= halves_K2 + half_2).any(axis=1).all()
+            ):
+                middles_K2 = np.vstack([middles_K2, middle_2])
+                halves_K2 = np.vstack([halves_K2, half_2])
+                yield node, element("text", name, x=x, y=y, dy="0.35em", class_="middle beside")
+                break
+
+
+def _sides(leaving: Sequence[Positions]) -> Positions:
+    """The sides of a node, those farthest from its edges first."""
+    angles_K = np.array([math.atan2(y, x) for x, y in leaving])
+    near_8K = np.cos(np.arctan2(_SIDES_82[:, 1], _SIDES_82[:, 0])[:, None] - angles_K)
+    near_8 = near_8K.max(axis=1, initial=-1) + 0.25 * _SIDES_82.all(axis=1)
+    return _SIDES_82[np.argsort(near_8.round(6), kind="stable")]
+
+
+def _width(text: str) -> float:
+    """At least the width of a text in common fonts; the reader's own is not known."""
+    return sum(8 if letter in _NARROW else 12 for letter in text)

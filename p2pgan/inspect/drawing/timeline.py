@@ -1,7 +1,7 @@
 """What happened to whom and when: a lane for each node, with its life, its outages and marks."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Literal
 
 import msgspec
@@ -66,7 +66,14 @@ class Lane(msgspec.Struct, frozen=True, kw_only=True):
     events: Sequence[Event]
 
 
-def timeline(lanes: Sequence[Lane], *, end_s: float, told: str, x: str = "time") -> Markup:
+def timeline(
+    lanes: Sequence[Lane],
+    *,
+    end_s: float,
+    told: str,
+    x: str = "time",
+    count: Callable[[float], float] | None = None,
+) -> Markup:
     """A picture of one or more lanes.
 
     Args:
@@ -74,10 +81,12 @@ def timeline(lanes: Sequence[Lane], *, end_s: float, told: str, x: str = "time")
         end_s: where the axis ends, in seconds; it begins at 0.
         told: what it shows, for those who do not see it.
         x: what the axis counts; its unit is added.
+        count: what the axis shows in place of a time, such as the iterations by then; no unit.
     """
     end_s = max(end_s, 1e-3)  # where all happened at once
     unit, unit_s = next((u, s) for u, s in UNITS_S.items() if end_s >= 3 * s or u == "s")
-    across = axis([0.0, end_s / unit_s])
+    value = count or (lambda at_s: at_s / unit_s)
+    across = axis([0.0, value(end_s)])
     height = LANE_PX * len(lanes)
     parts = []
     for tick in across.ticks():
@@ -86,9 +95,9 @@ def timeline(lanes: Sequence[Lane], *, end_s: float, told: str, x: str = "time")
             element("line", x1=percent(place), x2=percent(place), y2="100%", class_="grid")
         )
         parts.append(label(place, 1, tick_text(tick), dy=18, class_="middle"))
-    parts.append(label(1, 1, f"{x}, {unit}", dy=36, class_="end name"))
+    parts.append(label(1, 1, x if count else f"{x}, {unit}", dy=36, class_="end name"))
     for number, lane in enumerate(lanes):
-        parts += _lane(lane, (number + 0.5) / len(lanes), end_s)
+        parts += _lane(lane, (number + 0.5) / len(lanes), lambda at_s: across.place(value(at_s)))
     is_short = max(len(lane.name) for lane in lanes) <= SHORT
     return drawing("timeline short" if is_short else "timeline", told, parts, height)
 
@@ -103,7 +112,7 @@ def sign(kind: EventKind) -> Element:
         case "recovered":
             return element("circle", r=4, class_="sign hollow good")
         case "refused":
-            return element("path", d="M-4-4H4V4H-4Z", class_="sign hollow bad")
+            return element("path", d="M-2-5V5M2-5V5", class_="sign bad")
         case "failed":
             return element("path", d="M0-5 5 0 0 5-5 0Z", class_="sign full bad")
 
@@ -121,27 +130,27 @@ def bar(kind: SpanKind, width: str = "16", x: int = -8) -> Element:
     return element("rect", x=x, y=-height // 2, width=width, height=height, class_=look)
 
 
-def _lane(lane: Lane, y: float, end_s: float) -> Iterator[Element]:
+def _lane(lane: Lane, y: float, place: Callable[[float], float]) -> Iterator[Element]:
     yield label(0, y, shortened(lane.name, _NAME_LENGTH_MAX), dx=-10, dy="0.35em", class_="end")
     for from_s, to_s in lane.lives:
-        ends = {"x1": percent(from_s / end_s), "x2": percent(to_s / end_s)}
+        ends = {"x1": percent(place(from_s)), "x2": percent(place(to_s))}
         yield element("line", y1=percent(y), y2=percent(y), class_="life", **ends)
     for span in lane.spans:
         # What is over at once has a width all the same, by its outline.
-        rect = bar(span.kind, percent((span.to_s - span.from_s) / end_s), 0)
-        yield at(span.from_s / end_s, y, element("title", span.told), rect)
-    for events in _touching(lane.events, TOUCHING * end_s):
+        rect = bar(span.kind, percent(place(span.to_s) - place(span.from_s)), 0)
+        yield at(place(span.from_s), y, element("title", span.told), rect)
+    for events in _touching(lane.events, place):
         first = events[0]
         more = f", and {count_text(len(events) - 1, 'time')} more" if len(events) > 1 else ""
-        yield at(first.at_s / end_s, y, element("title", f"{first.told}{more}"), sign(first.kind))
+        yield at(place(first.at_s), y, element("title", f"{first.told}{more}"), sign(first.kind))
 
 
-def _touching(events: Sequence[Event], apart_s: float) -> list[list[Event]]:
+def _touching(events: Sequence[Event], place: Callable[[float], float]) -> list[list[Event]]:
     """Events of one kind that follow each other so soon that their marks would cover each other."""
     groups: defaultdict[str, list[list[Event]]] = defaultdict(list)
     for event in sorted(events, key=lambda event: event.at_s):
         of_kind = groups[event.kind]
-        if of_kind and event.at_s - of_kind[-1][0].at_s < apart_s:
+        if of_kind and place(event.at_s) - place(of_kind[-1][0].at_s) < TOUCHING:
             of_kind[-1].append(event)
         else:
             of_kind.append([event])

@@ -14,6 +14,7 @@ from markupsafe import Markup
 
 from p2pgan.inspect.drawing.charts import sheet
 from p2pgan.inspect.report.figures import Lanes
+from p2pgan.inspect.report.pace import Pace
 from p2pgan.inspect.text import Clock, natural
 from p2pgan.inspect.traffic import Measured
 from p2pgan.record.schema import (
@@ -39,6 +40,7 @@ class Collected:
     def __init__(self) -> None:
         self.traffic = Measured()
         self.lanes = Lanes()
+        self.pace = Pace()
         self.versions: dict[str, str] = {}
         self.commit: str | None = None
         self.clock = Clock()
@@ -71,7 +73,10 @@ class Collected:
                 self.distances = body.distances
             case _:
                 pass
-        self.lanes.add(record, max(0.0, self.clock.since_s(record)))  # clocks are set back, too
+        at_s = max(0.0, self.clock.since_s(record))  # clocks are set back, too
+        self.lanes.add(record, at_s)
+        self.pace.add(record, at_s)
+        self.pace.is_virtual = self.clock.is_virtual
 
 
 # --------------------------------------------------------------------------------------------------

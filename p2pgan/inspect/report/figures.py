@@ -7,11 +7,12 @@ from typing import Final
 
 import msgspec
 from markupsafe import Markup
+from msgspec.structs import replace
 
 from p2pgan.errors import OverlayError
 from p2pgan.inspect.drawing.charts import Line, Point, bars, heat_map, line_chart
-from p2pgan.inspect.drawing.overlay_map import Mark, State, overlay_map, shape
-from p2pgan.inspect.drawing.svg import Levels, swatch
+from p2pgan.inspect.drawing.overlay_map import CROWD, Mark, State, overlay_map, shape
+from p2pgan.inspect.drawing.svg import LEVELS, Levels, element, swatch
 from p2pgan.inspect.drawing.timeline import (
     Event,
     EventKind,
@@ -23,6 +24,7 @@ from p2pgan.inspect.drawing.timeline import (
     timeline,
 )
 from p2pgan.inspect.exchanges import Tally
+from p2pgan.inspect.report.pace import Pace, either
 from p2pgan.inspect.summary import (
     ConsensusPoint,
     Curves,
@@ -32,10 +34,9 @@ from p2pgan.inspect.summary import (
     Spread,
     spread,
 )
-from p2pgan.inspect.tail import fields_of
 from p2pgan.inspect.text import count_text, figure_text, natural, number_text
 from p2pgan.inspect.troubles import FAILURES
-from p2pgan.inspect.words import words
+from p2pgan.inspect.words import Narrator, sentence
 from p2pgan.overlay import files
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
 from p2pgan.overlay.graph import Overlay
@@ -89,9 +90,13 @@ class Lanes:
         self._lives: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
         self._left: set[str] = set()
         """Who has stopped in good order: that others miss them then is no trouble."""
+        self._narrator = Narrator()
+        self._news: Record | None = None
+        """The latest record, as it is told."""
 
     def add(self, record: Record, at_s: float) -> None:
         """Takes a record and its time on the run's common clock."""
+        self._news = self._narrator.retell(record)
         self.end_s = max(self.end_s, at_s)
         node, body = record.node, record.body
         if node and not isinstance(body, FaultInjected):  # which others write in its name
@@ -150,7 +155,7 @@ class Lanes:
             self._spans[node].append(_span(what, from_s, at_s))
 
     def _event(self, kind: EventKind, node: str, record: Record, at_s: float) -> None:
-        told = f"{at_s:.1f} s: `{record.node}` says: {words(record.kind, fields_of(record))}"
+        told = f"{at_s:.1f} s: {sentence(self._news or record)}"
         self._events[node].append(Event(kind=kind, at_s=at_s, told=told))
 
 
@@ -183,7 +188,7 @@ def overlay_of(
         `None`: there is nobody, or there are ids that no overlay can have.
     """
     start = _at_the_start(log)
-    if start is not None and set(nodes) <= set(start.nodes):
+    if start is not None and COORDINATOR not in nodes and set(nodes) <= set(start.nodes):
         return start
     joined = {frozenset(pair) for pair in vectors if pair[0] != pair[1]}
     if start is not None and COORDINATOR not in nodes:
@@ -237,65 +242,71 @@ Losses = Mapping[int, Mapping[str, tuple[float | None, float | None]]]
 """Of discriminator and generator of each node, by iterations."""
 
 
-def charts(curves: Curves, losses: Losses, nodes: int) -> list[Chart]:
-    """A chart of everything that is on record; one node alone agrees with itself."""
+def charts(curves: Curves, losses: Losses, nodes: int, pace: Pace | None = None) -> list[Chart]:
+    """A chart of everything that is on record; one node alone agrees with itself.
+
+    With `pace`, each is there by time as well as by iterations.
+    """
     scores, distances = curves.scores, curves.consensus if nodes > 1 else []
-    by_round = sorted(losses.items())
+    fid = [Line(name="mean", points=_spreads(scores, lambda point: point.fid, log=True))]
+    ms = [Line(name="mean", points=_spreads(scores, lambda point: point.ms))]
+    apart = _of_both(_values(distances, lambda p: p.g), _values(distances, lambda p: p.d))
     drawn = [
-        _chart(
-            "FID",
-            "lower is better; logarithmic",
-            [Line(name="mean", points=_spreads(scores, lambda point: point.fid, log=True))],
-            x=_x_name(scores),
-            log=True,
-        ),
-        _chart(
-            "MS",
-            "higher is better",
-            [Line(name="mean", points=_spreads(scores, lambda point: point.ms))],
-            x=_x_name(scores),
-        ),
-        _chart(
-            "Consensus distance",
-            "0: all are equal",
-            _of_both(
-                _values(distances, lambda point: point.g), _values(distances, lambda point: point.d)
-            ),
-            x=_x_name(distances),
-        ),
-        _chart(
-            "Losses",
-            "of a round",
-            _of_both(
-                *(
-                    [
-                        Point(x=made, y=mean)
-                        for made, of_nodes in by_round
-                        if math.isfinite(
-                            mean := spread([pair[net] for pair in of_nodes.values()]).mean
-                        )
-                    ]
-                    for net in (1, 0)
-                )
-            ),
-            x="iterations",
-        ),
+        ("FID", "lower is better; logarithmic", fid, _is_timed(scores)),
+        ("MS", "higher is better", ms, _is_timed(scores)),
+        ("Consensus distance", "0: all are equal", apart, _is_timed(distances)),
+        ("Losses", "of a round", _of_both(_means(losses, 1), _means(losses, 0)), False),
     ]
-    return [chart for chart in drawn if chart is not None]
+    return [
+        Chart(
+            title=title,
+            hint=hint,
+            svg=on_both_axes(title, shown, pace, is_timed=is_timed, log=lines is fid),
+            lines=[line.name for line in shown] if len(lines) > 1 else [],
+        )
+        for title, hint, lines, is_timed in drawn
+        if (shown := [line for line in lines if line.points])
+    ]
 
 
-def _chart(
-    title: str, hint: str, lines: Sequence[Line], *, x: str, log: bool = False
-) -> Chart | None:
-    drawn = [line for line in lines if line.points]
-    if not drawn:
-        return None
-    return Chart(
-        title=title,
-        hint=hint,
-        svg=line_chart(drawn, told=f"{title} against {x}", x=x, log=log),
-        lines=[line.name for line in drawn] if len(lines) > 1 else [],
-    )
+def on_both_axes(
+    title: str,
+    lines: Sequence[Line],
+    pace: Pace | None,
+    *,
+    is_timed: bool = False,
+    log: bool = False,
+) -> Markup:
+    """A chart by iterations and by time; without a known pace, by what its points have.
+
+    Args:
+        title: what it shows.
+        lines: whose x are iterations, or with `is_timed` virtual seconds.
+        pace: turns one into the other.
+        log: as in `line_chart`.
+    """
+
+    def chart(x: str, turned: Callable[[list[float]], Iterable[float]] = list) -> Markup:
+        moved = []
+        for line in lines:
+            pairs = zip(line.points, turned([point.x for point in line.points]), strict=True)
+            moved.append(replace(line, points=[replace(point, x=to) for point, to in pairs]))
+        return line_chart(moved, told=f"{title} against {x}", x=x, log=log)
+
+    if pace is None or not pace.is_known:
+        return chart("virtual time, s" if is_timed else "iterations")
+    if is_timed:
+        by_iterations = chart("iterations", lambda times_s: map(pace.iterations_at, times_s))
+        return either(by_iterations, chart(pace.time_name))
+    return either(chart("iterations"), chart(pace.time_name, pace.times_s))
+
+
+def _means(losses: Losses, net: int) -> list[Point]:
+    return [
+        Point(x=made, y=mean)
+        for made, of_nodes in sorted(losses.items())
+        if math.isfinite(mean := spread([pair[net] for pair in of_nodes.values()]).mean)
+    ]
 
 
 def _of_both(g: Sequence[Point], d: Sequence[Point]) -> list[Line]:
@@ -328,15 +339,15 @@ def _x(point: ScorePoint | ConsensusPoint) -> float:
     return math.nan if x is None else x
 
 
-def _x_name(points: Sequence[ScorePoint] | Sequence[ConsensusPoint]) -> str:
-    return "virtual time, s" if any(point.time_s is not None for point in points) else "iterations"
+def _is_timed(points: Sequence[ScorePoint] | Sequence[ConsensusPoint]) -> bool:
+    return any(point.time_s is not None for point in points)
 
 
 STATES: Mapping[State, str] = {
     "ended": "came to the end",
     "up": "at work",
     "stopped": "stopped before",
-    "gone": "gone without a word, or crashed",
+    "gone": "dead",
     "unheard": "has no record",
 }
 
@@ -372,11 +383,20 @@ class Figure(msgspec.Struct, frozen=True, kw_only=True):
     """Its shapes and what they stand for."""
 
 
+Spokes = Mapping[tuple[str, str], int]
+"""Images, feedback and keys between a coordinator and its workers, by sender and receiver."""
+
+
 def nodes_map(
-    log: Log, summary: RunSummary, states: Mapping[str, State], vectors: Tally
+    log: Log,
+    summary: RunSummary,
+    states: Mapping[str, State],
+    vectors: Tally,
+    spokes: Spokes | None = None,
 ) -> Figure | None:
     """The overlay with the nodes' states and last FID; `None`: there are no two to draw."""
-    carried = {(edge.sender, edge.receiver): edge.sent for edge in vectors.edges()}
+    carried = Counter({(edge.sender, edge.receiver): edge.sent for edge in vectors.edges()})
+    carried.update(spokes)
     overlay = overlay_of(log, [node.node for node in summary.nodes], carried)
     if overlay is None or len(overlay.nodes) < 2:
         return None
@@ -388,43 +408,53 @@ def nodes_map(
         if scored
         else set()
     )
+    diverged = {node.node: LEVELS for node in summary.nodes if node.is_scored and node.fid is None}
+    # A single score is not worse than any.
+    levels = Levels((replace(levels.levels[0], number=1),)) if len(levels.levels) == 1 else levels
     marks = {}
     for name in overlay.nodes:
         state = states.get(name, "unheard")
         marks[name] = Mark(
             state=state,
-            level=levels(scored[name]) if name in scored else None,
+            level=levels(scored[name]) if name in scored else diverged.get(name),
             told=_told(name, by_name.get(name), state),
-            is_notable=name in extremes or state == "gone",
+            is_notable=name in (*extremes, COORDINATOR) or name in diverged or state == "gone",
         )
     edges = overlay.graph.number_of_edges()
     told = f"{overlay.name}: {count_text(len(overlay.nodes), 'node')}, {edges:,} "
     told += "edge" if edges == 1 else "edges"
     if overlay.name != EXCHANGES:
         told += f", spectral gap {number_text(spectral_gap(metropolis_hastings(overlay)))}"
+    if edges > CROWD:
+        told += "; unused edges are left out"
     seen = {mark.state for mark in marks.values()}
+    shapes = [(swatch(shape(s, None, 7)), text) for s, text in STATES.items() if s in seen]
+    if COORDINATOR in marks and edges >= len(marks):
+        shapes.append(
+            (swatch(element("path", d="M-11 0H11", class_="edge aside")), "between workers")
+        )
     return Figure(
         svg=overlay_map(overlay, marks, carried, told),
         told=told,
-        levels=levels.texts(figure_text),
-        shapes=[(swatch(shape(s, None, 7)), text) for s, text in STATES.items() if s in seen],
+        levels=levels.texts(figure_text) + ([(LEVELS, "diverged")] if diverged else []),
+        shapes=shapes,
     )
 
 
-def exchanges_map(vectors: Tally) -> Figure | None:
+def exchanges_map(vectors: Tally, spokes: Spokes | None = None) -> Figure | None:
     """Vectors that arrived, by sender and receiver; `None`: there are none."""
     nodes = vectors.nodes()
     place = {node: number for number, node in enumerate(nodes)}
-    values = {
-        (place[edge.sender], place[edge.receiver]): edge.received
-        for edge in vectors.edges()
-        if edge.received
-    }
+    arrived = Counter({(edge.sender, edge.receiver): edge.received for edge in vectors.edges()})
+    arrived.update(spokes)
+    values = {(place[one], place[other]): count for (one, other), count in (+arrived).items()}
     if not values:
         return None
     levels = Levels.of(values.values())
     pairs = len(nodes) * (len(nodes) - 1)
     told = f"{sum(values.values()):,} vectors arrived, over {len(values):,} of {pairs:,} pairs"
+    if spokes:
+        told += f"; {sum(spokes.values()):,} of them are images, feedback or keys"
     return Figure(
         svg=heat_map(nodes, values, levels, told=told, text=str),
         told=told,
@@ -444,7 +474,7 @@ def staleness_bars(staleness: Counter[int]) -> Figure | None:
     return Figure(svg=bars(rows, told=told), told=told)
 
 
-def time_line(found: Lanes, *, is_virtual: bool) -> Figure | None:
+def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> Figure | None:
     """The time line; `None`: nothing happened to anybody."""
     lanes = found.all()
     if not lanes:
@@ -458,9 +488,11 @@ def time_line(found: Lanes, *, is_virtual: bool) -> Figure | None:
     if len(shown) < len(lanes):
         told += f"; shown are the {len(shown)} with most of it"
     x = "virtual time" if is_virtual else "time since the first record"
-    return Figure(
-        svg=timeline(shown, end_s=found.end_s, told=told, x=x), told=told, shapes=_signs(shown)
-    )
+    svg = timeline(shown, end_s=found.end_s, told=told, x=x)
+    if pace is not None and pace.is_known:
+        x, count = "iterations", pace.iterations_at
+        svg = either(timeline(shown, end_s=found.end_s, told=told, x=x, count=count), svg)
+    return Figure(svg=svg, told=told, shapes=_signs(shown))
 
 
 def _told(name: str, node: NodeSummary | None, state: State) -> str:

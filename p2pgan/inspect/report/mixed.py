@@ -12,7 +12,8 @@ from p2pgan.errors import P2PGanError
 from p2pgan.inspect.drawing.charts import Line, Point, heat_map, line_chart
 from p2pgan.inspect.drawing.svg import Levels
 from p2pgan.inspect.mixing import Mixing, mixing_of
-from p2pgan.inspect.report.figures import Figure
+from p2pgan.inspect.report.figures import Figure, on_both_axes
+from p2pgan.inspect.report.pace import Pace
 from p2pgan.inspect.text import figure_text, names_text, number_text
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import Net
@@ -34,12 +35,13 @@ class Mixed(msgspec.Struct, frozen=True, kw_only=True):
     notes: list[str]
 
 
-def mixed(log: Log, config: Mapping[str, Any]) -> list[Mixed]:
+def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list[Mixed]:
     """Every group of networks; none where no matrix describes the mixing, or nobody mixed.
 
     Args:
         log: of the run with all its nodes, so a single log has none.
         config: what it says of the configuration, which may be anything.
+        pace: for charts by iterations and time; `None`: they are by rounds.
     """
     if not isinstance(log, RunDirectory):
         return []
@@ -54,7 +56,7 @@ def mixed(log: Log, config: Mapping[str, Any]) -> list[Mixed]:
             title=" and ".join(NETWORKS[net] for net in group.nets),
             facts=list(_facts(group)),
             influence=_influence(group) if len(group.nodes) <= NODES_MAX else None,
-            distances=list(_distances(group)),
+            distances=list(_distances(group, pace)),
             notes=group.notes,
         )
         for group in groups
@@ -94,11 +96,12 @@ def _influence(group: Mixing) -> Figure:
     )
 
 
-def _distances(group: Mixing) -> Iterator[tuple[str, Markup]]:
+def _distances(group: Mixing, pace: Pace | None) -> Iterator[tuple[str, Markup]]:
     """Logged distances beside those that the mixing alone would leave."""
     for net, spread in group.spread.items():
+        made = pace.rounds if pace and all(x.round in pace.rounds for x in spread.looks) else {}
         lines = [
-            Line(name=name, series=number, points=[Point(x=x, y=y) for x, y in points])
+            Line(name=name, series=number, points=[Point(x=made.get(x, x), y=y) for x, y in points])
             for number, (name, points) in enumerate(
                 (
                     ("logged", [(look.round, look.logged) for look in spread.looks]),
@@ -111,6 +114,8 @@ def _distances(group: Mixing) -> Iterator[tuple[str, Markup]]:
             )
             if points and all(math.isfinite(y) for _, y in points)
         ]
-        if lines:
-            name = f"Distance of {NETWORKS[net]}"
+        name = f"Distance of {NETWORKS[net]}"
+        if lines and made:
+            yield name, on_both_axes(f"{name} from their mean", lines, pace)
+        elif lines:
             yield name, line_chart(lines, told=f"{name} from their mean by rounds", x="rounds")

@@ -37,6 +37,7 @@ from p2pgan.inspect.traffic import kinds_table
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.text.escaping import shell_word
+from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
 # The configuration of a run as rows: what somebody chose first, then all of it.
@@ -137,6 +138,10 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: Collected) 
             f"{summary.received:,} received, {summary.dropped:,} dropped",
         ]
         found.append(Tile(name="Vectors sent", value=f"{summary.sent:,}", notes=notes))
+    if asked := [summary.unrecorded[k] for k in ("batches", "feedback") if k in summary.unrecorded]:
+        size = bytes_text(sum(tally.payload_bytes for tally in asked))
+        notes = [count_text(sum(tally.messages for tally in asked), "message")]
+        found.append(Tile(name="Images and feedback", value=size, notes=notes))
     if summary.records:
         virtual_s = collected.lanes.end_s
         notes = [f"virtual: {duration_text(virtual_s)}"] if collected.clock.is_virtual else []
@@ -178,6 +183,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     }
     folder = log.path if isinstance(log, RunDirectory) else None
     grid = over_time(folder, collected.samples) if folder else None
+    pace, spokes = collected.pace, collected.traffic.spokes if COORDINATOR in states else None
     return _template().render(
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,
@@ -185,23 +191,24 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         states=states,
         now=now,
         tiles=tiles(summary, result, collected),
-        map=nodes_map(log, summary, states, vectors),
+        map=nodes_map(log, summary, states, vectors, spokes),
+        has_axes=pace.is_known,
         charts=[
             chart
-            for chart in charts(summary.curves, collected.losses, len(summary.nodes))
+            for chart in charts(summary.curves, collected.losses, len(summary.nodes), pace)
             if summary.has_ms or chart.title != "MS"
         ],
-        matrix=exchanges_map(vectors),
+        matrix=exchanges_map(vectors, spokes),
         grid=grid,
         pictures=[] if grid or not folder else of_the_end(folder),
         distances=collected.distances,
         kinds=kinds_table(collected.traffic.kinds),
         meanings=meanings,
-        troubles=time_line(collected.lanes, is_virtual=collected.clock.is_virtual),
+        troubles=time_line(collected.lanes, is_virtual=pace.is_virtual, pace=pace),
         staleness=staleness_bars(collected.staleness),
         settings=settings(tables),
         forgotten=FORGOTTEN,
-        mixing=mixed(log, collected.traffic.config),
+        mixing=mixed(log, collected.traffic.config, pace),
         versions=collected.versions,
         commit=collected.commit,
         again=_again(log, tables),

@@ -1,0 +1,66 @@
+"""Iterations and time of a run in terms of each other, so that every chart has both axes."""
+
+from bisect import bisect_right
+from collections.abc import Sequence
+
+import numpy as np
+from markupsafe import Markup
+
+from p2pgan.record.schema import Record, RoundFinished, Scores
+
+
+class Pace:
+    """Takes records in the order of time."""
+
+    def __init__(self) -> None:
+        self.is_virtual = False
+        self.rounds: dict[int, int] = {0: 0}
+        """Iterations at the end of each round."""
+        self._reached: dict[int, tuple[float, int]] = {}
+        """By iterations: the sum of the times at which nodes reached them, and how many did."""
+        self._made: dict[str, int] = {}
+        self._times_s, self._sums = [0.0], [0]
+        """Iterations of all nodes together, and since when."""
+
+    def add(self, record: Record, at_s: float) -> None:
+        """Takes a record and its time on the run's common clock."""
+        body = record.body
+        if not isinstance(body, RoundFinished | Scores):
+            return
+        self.rounds.setdefault(body.round, body.iterations)
+        more = body.iterations - self._made.get(record.node, 0)
+        if more > 0:
+            self._made[record.node] = body.iterations
+            sum_s, count = self._reached.get(body.iterations, (0.0, 0))
+            self._reached[body.iterations] = sum_s + at_s, count + 1
+            self._times_s.append(max(at_s, self._times_s[-1]))
+            self._sums.append(self._sums[-1] + more)
+
+    @property
+    def is_known(self) -> bool:
+        """Whether a node has trained."""
+        return bool(self._made)
+
+    @property
+    def time_name(self) -> str:
+        """What an axis of time counts."""
+        return "virtual time, s" if self.is_virtual else "time, s"
+
+    def times_s(self, iterations: Sequence[float]) -> list[float]:
+        """When the nodes reached these iterations, on average."""
+        reached = sorted({0: (0.0, 1), **self._reached}.items())
+        means_s = np.maximum.accumulate([sum_s / count for _, (sum_s, count) in reached])
+        return list(map(float, np.interp(iterations, [made for made, _ in reached], means_s)))
+
+    def iterations_at(self, at_s: float) -> float:
+        """The nodes' mean at a time."""
+        after = bisect_right(self._times_s, at_s)
+        around = slice(max(0, after - 1), after + 1)
+        total = float(np.interp(at_s, self._times_s[around], self._sums[around]))
+        return total / max(1, len(self._made))
+
+
+def either(by_iterations: Markup, by_time: Markup) -> Markup:
+    """Two drawings of which the page shows one, as the reader chooses; it needs no script."""
+    both = Markup('<div class="by-iterations">{}</div><div class="by-time">{}</div>')
+    return both.format(by_iterations, by_time)
