@@ -28,15 +28,14 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 import p2pgan
+from p2pgan.dashboard.server import HEADERS
+from p2pgan.dashboard.watched import drawing_of
 
 PACKAGE = Path(p2pgan.__file__).parent
 STATIC = PACKAGE / "dashboard" / "static"
 THEME = PACKAGE / "inspect" / "static" / "theme.css"
 
-POLICY = (
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
-    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-)
+POLICY = HEADERS["Content-Security-Policy"]
 """What the page has to do with."""
 
 FRAMES_PER_S = 10
@@ -100,6 +99,10 @@ class MadeUp:
         down = [[t, 4 / (1 + t / 20)] for t in moments]
         half = [[t, 2 / (1 + t / 20)] for t in moments]
         curves = {"fid": fid, "ms": ms, "consensus_g": down, "consensus_d": half}
+        curves |= {
+            axis: [[t, int(8 * t)] for t in moments] for axis in ("scored", "trained", "compared")
+        }
+        x_N, y_N = 0.5 + far_N * np.sin(angle_N), 0.5 - far_N * np.cos(angle_N)
         return {
             "run": self.name,
             "settings": {"algorithm": "gossip", "dataset": "digits", "overlay": "ring"},
@@ -108,8 +111,8 @@ class MadeUp:
             "at_s": at_s,
             "nodes": {
                 "ids": [str(i) for i in range(count)],
-                "x": (0.5 + far_N * np.sin(angle_N)).tolist(),
-                "y": (0.5 - far_N * np.cos(angle_N)).tolist(),
+                "x": x_N.tolist(),
+                "y": y_N.tolist(),
                 "status": ["up"] * count,
                 "round": [int(at_s)] * count,
                 "fid": [300 / (1 + at_s / 9) + i % 7 for i in range(count)],
@@ -122,6 +125,7 @@ class MadeUp:
                 "dropped": [0] * count,
             },
             "edges": self.edges(),
+            "drawing": drawing_of("circle", np.column_stack([x_N, y_N]), self.edges()),
             "totals": {
                 "sent": 900,
                 "received": 880,
@@ -223,6 +227,10 @@ def app(*runs: MadeUp) -> ASGIApp:
     async def node(request: Request) -> Response:
         return JSONResponse(run_of(request).node(request.path_params["id"]))
 
+    async def film(request: Request) -> Response:
+        frames = [{"iterations": 400, "count": 1, "record": 1}]
+        return JSONResponse({"node": request.path_params["id"], "frames": frames})
+
     async def samples(_: Request) -> Response:
         return Response(_PNG, media_type="image/png")
 
@@ -243,6 +251,8 @@ def app(*runs: MadeUp) -> ASGIApp:
             Route(f"{below}/events", events),
             Route(f"{below}/matrix", matrix),
             Route(f"{below}/nodes/{{id}}", node),
+            Route(f"{below}/nodes/{{id}}/film", film),
+            Route(f"{below}/nodes/{{id}}/sheet.png", samples),
             Route(f"{below}/nodes/{{id}}/samples/{{iterations}}.png", samples),
         ],
     )
@@ -264,24 +274,29 @@ def app(*runs: MadeUp) -> ASGIApp:
 
 
 @contextlib.contextmanager
-def served(*runs: MadeUp) -> Iterator[str]:
-    """Serve made-up runs from a thread, at a free port of this machine.
-
-    Returns:
-        Address of the page.
-    """
+def hosted(answers: ASGIApp) -> Iterator[str]:
+    """Serve from a thread, at a free port of this machine; gives the address of the page."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
-        config = uvicorn.Config(app(*runs), log_level="error", timeout_graceful_shutdown=1)
+        config = uvicorn.Config(answers, log_level="error", timeout_graceful_shutdown=1)
         server = uvicorn.Server(config)
         thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]}, daemon=True)
         thread.start()
         try:
             yield f"http://127.0.0.1:{listening.getsockname()[1]}/"
         finally:
-            for run in runs:
-                run.end()
             server.should_exit = True
             thread.join()
+
+
+@contextlib.contextmanager
+def served(*runs: MadeUp) -> Iterator[str]:
+    """As `hosted`, of made-up runs; the address is that of the first."""
+    with hosted(app(*runs)) as url:
+        try:
+            yield f"{url}#{runs[0].name}" if len(runs) > 1 else url
+        finally:
+            for run in runs:
+                run.end()
 
 
 def main(

@@ -1,5 +1,6 @@
 """`p2pgan dashboard`: a page to watch runs on."""
 
+import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -48,7 +49,10 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
 def dashboard(
     runs: Annotated[
         list[Path] | None,
-        typer.Argument(metavar="RUN...", help="Run directories, live or finished."),
+        typer.Argument(
+            metavar="RUN...",
+            help="Runs, live or finished; folders of runs or of `compare`. None: `runs`.",
+        ),
     ] = None,
     *,
     member: Annotated[
@@ -63,16 +67,33 @@ def dashboard(
         str,
         typer.Option(help="Address of this machine to listen on; 0.0.0.0: all, for others too."),
     ] = "127.0.0.1",
-    port: Annotated[int, typer.Option(min=0, max=65535, help="0: any that is free.")] = 0,
+    port: Annotated[
+        int, typer.Option(min=0, max=65535, help="0: that of last time, or any that is free.")
+    ] = 0,
     url: Annotated[
         str | None,
         typer.Option(help="Where a proxy shows the page, such as https://hub.example/proxy/8765/."),
     ] = None,
+    prefix: Annotated[
+        str | None,
+        typer.Option(metavar="PATH", help="Path that a proxy passes on, such as /node/gpu7/8765."),
+    ] = None,
+    allow_host: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="NAME", help="Another name in the browser, or *.DOMAIN; may be repeated."
+        ),
+    ] = None,
+    new_token: Annotated[
+        bool, typer.Option("--new-token", help="Replace the token that is kept between starts.")
+    ] = False,
     open_it: Annotated[bool, typer.Option("--open", help="Open it in the browser.")] = False,
 ) -> None:
-    """Watch runs in the browser: who meets whom, scores, failures; live, or any moment again.
+    """Watch runs in the browser: progress, samples, scores, failures; live, or any moment again.
 
     Prints the address to open, and answers until Ctrl-C.
+
+    Example: p2pgan dashboard
 
     Example: p2pgan dashboard runs/demo
 
@@ -81,21 +102,26 @@ def dashboard(
     from threading import Thread
 
     _check_installed()
+    from p2pgan.dashboard.access import Access, host_names
+    from p2pgan.dashboard.catalog import default_path
     from p2pgan.dashboard.server import is_loopback, serve
 
     watched = list(runs or ())
     if not watched and not member:
-        raise ConfigError(
-            expected="a run directory, or `--member ADDRESS`", got="neither", at="p2pgan dashboard"
-        )
+        watched.append(default_path())
+    if url is not None and prefix is not None:
+        raise ConfigError(expected="`--url` or `--prefix`", got="both", at="p2pgan dashboard")
     if url is not None and not port:
         raise ConfigError(expected="the port that the proxy calls", got="none", at="--port")
     if not is_loopback(host):
-        typer.echo(
-            "warning: not only this machine reaches the page, and what it says is not encrypted; "
-            "`ssh -L` is safer",
-            err=True,
+        _warn(
+            "not only this machine reaches the page, and what it says is not encrypted; "
+            "`ssh -L` is safer"
         )
+    access = Access(
+        names=host_names(allow_host or ()), prefix=prefix, file=_kept_file(), warn=_warn
+    )
+    access.recall(renew=new_token)
     if member:
         mirror = mirror_of(member, keys)
         watched.append(mirror.copy(None).path)
@@ -106,7 +132,17 @@ def dashboard(
         if open_it:
             typer.launch(url)
 
-    serve(watched, host, port, ready, url)
+    serve(watched, host, port, ready, url, access)
+
+
+def _warn(line: str) -> None:
+    typer.echo(f"warning: {line}", err=True)
+
+
+def _kept_file() -> Path:
+    from platformdirs import user_state_path
+
+    return Path(os.environ.get("XDG_STATE_HOME") or user_state_path()) / "p2pgan" / "dashboard.json"
 
 
 def _check_installed() -> None:

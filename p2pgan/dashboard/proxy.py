@@ -14,6 +14,19 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from p2pgan.errors import ConfigError
 
 
+def prefix_of(path: str) -> str:
+    """A path without its last slash; raises `ConfigError` for anything else."""
+    parts = path.removesuffix("/").split("/")
+    if parts[0] or {"", ".", ".."} & {*parts[1:]} or {*"?#\\"} & {*path}:
+        raise ConfigError(
+            expected="a path that begins with `/`",
+            got=f"`{path}`",
+            at="--prefix",
+            hint="such as `/node/gpu7/8765`; a whole address goes into `--url`",
+        )
+    return quote(unquote("/".join(parts)), safe="/@")
+
+
 @dataclass(frozen=True)
 class Proxy:
     """Where browsers find the page; neither `url` nor `path` ends in a slash."""

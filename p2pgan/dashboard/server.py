@@ -3,16 +3,19 @@
 import asyncio
 import hmac
 import ipaddress
-import secrets
 import socket
 import time
+from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import suppress
+from fnmatch import fnmatchcase
+from functools import partial
 from pathlib import Path
-from typing import Any, Final, get_args
+from typing import Any, Final, TypeVar, get_args
 
 import uvicorn
 from starlette.applications import Starlette
+from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import Headers, MutableHeaders, QueryParams
 from starlette.exceptions import HTTPException
 from starlette.requests import HTTPConnection, Request
@@ -21,12 +24,19 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from p2pgan.config.toml import flat
+from p2pgan.dashboard import saving
+from p2pgan.dashboard.access import Access
+from p2pgan.dashboard.answers import Json, number
+from p2pgan.dashboard.catalog import Catalog, edition_of
 from p2pgan.dashboard.nodes import matrix_of, node_of
-from p2pgan.dashboard.proxy import Proxy
+from p2pgan.dashboard.overview import Overview
+from p2pgan.dashboard.proxy import Proxy, prefix_of
+from p2pgan.dashboard.routes import ROUTES, Answer
 from p2pgan.dashboard.watched import FRAME_S, Player, WatchedRun
 from p2pgan.errors import P2PGanError, TransportError
 from p2pgan.inspect.exchanges import What
-from p2pgan.record.rundir import open_log
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import encode
 
 # --------------------------------------------------------------------------------------------------
@@ -61,12 +71,12 @@ class Guard:
     Args:
         app: what is guarded.
         token: the secret.
-        names: names by which this machine may be asked; its addresses always may.
+        names: names by which this machine may be asked, with `*`; its addresses always may.
     """
 
     def __init__(self, app: ASGIApp, token: str, names: frozenset[str]) -> None:
         self._app, self._token = app, token
-        self._names = names | {"localhost"}
+        self._names = names | {"localhost", "*.localhost"}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
@@ -90,17 +100,21 @@ class Guard:
                     headers.append("Set-Cookie", value)
             await send(message)
 
-        refusal = self._refusal(scope, asked.headers, given or asked.cookies.get(cookie, ""))
+        # A link may hold an earlier token, or that of a proxy.
+        token = given if self._is_token(given) else asked.cookies.get(cookie, "")
+        refusal = self._refusal(scope, asked.headers, token)
         await (refusal or self._app)(scope, receive, send_safely)
 
     def _refusal(self, scope: Scope, headers: Headers, token: str) -> PlainTextResponse | None:
-        if scope["method"] not in ("GET", "HEAD"):
+        is_saving = (scope["method"], scope["path"]) == ("POST", saving.PATH)  # stores nothing
+        if scope["method"] not in ("GET", "HEAD") and not is_saving:
             return _say(405, f"expected GET, got {scope['method'][:20]}", {"Allow": "GET, HEAD"})
         if not self._is_ours(headers.get("host", "")):
             return _say(
                 421,
-                "expected an address of this machine, or `localhost`, as host (hint: behind a "
-                "proxy, start `p2pgan dashboard` with `--url` and the address in your browser)",
+                "expected an address of this machine, or `localhost`, as host (hint: start "
+                "`p2pgan dashboard` with `--allow-host` and the name in your browser, or behind a "
+                "proxy with `--url` and the whole address)",
             )
         if scope["path"] != OPEN and not self._is_token(token):
             return _say(403, "expected the token: open the address that `p2pgan dashboard` printed")
@@ -113,7 +127,7 @@ class Guard:
         """Whether a browser that was sent here by somebody else's name would not say this: names
         can be pointed anywhere, addresses cannot."""
         name = host.rpartition("]")[0].removeprefix("[") or host.partition(":")[0]
-        if name.lower() in self._names:
+        if any(fnmatchcase(name.lower().removesuffix("."), ours) for ours in self._names):
             return True
         try:
             ipaddress.ip_address(name)
@@ -125,6 +139,8 @@ class Guard:
 def _say(status: int, line: str, headers: dict[str, str] | None = None) -> PlainTextResponse:
     return PlainTextResponse(f"{line}\n", status, headers)
 
+
+T = TypeVar("T")
 
 PAGE: Final = Path(__file__).parent / "static"
 
@@ -139,15 +155,6 @@ DIGITS_MAX: Final = 16
 """Of a number of records that a page sends back."""
 
 
-class Json(Response):
-    """Numbers that are not finite become `null`."""
-
-    media_type = "application/json"
-
-    def render(self, content: Any) -> bytes:
-        return encode(content)
-
-
 class Dashboard:
     """Answers about some runs.
 
@@ -159,8 +166,10 @@ class Dashboard:
     def __init__(
         self, runs: Mapping[str, WatchedRun], is_stopping: Callable[[], bool] = lambda: False
     ) -> None:
-        self._runs, self._is_stopping = runs, is_stopping
-        self._locks = {name: asyncio.Lock() for name in runs}
+        self._runs = runs if isinstance(runs, Catalog) else Catalog((), runs)
+        self._overview, self._is_stopping = Overview(self._runs), is_stopping
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._searching = asyncio.Lock()
 
     def app(self, token: str, names: frozenset[str] = frozenset()) -> Guard:
         """The whole of it, behind its guard.
@@ -177,9 +186,14 @@ class Dashboard:
             Route("/static/theme.css", self._theme),
             Mount("/static", StaticFiles(directory=PAGE, check_dir=False)),
             Route("/api/runs", self._list),
+            Route(saving.PATH, saving.answer, methods=["POST"]),
+            Route("/api/overview", self._all),
+            Route("/api/comparisons/{name}", self._comparison),
+            Route(f"{run}/settings", self._settings),
             Route(f"{run}/state", self._state),
             Route(f"{run}/events", self._events),
             Route(f"{run}/matrix", self._matrix),
+            *(Route(run + path, partial(self._card, answer)) for path, answer in ROUTES.items()),
             Route(node, self._node),
             Route(node + "/samples/{iterations:int}.png", self._samples),
         ]
@@ -197,15 +211,36 @@ class Dashboard:
         return FileResponse(THEME)
 
     async def _list(self, _: Request) -> Response:
-        rows = []
-        for name, run in self._runs.items():
-            nodes = len(run.timeline.nodes)
-            rows.append({"name": name, "nodes": nodes, "is_live": run.is_live})
-        return Json(rows)
+        rows = await self._searched(self._overview.rows)
+        return Json(
+            [{"name": r.name, "nodes": r.nodes, "is_live": r.state == "running"} for r in rows]
+        )
+
+    async def _all(self, _: Request) -> Response:
+        return Json(await self._searched(self._overview.everything))
+
+    async def _comparison(self, request: Request) -> Response:
+        told = await self._searched(partial(self._overview.comparison, request.path_params["name"]))
+        if told is None:
+            raise HTTPException(404, "expected a comparison of `/api/overview`")
+        return Json(told)
+
+    async def _searched(self, then: Callable[[], T]) -> T:
+        """Searches the folders anew. In a thread: a network file system takes its time."""
+        async with self._searching:
+            await run_in_threadpool(self._runs.search)
+            return await run_in_threadpool(then)
+
+    async def _settings(self, request: Request) -> Response:
+        return Json(flat((await self._run(request)).timeline.settings))
+
+    async def _card(self, answer: Answer, request: Request) -> Response:
+        answered = await run_in_threadpool(answer, await self._run(request), request)
+        return answered if isinstance(answered, Response) else await answered
 
     async def _state(self, request: Request) -> Response:
         run = await self._run(request)
-        return Json(run.state(_number(request, "at_s")))
+        return Json(run.state(number(request, "at_s")))
 
     async def _matrix(self, request: Request) -> Response:
         run = await self._run(request)
@@ -217,7 +252,7 @@ class Dashboard:
 
     async def _node(self, request: Request) -> Response:
         run = await self._run(request)
-        about = node_of(run, request.path_params["node"], _number(request, "at_s"))
+        about = node_of(run, request.path_params["node"], number(request, "at_s"))
         if about is None:
             raise HTTPException(404, "expected a node of the run")
         return Json(about)
@@ -231,12 +266,12 @@ class Dashboard:
 
     async def _events(self, request: Request) -> Response:
         run = await self._run(request)
-        speed = _number(request, "speed")
+        speed = number(request, "speed")
         if speed is None:
             speed = 1.0
         if not 0 < speed <= SPEED_MAX:
             raise HTTPException(400, f"expected a speed above 0, and at most {SPEED_MAX:g}")
-        from_s, last = _number(request, "from_s"), request.headers.get("last-event-id", "")
+        from_s, last = number(request, "from_s"), request.headers.get("last-event-id", "")
         timeline = run.timeline
         record = timeline.count if from_s is None else timeline.number_at(from_s)
         if last.isdecimal() and len(last) < DIGITS_MAX:
@@ -249,9 +284,16 @@ class Dashboard:
 
     async def _stream(self, run: WatchedRun, player: Player) -> AsyncIterator[bytes]:
         yield b"retry: 1000\n\n"
-        said_s = time.monotonic()
+        said_s, edition = time.monotonic(), edition_of(run.log)
         while not self._is_stopping():
-            await self._look(run)
+            if edition != edition_of(run.log):
+                yield _event("replaced", 0, {})
+                return
+            try:
+                await self._look(run)
+            except P2PGanError:
+                yield _event("replaced", 0, {})  # the page asks anew, and is told what is wrong
+                return
             now_s = time.monotonic()
             frame = player.frame(now_s)
             if frame is not None:
@@ -267,7 +309,10 @@ class Dashboard:
 
     async def _run(self, request: Request) -> WatchedRun:
         """The run that is asked for, read up to now."""
-        run = self._runs.get(request.path_params["run"])
+        name = request.path_params["run"]
+        if name not in self._runs.logs:
+            await self._searched(lambda: None)
+        run = self._runs.get(name)
         if run is None:
             raise HTTPException(404, "expected a run of `/api/runs`")
         await self._look(run)
@@ -281,17 +326,6 @@ class Dashboard:
 
 def _event(kind: str, record: int, data: Any) -> bytes:
     return b"event: %s\nid: %d\ndata: %s\n\n" % (kind.encode(), record, encode(data))
-
-
-def _number(request: Request, name: str) -> float | None:
-    text = request.query_params.get(name)
-    if text is None:
-        return None
-    with suppress(ValueError):
-        number = float(text)
-        if abs(number) < float("inf"):
-            return number
-    raise HTTPException(400, f"expected a number as `{name}`")
 
 
 async def _broken(_: Request, error: Exception) -> Response:
@@ -312,31 +346,40 @@ def serve(
     port: int,
     ready: Callable[[str], None],
     url: str | None = None,
+    access: Access | None = None,
 ) -> None:
     """Answers about runs until it is interrupted.
 
     Args:
-        paths: run directories, or single logs.
+        paths: as of `Catalog`.
         host: address or name of this machine to listen on.
-        port: 0: any that is free.
+        port: 0: the first of `access` that is free, or else any.
         ready: is told the URL, once it can be opened.
         url: at which a proxy shows the page, if one does.
+        access: token, ports, names and prefix; `None`: a token for this time only.
     Raises:
         ConfigError: if that is no URL.
         RecordError: if there is no such run.
         TransportError: if the address cannot be bound.
     """
+    access = access or Access()
     proxy = None if url is None else Proxy.from_url(url)
-    runs = watched(paths)
-    listening = _listen(host, port)
-    token = secrets.token_urlsafe(24)
+    prefix = prefix_of(access.prefix or "/")
+    runs = Catalog(paths)
+    if not runs and not runs.comparisons:
+        access.warn("there is no run yet; the page shows runs as they begin")
+    listening = _listen(host, port) if port else _listen_again(host, access.ports)
+    access.keep(None if port else listening.getsockname()[1])
+    page = f"http://{_place(host, listening)}"
+    if prefix:
+        proxy = proxy or Proxy.from_url(page + prefix)
     server: uvicorn.Server
 
     def is_stopping() -> bool:
         return server.should_exit
 
-    names = frozenset({host.lower(), socket.gethostname().lower()})
-    app = Dashboard(runs, is_stopping).app(token, names | {proxy.host} if proxy else names)
+    names = _own_names(host) | access.names | ({proxy.host} if proxy else set())
+    app = Dashboard(runs, is_stopping).app(access.token, names)
     config = uvicorn.Config(
         proxy.before(app) if proxy else app,
         log_level="warning",
@@ -348,24 +391,32 @@ def serve(
         lifespan="off",
     )
     server = uvicorn.Server(config)
-    page = proxy.url if proxy else f"http://{_place(host, listening)}"
-    ready(f"{page}/?token={token}")
+    ready(f"{proxy.url if proxy else page}/?token={access.token}")
     server.run(sockets=[listening])
 
 
 def watched(paths: Iterable[Path]) -> dict[str, WatchedRun]:
     """The runs at some paths, by names that are each its own."""
-    runs: dict[str, WatchedRun] = {}
+    paths = list(paths)
     for path in paths:
-        log = open_log(path)
-        resolved = path.resolve()
-        base = resolved.parent.name if path.is_file() else resolved.name
-        name, number = base, 1
-        while name in runs:
-            number += 1
-            name = f"{base}-{number}"
-        runs[name] = WatchedRun(name, log)
-    return runs
+        if not path.is_file():
+            RunDirectory.open(path)
+    return dict(Catalog(paths))
+
+
+def _own_names(host: str) -> frozenset[str]:
+    """The full name is looked up only where other machines can call: it may take seconds."""
+    name = socket.gethostname()
+    short = name.partition(".")[0]
+    full = name if is_loopback(host) else socket.getfqdn()
+    return frozenset(map(str.lower, (host, name, short, f"{short}.local", full)))
+
+
+def _listen_again(host: str, ports: Iterable[int]) -> socket.socket:
+    for port in ports:
+        with suppress(TransportError):
+            return _listen(host, port)
+    return _listen(host, 0)
 
 
 def _listen(host: str, port: int) -> socket.socket:

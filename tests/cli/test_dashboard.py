@@ -55,6 +55,16 @@ def test_a_missing_package_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert "p2pgan[ui]" in refused.value.hint
 
 
-def test_something_to_watch_is_needed() -> None:
-    with pytest.raises(ConfigError, match="--member"):
-        dashboard()
+def test_without_anything_it_shows_the_folder_of_runs(tmp_path, monkeypatch) -> None:
+    served = []
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr("p2pgan.dashboard.server.serve", lambda *given: served.extend(given))
+    dashboard()
+    assert served[0] == [Path("runs")]
+    assert served[-1].file == tmp_path / "p2pgan" / "dashboard.json"
+
+
+def test_a_path_is_given_once() -> None:
+    with pytest.raises(ConfigError, match="both"):
+        dashboard(url="http://localhost/a", prefix="/b")

@@ -1,5 +1,6 @@
 """Runs for the dashboard: records made by hand, and logs of them."""
 
+import os
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -7,8 +8,18 @@ from typing import Any
 
 import pytest
 
+from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.schema import Body, Record, RunStarted, encode, kind_of
+from p2pgan.record.schema import (
+    Body,
+    NodeStarted,
+    Record,
+    RoundFinished,
+    RunStarted,
+    Scores,
+    encode,
+    kind_of,
+)
 
 Say = Callable[..., Record]
 
@@ -38,15 +49,17 @@ def say() -> Say:
 class Run:
     """A run directory that is written by hand, on the simulator's clock."""
 
-    def __init__(self, path: Path, say: Say) -> None:
+    def __init__(self, path: Path, say: Say, **config: Any) -> None:
         self._say = say
-        path.mkdir()
+        path.mkdir(parents=True)
         (path / "run.toml").write_text("nodes = 2\n")
         edge = [{"source": "a", "target": "b"}]
         tables: dict[str, Any] = {"nodes": [{"id": "a"}, {"id": "b"}], "edges": edge}
         (path / "overlay.json").write_bytes(encode(tables | {"graph": {"name": "two"}}))
         self.directory = RunDirectory.open(path)
-        self.write("", RunStarted(config={"algorithm": "gossip", "keys": "auto"}, versions={}), 0)
+        self.write(
+            "", RunStarted(config={"algorithm": "gossip", "keys": "auto", **config}, versions={}), 0
+        )
 
     def write(self, node: str, body: Body, at_s: float) -> None:
         """Appends a record."""
@@ -61,3 +74,39 @@ class Run:
 @pytest.fixture
 def run(tmp_path: Path, say: Say) -> Run:
     return Run(tmp_path / "demo", say)
+
+
+class Folder:
+    """A folder of runs, each begun after the one before it."""
+
+    def __init__(self, path: Path, say: Say) -> None:
+        path.mkdir()
+        self.path, self._say, self._begun_s = path, say, 1e9
+
+    def add(self, name: str, fid: float | None = 50.0, *, is_over: bool = True, **config) -> Run:
+        """A run whose two nodes come from an FID of 300 to `fid`, in 20 iterations and seconds."""
+        run = Run(self.path.parent / "aside", self._say, iterations=40, **config)
+        for node in "ab":
+            run.write(node, NodeStarted(), 0)
+        for round_, score in enumerate((300.0, fid), 1):
+            at = {"round": round_, "iterations": 10 * round_}
+            for node in "ab":
+                run.write(node, RoundFinished(**at), 10 * round_)
+                run.write(node, Scores(**at, fid=score, ms=2.0, samples=5), 10 * round_)
+        if is_over:
+            run.directory.write_summary({"iterations": 20, "scores": {"fid": {"mean": fid}}})
+        self._begun_s += 60
+        os.utime(run.directory.run_toml, (self._begun_s, self._begun_s))
+        (self.path / name).parent.mkdir(parents=True, exist_ok=True)
+        run.directory = RunDirectory(run.directory.path.rename(self.path / name))
+        return run
+
+    def plan(self, name: str, seeds: int) -> None:
+        """A comparison of the runs `NAME/runs/s0` and so on."""
+        cells = (Cell(run=f"s{s}", algorithm="gossip", nodes=2, seed=s) for s in range(seeds))
+        ComparisonDirectory(self.path / name).write(Manifest(cells=tuple(cells)))
+
+
+@pytest.fixture
+def folder(tmp_path: Path, say: Say) -> Folder:
+    return Folder(tmp_path / "runs", say)

@@ -10,7 +10,7 @@ from starlette.responses import PlainTextResponse
 
 from p2pgan.dashboard.server import HEADERS, Guard
 
-APP = Guard(PlainTextResponse("secret"), "right", frozenset({"box"}))
+APP = Guard(PlainTextResponse("secret"), "right", frozenset({"box", "*.lab.example"}))
 
 
 def ask(
@@ -45,7 +45,13 @@ def test_the_token_is_asked_for_once() -> None:
     cookie, *rules = answer.headers["set-cookie"].split("; ")
     assert {"HttpOnly", "SameSite=Strict"} <= set(rules)
     assert ask(cookie=cookie).text == "secret"
+    assert ask("/?token=earlier", cookie=cookie).text == "secret"
     assert ask(cookie=cookie.replace("right", "wrong")).status_code == 403
+
+
+def test_saving_a_card_needs_the_token_as_well() -> None:
+    assert ask("/api/figure", "POST").status_code == 403
+    assert ask("/api/figure?token=right", "POST").status_code == 200
 
 
 def test_anybody_may_ask_whether_it_is_there() -> None:
@@ -62,6 +68,10 @@ def test_anybody_may_ask_whether_it_is_there() -> None:
         ("LOCALHOST", True),
         ("192.168.1.7:80", True),
         ("box:80", True),
+        ("box.:80", True),
+        ("gpu7.lab.example", True),
+        ("runs.localhost", True),
+        ("otherlab.example", False),
         ("evil.example", False),
         ("127.0.0.1.evil.example:80", False),
         ("localhost.evil.example", False),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.dashboard.proxy import Proxy
+from p2pgan.dashboard.proxy import Proxy, prefix_of
 from p2pgan.errors import ConfigError
 
 
@@ -15,3 +15,13 @@ def test_name_and_path_are_those_that_requests_have():
 def test_anything_else_is_refused(url):
     with pytest.raises(ConfigError, match="--url"):
         Proxy.from_url(url)
+
+
+def test_a_prefix_is_written_as_in_an_address():
+    assert [prefix_of(path) for path in ("/", "/a b/", "/a%20b")] == ["", "/a%20b", "/a%20b"]
+
+
+@pytest.mark.parametrize("path", ["node/1", "//a", "/a/../b", "/a?b", "http://localhost/a"])
+def test_a_prefix_is_a_plain_path(path):
+    with pytest.raises(ConfigError, match="--prefix"):
+        prefix_of(path)

@@ -109,7 +109,14 @@ def test_the_past_is_played_to_its_end(ask: Asked) -> None:
     changed: dict[str, Any] = {}
     for _, _, data in told[:-1]:
         changed |= data["nodes"].get("0", {})
-    assert changed == {"status": "up", "ms": 1.0}
+    assert changed == {
+        "status": "up",
+        "ms": 1.0,
+        "scored": 1,
+        "diverged": True,
+        "sampled": True,
+        "pictured": 4,
+    }
     assert told[-1][1] == 4
 
 

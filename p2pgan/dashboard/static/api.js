@@ -1,25 +1,58 @@
 /** What the server answers, and what it means when it does not. */
 
 export class Trouble extends Error {
-  /** `token`, `gone` (nobody answers) or `missing` (nothing at this address, or an error there). */
-  constructor(kind) {
+  /** `token`, `gone` (no answer) or `missing` (nothing at this address, or the error `said`). */
+  constructor(kind, said = "") {
     super(kind);
-    this.kind = kind;
+    Object.assign(this, { kind, said });
   }
 }
 
-/** JSON of a path below `/api/runs`; its parts are names as they stand in the log. */
-export async function get(parts = [], query = {}) {
-  const answer = await fetch(address(parts, query)).catch(() => {
-    throw new Trouble("gone");
-  });
-  if (answer.status === 401 || answer.status === 403) throw new Trouble("token");
-  if (!answer.ok) throw new Trouble("missing");
-  return answer.json();
+function gone() {
+  throw new Trouble("gone");
 }
+
+/** JSON at an address below the page's own. */
+export async function ask(path, options = {}) {
+  const answer = await fetch(path, options).catch(gone);
+  if (answer.ok) return answer.json().catch(gone);
+  if (answer.status === 401 || answer.status === 403) throw new Trouble("token");
+  const isProxys = answer.status > 500 || !answer.headers.get("Content-Type")?.startsWith("text/plain");
+  if (isProxys) gone();
+  throw new Trouble("missing", answer.status === 404 ? "" : await answer.text().catch(gone));
+}
+
+/** JSON of a path below `/api/runs`; its parts are names as they stand in the log. */
+export const get = (parts = [], query = {}) => ask(address(parts, query));
 
 export function address(parts, query = {}) {
   const path = ["api/runs", ...parts.map(encodeURIComponent)].join("/");
   const asked = new URLSearchParams(query).toString();
   return asked ? `${path}?${asked}` : path;
+}
+
+const POLL_MS = 2000;
+const PATIENCE_MS = 20_000; // a broken tunnel neither answers nor refuses
+
+/**
+ * Ask again and again while the page is seen, at once while an answer is not `is_whole`. `report`
+ * gets each `Trouble`, or `null`. Returns the function that ends it.
+ */
+export function poll(path, take, report) {
+  let isOn = true;
+  async function next() {
+    if (!isOn) return;
+    const begun_ms = performance.now();
+    const told = await ask(path, { signal: AbortSignal.timeout(PATIENCE_MS) }).catch((trouble) => trouble);
+    if (!isOn) return;
+    const rest_ms = Math.min(POLL_MS + 2 * (performance.now() - begun_ms), PATIENCE_MS);
+    setTimeout(() => requestAnimationFrame(next), told.is_whole === false ? 0 : rest_ms);
+    report(told instanceof Trouble ? told : null);
+    if (!(told instanceof Trouble)) take(told);
+  }
+  next();
+  return () => {
+    isOn = false;
+    report(null);
+  };
 }

@@ -30,3 +30,26 @@ export function calm(work, wait_ms) {
 }
 
 export const isStill = matchMedia("(prefers-reduced-motion: reduce)");
+
+/** The name of the tab, of a bookmark and in the history. */
+export function entitle(...parts) {
+  document.title = [...parts, "p2pgan"].filter(Boolean).join(" · ");
+}
+
+/** Rows for a table's body. Cells that are as before stay, and with them the keyboard's focus. */
+export function fill(body, rows) {
+  const link = body.contains(document.activeElement) && document.activeElement.href;
+  while (body.rows.length > rows.length) body.lastChild.remove();
+  rows.forEach((cells, i) => {
+    const row = body.rows[i] ?? body.insertRow();
+    cells.forEach((cell, j) => {
+      if (!row.cells[j]) row.append(cell);
+      else if (!row.cells[j].isEqualNode(cell)) row.cells[j].replaceWith(cell);
+    });
+  });
+  if (link) [...body.querySelectorAll("a")].find(({ href }) => href === link)?.focus({ preventScroll: true });
+}
+
+export const td = (...children) => element("td", {}, ...children);
+export const th = (...children) => element("th", { scope: "row" }, ...children);
+export const small = (text) => element("small", {}, text);

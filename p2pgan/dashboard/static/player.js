@@ -8,7 +8,7 @@ const RETRY_MS = 2000;
 export class Player {
   /**
    * Handlers: `state(state)` for a whole moment, `frame(frame)` for what changed since,
-   * `mode(mode)` for `live`, `playing` or `paused`, `trouble(kind)` with `null` when it is over.
+   * `mode(mode)` for `live`, `playing` or `paused`, `trouble(trouble)` with `null` when it is over.
    */
   constructor(handlers) {
     this.on = handlers;
@@ -18,17 +18,43 @@ export class Player {
     this.reading = null;
     this.turn = 0; // of the run that is shown: answers for an earlier one come too late
     this.stops = 0; // grows with everything that is asked for
+    // A browser has six connections for all tabs: hidden ones give up their streams.
+    document.addEventListener("visibilitychange", () => {
+      if (this.mode === "live") document.hidden ? this.stop() : this.live();
+      else if (this.mode === "playing") this.pause();
+    });
   }
 
-  /** Show a run: live if it goes on, else its end. */
-  async open(name) {
-    this.turn += 1;
+  /** Seconds into the run; `undefined` for its latest moment. */
+  get moment() {
+    const isLatest = this.mode === "live" || (!this.is_live && this.at_s >= this.end_s);
+    return isLatest ? undefined : this.at_s;
+  }
+
+  /** Show a moment of a run; without one, the run live if it goes on, else its end. */
+  async open(name, at_s = null) {
+    this.close();
     this.name = name;
-    this.wanted = null;
+    if (await this.load(at_s)) this.settle(at_s === null);
+  }
+
+  settle(isLatest) {
+    if (isLatest && this.is_live) this.follow("live", CATCH_UP);
+    else this.change("paused");
+  }
+
+  close() {
+    this.turn += 1;
+    this.name = this.wanted = this.is_live = null;
+    this.at_s = NaN;
+    this.mode = "paused";
     this.stop();
-    if (!(await this.load())) return;
-    if (this.is_live) this.follow("live", CATCH_UP);
-    else this.change("paused"); // the run before may have been live
+    this.on.trouble(null);
+  }
+
+  /** The run writes, though it may have been over: it was resumed. */
+  revive() {
+    if (this.is_live === false && this.mode === "paused") this.open(this.name, this.moment);
   }
 
   /** Read the state at a moment, or now. False if that did not work or came too late. */
@@ -39,10 +65,7 @@ export class Player {
       state = await get([this.name, "state"], at_s === null ? {} : { at_s });
     } catch (trouble) {
       if (!(trouble instanceof Trouble)) throw trouble;
-      if (turn === this.turn) {
-        this.on.trouble(trouble.kind);
-        if (at_s === null) setTimeout(() => turn === this.turn && this.open(this.name), RETRY_MS);
-      }
+      if (turn === this.turn) this.retry(trouble, at_s);
       return false;
     }
     if (turn !== this.turn) return false;
@@ -57,7 +80,7 @@ export class Player {
     this.stop();
     this.wanted = null;
     await this.reading; // an earlier moment must not be shown after this one
-    if (await this.load()) this.follow("live", CATCH_UP);
+    if (await this.load()) this.settle(true);
   }
 
   /** Go on from the moment that is shown; from a finished run's end, from its beginning. */
@@ -101,10 +124,11 @@ export class Player {
     this.on.mode(mode);
   }
 
-  /** Open the stream from the moment that is shown. The browser itself goes on where it breaks. */
+  /** Open the stream from the moment that is shown. */
   follow(mode, speed) {
     this.stop();
     this.change(mode);
+    if (document.hidden) return;
     const source = new EventSource(
       address([this.name, "events"], { from_s: this.at_s, speed }),
     );
@@ -116,18 +140,26 @@ export class Player {
       this.on.frame(frame);
     });
     source.addEventListener("end", () => {
-      this.is_live = false;
-      this.pause();
+      this.open(this.name); // the last state says how it ended
     });
-    source.addEventListener("error", () => this.broken(source, mode, speed));
+    source.addEventListener("replaced", () => location.reload());
+    source.addEventListener("error", () => this.broken(source));
   }
 
-  async broken(source, mode, speed) {
+  /** A server that has started again may count records otherwise, so the moment is read anew. */
+  broken(source) {
     if (source !== this.source) return;
-    const reason = await get().then(() => "broken", (trouble) => trouble.kind);
-    if (source !== this.source || source.readyState === EventSource.OPEN) return;
-    this.on.trouble(reason);
-    if (source.readyState !== EventSource.CLOSED) return;
-    setTimeout(() => source === this.source && this.follow(mode, speed), RETRY_MS);
+    this.stop();
+    this.retry(new Trouble("broken"), this.mode === "live" ? null : this.at_s);
+  }
+
+  retry(trouble, at_s) {
+    this.on.trouble(trouble);
+    const stops = this.stops;
+    setTimeout(async () => {
+      if (stops !== this.stops || !(await this.load(at_s))) return;
+      if (this.mode === "playing") this.follow("playing", this.speed);
+      else this.settle(at_s === null);
+    }, RETRY_MS);
   }
 }

@@ -6,13 +6,15 @@ import { time } from "./words.js";
 const SPEEDS = [0.25, 1, 4, 16, 64, 256];
 const PLAY_S = 45; // about as long as a run takes to play at the speed that is set at first
 const MARKS_MAX = 500; // the latest warnings
+const STEP_MS = 1000; // moves of the slider that follow each other sooner are one step
 const SHAPES = {
   play: "M7 4v16l13-8z",
   pause: "M6 4h4v16H6zM14 4h4v16h-4z",
 };
 
 export class Timeline {
-  constructor(player) {
+  /** `keep(at_s, isStep)` is told where the user goes, and whether that is a step of the history. */
+  constructor(player, keep) {
     this.player = player;
     this.at = byId("at");
     this.clock = byId("clock");
@@ -20,28 +22,40 @@ export class Timeline {
     this.live = byId("live");
     this.speed = byId("speed");
     this.marks = byId("marks");
-    this.wasMoving = null; // before somebody took hold of the slider
+    this.wasMoving = null; // before the slider was taken hold of
+    this.moved_ms = -Infinity;
     for (const speed of SPEEDS) this.speed.append(element("option", { value: speed }, `${speed}×`));
     this.play.addEventListener("click", () => (this.isMoving ? player.pause() : player.play()));
-    this.live.addEventListener("click", () => player.live());
+    this.live.addEventListener("click", () => {
+      keep(undefined, true);
+      player.live();
+    });
     this.speed.addEventListener("change", () => {
       player.speed = Number(this.speed.value);
       if (player.mode === "playing") player.play();
     });
     this.at.addEventListener("input", () => {
       this.wasMoving ??= this.isMoving;
-      player.seek(Number(this.at.value));
+      player.seek(this.wanted_s);
     });
-    this.at.addEventListener("change", async () => {
+    this.at.addEventListener("change", async ({ timeStamp }) => {
       const wasMoving = this.wasMoving;
       this.wasMoving = null;
-      const reading = player.seek(Number(this.at.value));
+      keep(this.wanted_s, timeStamp - this.moved_ms > STEP_MS);
+      this.moved_ms = timeStamp;
+      const reading = player.seek(this.wanted_s);
       const stops = player.stops;
       await reading;
-      if (stops !== player.stops) return; // meanwhile somebody has asked for something else
+      if (stops !== player.stops) return; // meanwhile something else was asked for
       if (wasMoving && player.at_s < player.end_s) player.play();
       else player.pause();
     });
+  }
+
+  /** The slider's last step is the end, whatever rounding makes of it. */
+  get wanted_s() {
+    const [value, max, step] = [this.at.value, this.at.max, this.at.step].map(Number);
+    return value > max - step / 2 ? max : Number(value.toPrecision(5));
   }
 
   get isMoving() {
@@ -62,7 +76,7 @@ export class Timeline {
     const { at_s, end_s } = run;
     if (this.wasMoving === null) {
       this.at.max = end_s;
-      this.at.step = end_s > 0 ? end_s / 500 : 1;
+      this.at.step = end_s > 0 ? end_s / 500.001 : 1;
       this.at.value = at_s;
     }
     this.at.setAttribute("aria-valuetext", `${time(at_s)} of ${time(end_s)}`);

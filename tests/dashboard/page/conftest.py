@@ -1,6 +1,7 @@
 """A browser that is there anyway, and pages in it that must not complain."""
 
 import shutil
+import threading
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -9,6 +10,10 @@ pytest.importorskip("playwright", reason="needs the extra `dev`")
 pytest.importorskip("uvicorn", reason="needs the extra `ui`")
 
 from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
+
+from p2pgan.dashboard.catalog import Catalog
+from p2pgan.dashboard.server import Dashboard
+from tools.page_server import hosted
 
 TIMEOUT_MS = 60_000  # a busy machine is no failure
 expect.set_options(timeout=TIMEOUT_MS)
@@ -57,3 +62,12 @@ def show(browser: Browser) -> Iterator[Open]:
     for context in contexts:
         context.close()
     assert not complaints
+
+
+@pytest.fixture
+def site(folder) -> Iterator[str]:
+    """The address of the real dashboard of `folder`."""
+    stopping = threading.Event()
+    with hosted(Dashboard(Catalog([folder.path]), stopping.is_set).app("t")) as url:
+        yield f"{url}?token=t"
+        stopping.set()

@@ -6,6 +6,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Page, expect
 
+from p2pgan.record.schema import NodeStarted, Scores
 from tests.dashboard.page.conftest import Open
 from tools.page_server import MadeUp, served
 
@@ -49,7 +50,7 @@ def test_a_finger_scrolls_the_page_and_taps_nodes(show: Open) -> None:
         assert box is not None
         x, y = box["x"] + box["width"] / 2, box["y"] + box["height"] / 2
         page.touchscreen.tap(x, box["y"] + 32)  # the first node of a ring stands at its top
-        heading = page.get_by_role("heading", name="Node 0")
+        heading = page.get_by_role("heading", name="Node 0", exact=True)
         expect(heading).to_be_visible()
         touch = page.context.new_cdp_session(page)
         for kind, up in [("touchStart", 0), *(("touchMove", 20 * i) for i in range(1, 9))]:
@@ -70,3 +71,47 @@ def test_without_motion_exchanges_light_their_edges(show: Open) -> None:
         run.say(flights=[[0, 1, "GD", "sent"]], flown=1)
         page.wait_for_function("() => window.__p2pgan.flights === 1")
         expect(page.get_by_test_id("map")).to_be_visible()
+
+
+UNREACHED = """() => [...document.querySelectorAll("a[href], button, input, select, summary")]
+  .filter((one) => one.checkVisibility() && !one.disabled && one.tabIndex >= 0 && !one.wasFocused)
+  .map((one) => one.outerHTML)"""
+
+
+def unreached(page: Page) -> list[str]:
+    """Controls that Tab does not come to."""
+    page.evaluate("addEventListener('focusin', ({ target }) => (target.wasFocused = true))")
+    for _ in range(page.locator(":is(a, button, input, select, [tabindex]):visible").count() + 9):
+        page.keyboard.press("Tab")
+    return page.evaluate(UNREACHED)
+
+
+def test_every_view_bears_long_names_on_a_phone(site, show: Open, folder) -> None:
+    long = "W" * 120
+    folder.plan(long, 2)
+    folder.add(f"{long}/runs/s0", overlay=long)
+    run = folder.add("short")
+    run.write(long, NodeStarted(), 20)
+    run.write(long, Scores(round=2, iterations=20, fid=99.0, samples=5), 20)
+    page = show(f"{site}#short", viewport=PHONE)
+    for place, drawn in {
+        "short": "#strip .to-node",
+        f"short/{long}": "#node .story li",
+        "?runs": "#list tbody tr",
+        f"{long}:s0?beside=short": "#differences tbody tr",
+        f"?comparison={long}": "#comparison canvas",
+    }.items():
+        page.goto(f"{site}#{place}")
+        expect(page.locator(drawn).first).to_be_visible()
+        assert page.evaluate("document.documentElement.scrollWidth") == PHONE["width"], place
+        assert findings(page) == [], place
+    assert unreached(page) == []
+
+
+def test_strip_map_and_film_need_no_scrolling(site, show: Open, folder) -> None:
+    folder.add("demo")
+    page = show(site, viewport=DESK)
+    expect(page.get_by_test_id("strip")).to_contain_text("FID")
+    for card in ("strip", "map", "film"):
+        box = page.get_by_test_id(card).bounding_box()
+        assert box["y"] + box["height"] <= page.locator("#time").bounding_box()["y"]

@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from contextlib import contextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -55,3 +56,28 @@ def test_below_a_path_neither_requests_nor_the_token_leave_it(show: Open, run: A
             assert [cookie["path"] for cookie in page.context.cookies()] == ["/user/ada/proxy"]
         finally:
             process.terminate()
+
+
+@contextmanager
+def started(*options):
+    command = [sys.executable, "-m", "p2pgan", "dashboard", *options]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield process.stdout.readline().strip()
+        finally:
+            process.terminate()
+
+
+def test_a_lost_server_is_said_and_links_outlast_it(show, folder, tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    run = folder.add("demo")
+    with started(str(run.directory.path), "--prefix", "/node/1") as url:
+        assert urlsplit(url).path == "/node/1/"
+        page = show(f"{url}#demo/b?at=10")
+    expect(page.get_by_test_id("trouble")).to_contain_text("does not answer")
+    with started(str(folder.path), "--prefix", "/node/1") as again:
+        assert again == url
+        expect(page.get_by_test_id("trouble")).to_be_hidden()
+        fresh = show(page.url)
+        expect(fresh.get_by_test_id("node")).to_contain_text("Node b")
+        expect(fresh.get_by_test_id("clock")).to_have_text("10.0 s of 20.0 s")

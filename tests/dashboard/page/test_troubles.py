@@ -37,7 +37,17 @@ def test_an_empty_run_says_so_until_its_first_record(show: Open) -> None:
         expect(page.get_by_test_id("empty")).to_be_hidden()
 
 
-def test_no_run_at_all(show: Open) -> None:
-    with served() as url:
-        page = show(url, is_ready=False)
-        expect(page.get_by_test_id("trouble")).to_contain_text("There is no run to show")
+def test_a_link_to_a_missing_run_says_so_until_it_is_there(site, show: Open, folder) -> None:
+    page = show(f"{site}#late/z?at=nonsense", is_ready=False)
+    expect(page.get_by_test_id("trouble")).to_contain_text("no run or comparison of this name")
+    folder.add("late")
+    expect(page.get_by_test_id("trouble")).to_contain_text("no node of the name")
+    page.keyboard.press("Escape")
+    expect(page.get_by_test_id("trouble")).to_be_hidden()
+
+
+def test_a_damaged_log_is_named_with_its_line(site, show: Open, folder) -> None:
+    with folder.add("bad").directory.events.open("a") as log:
+        log.write("nonsense\n{}\n")
+    page = show(site, is_ready=False)
+    expect(page.get_by_test_id("trouble")).to_contain_text("events.jsonl: line 12")

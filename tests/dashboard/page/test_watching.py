@@ -44,7 +44,7 @@ def test_a_node_that_joins_is_there(show: Open, run: MadeUp, url: str) -> None:
     )
     expect(page.get_by_test_id("legend")).to_contain_text("9 up")
     page.get_by_test_id("map").click()  # it stands in the middle
-    expect(page.get_by_role("heading", name="Node late")).to_be_visible()
+    expect(page.get_by_role("heading", name="Node late", exact=True)).to_be_visible()
     assert page.evaluate("() => window.__p2pgan.flights") == 1
 
 
@@ -55,7 +55,7 @@ def test_text_of_logs_is_never_html(show: Open, run: MadeUp, url: str) -> None:
     run.say(joined=joined, news=[{**WARNING, "id": 2, "node": text, "text": text}])
     expect(page.get_by_test_id("news").locator("li").first).to_contain_text(text)
     expect(page.get_by_test_id("nodes")).to_contain_text(text)
-    assert page.locator("img").count() == 0
+    assert page.locator("img[onerror]").count() == 0
 
 
 def test_a_node_is_searched_for_and_left_by_keyboard(show: Open, url: str) -> None:
@@ -63,7 +63,7 @@ def test_a_node_is_searched_for_and_left_by_keyboard(show: Open, url: str) -> No
     page = show(url)
     page.get_by_test_id("search").press_sequentially("5")
     page.keyboard.press("Enter")
-    heading = page.get_by_role("heading", name="Node 5")
+    heading = page.get_by_role("heading", name="Node 5", exact=True)
     expect(heading).to_be_focused()
     expect(page.get_by_test_id("samples")).to_have_attribute(
         "alt", "1 image after 400 iterations, made by the generator of node 5"

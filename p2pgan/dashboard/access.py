@@ -1,0 +1,103 @@
+"""How browsers reach the dashboard. Token and ports are kept, so that links outlast a restart."""
+
+import os
+import re
+import secrets
+import sys
+import tempfile
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Annotated, Final
+
+import msgspec
+
+from p2pgan.errors import ConfigError
+
+PORTS_MAX: Final = 16
+"""Dashboards of one user, side by side, that find their ports again."""
+
+_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*")
+
+
+def _new_token() -> str:
+    return secrets.token_urlsafe(24)
+
+
+class _Kept(msgspec.Struct):
+    token: Annotated[str, msgspec.Meta(pattern=r"\A[A-Za-z0-9_-]{32,}\Z")]
+    ports: list[Annotated[int, msgspec.Meta(ge=1, le=65535)]]
+
+
+@dataclass(kw_only=True)
+class Access:
+    """What an address of the dashboard is made of."""
+
+    token: str = field(default_factory=_new_token)
+    ports: list[int] = field(default_factory=list)
+    """Tried in this order where no port is asked for."""
+    names: frozenset[str] = frozenset()
+    """Further host names; `*.example.org` stands for all below a domain."""
+    prefix: str | None = None
+    """Path below which a proxy shows the page."""
+    file: Path | None = None
+    """Where token and ports are kept; `None`: nowhere."""
+    warn: Callable[[str], None] = lambda line: None
+
+    def recall(self, *, renew: bool = False) -> None:
+        """Takes ports and token from the file; the token only if it is still a secret."""
+        if self.file is None:
+            return
+        try:
+            kept = msgspec.json.decode(self.file.read_bytes(), type=_Kept)
+            is_private = _is_private(self.file)
+        except (FileNotFoundError, NotADirectoryError):
+            return
+        except (OSError, ValueError, msgspec.DecodeError):
+            self.warn(f"{self.file} cannot be read: token and port are new")
+            return
+        self.ports = kept.ports
+        if not is_private:
+            self.warn(f"other users could read {self.file}: the token is new")
+        elif not renew:
+            self.token = kept.token
+
+    def keep(self, port: int | None) -> None:
+        """Writes the file, with the port that was found free; `None`: the user chose one."""
+        if self.file is None:
+            return
+        if port is not None and port not in self.ports:
+            self.ports = [*self.ports[: PORTS_MAX - 1], port]
+        if port is not None and port != self.ports[0]:
+            self.warn(f"the usual port {self.ports[0]} is taken: this dashboard has {port}")
+        try:
+            self.file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            descriptor, part = tempfile.mkstemp(dir=self.file.parent)  # private from the start
+            with os.fdopen(descriptor, "wb") as written:
+                written.write(msgspec.json.encode(_Kept(self.token, self.ports)))
+            Path(part).replace(self.file)
+        except OSError as error:
+            self.warn(f"{self.file}: {error.strerror}; links may not outlast a restart")
+
+
+def _is_private(file: Path) -> bool:
+    found = file.stat()
+    return sys.platform == "win32" or (found.st_uid == os.getuid() and not found.st_mode & 0o077)
+
+
+def host_names(given: Iterable[str]) -> frozenset[str]:
+    """Names as requests have them.
+
+    Raises:
+        ConfigError: for anything but a host name, or `*.` and a domain.
+    """
+    names = [name.lower().removesuffix(".") for name in given]
+    for name in names:
+        if not _NAME.fullmatch(name):
+            raise ConfigError(
+                expected="a host name, without scheme, port or path",
+                got=f"`{name}`",
+                at="--allow-host",
+                hint="such as `gpu7.example.org` or `*.example.org`; addresses are always allowed",
+            )
+    return frozenset(names)

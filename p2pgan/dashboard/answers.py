@@ -1,0 +1,31 @@
+"""What all routes share: numbers in a query, and JSON in an answer."""
+
+from contextlib import suppress
+from typing import Any
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+
+from p2pgan.record.schema import encode
+
+
+class Json(Response):
+    """Numbers that are not finite become `null`."""
+
+    media_type = "application/json"
+
+    def render(self, content: Any) -> bytes:
+        return encode(content)
+
+
+def number(request: Request, name: str) -> float | None:
+    """A finite number of the query; `None`: it is left out."""
+    text = request.query_params.get(name)
+    if text is None:
+        return None
+    with suppress(ValueError):
+        value = float(text)
+        if abs(value) < float("inf"):
+            return value
+    raise HTTPException(400, f"expected a number as `{name}`")

@@ -1,0 +1,160 @@
+"""The runs and comparisons at some paths. Finding them reads no log."""
+
+import os
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.dashboard.watched import WatchedRun
+from p2pgan.errors import RecordError
+from p2pgan.record.rundir import Log, RunDirectory, open_log
+
+RUNS: Final = Path("runs")
+"""Where commands put runs; it may be watched before it is there."""
+
+DEPTH_MAX: Final = 3
+"""Levels of folders that are searched."""
+
+ENTRIES_MAX: Final = 50_000
+"""Files and folders, outside of runs, that one search passes."""
+
+OPEN_MAX: Final = 6
+"""Runs whose logs stay in memory: those that were asked for last."""
+
+Stamp = tuple[tuple[int, int, int], ...]
+_Found = Iterator[tuple[tuple[str, ...], Path, Log | ComparisonDirectory]]
+
+
+def stamp_of(*files: Path) -> Stamp:
+    """Time in nanoseconds, size and inode of the files that are there."""
+    found = []
+    for file in files:
+        with suppress(OSError):
+            status = file.stat()
+            found.append((status.st_mtime_ns, status.st_size, status.st_ino))
+    return tuple(found)
+
+
+def edition_of(log: Log) -> Stamp:
+    """Changes when a run is removed, or made anew in the same place."""
+    return stamp_of(log.run_toml, log.overlay_json) if isinstance(log, RunDirectory) else ()
+
+
+def default_path() -> Path:
+    """`runs`, unless that is missing and the working directory is or holds a run."""
+    marks = ("compare.toml", "events.jsonl", "nodes/*/events.jsonl", "*/run.toml", "*/compare.toml")
+    is_here = not RUNS.is_dir() and any(any(Path().glob(mark)) for mark in marks)
+    return Path() if is_here else RUNS
+
+
+class Catalog(Mapping[str, WatchedRun]):
+    """Runs by name, each opened when it is asked for.
+
+    A name is the path below the folder that was given, with `:` for `/`, so it stays the same
+    whatever other runs the folder holds.
+
+    Args:
+        paths: runs, single logs, archives, comparisons, or folders of runs and comparisons.
+        opened: further runs.
+    Raises:
+        RecordError: if a path is none of these.
+    """
+
+    def __init__(
+        self, paths: Iterable[Path], opened: Mapping[str, WatchedRun] | None = None
+    ) -> None:
+        self._roots = [(path, None if _is_folder(path) else open_log(path)) for path in paths]
+        self._given = dict(opened or {})
+        self._open: dict[str, tuple[Stamp, WatchedRun]] = {}
+        self._names: dict[tuple[int, Path], str] = {}
+        self.logs: dict[str, Log] = {}
+        self.comparisons: dict[str, ComparisonDirectory] = {}
+        self.search()
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.logs)
+
+    def __len__(self) -> int:
+        return len(self.logs)
+
+    def __getitem__(self, name: str) -> WatchedRun:
+        if name in self._given:
+            return self._given[name]
+        log = self.logs[name]
+        edition, kept = edition_of(log), self._open.pop(name, None)
+        if isinstance(log, RunDirectory) and not edition:
+            raise KeyError(name)
+        run = kept[1] if kept and kept[0] == edition else WatchedRun(name, log)
+        self._open[name] = edition, run
+        if len(self._open) > OPEN_MAX:
+            del self._open[next(iter(self._open))]
+        return run
+
+    def search(self) -> None:
+        """Finds what has come and gone.
+
+        Raises:
+            RecordError: if a folder holds too much else.
+        """
+        logs, comparisons = {name: run.log for name, run in self._given.items()}, {}
+        taken = {*logs, *self._names.values()}
+        for number, (root, log) in enumerate(self._roots):
+            for parts, path, found in _below(root) if log is None else [((), root, log)]:
+                if (number, path) not in self._names:
+                    self._names[number, path] = _free(":".join(parts) or _name_of(root), taken)
+                name = self._names[number, path]
+                taken.add(name)
+                if isinstance(found, ComparisonDirectory):
+                    comparisons[name] = found
+                else:
+                    logs[name] = found
+        self.logs, self.comparisons = logs, comparisons
+
+
+def _is_folder(path: Path) -> bool:
+    return (path.is_dir() or path == RUNS) and not any(path.glob("run.toml*"))
+
+
+def _name_of(path: Path) -> str:
+    return path.resolve().parent.name if path.is_file() else path.resolve().name
+
+
+def _free(wanted: str, taken: set[str]) -> str:
+    base = wanted.encode(errors="replace").decode()
+    names = (base if number == 1 else f"{base}-{number}" for number in count(1))
+    return next(name for name in names if name not in taken)
+
+
+def _below(root: Path) -> _Found:
+    passed, seen = count(1), set[Path]()
+
+    def search(folder: Path, parts: tuple[str, ...], depth: int) -> _Found:
+        run, comparison = RunDirectory(folder), ComparisonDirectory(folder)
+        with suppress(OSError):  # closed to this user, or removed just now
+            if run.run_toml.is_file():
+                yield parts, folder, run
+            elif comparison.is_there:
+                yield parts, folder, comparison
+                yield from search(folder / "runs", parts or (_name_of(root),), 1)
+            elif depth and folder.resolve() not in seen:
+                seen.add(folder.resolve())
+                for name in sorted(folders_in(folder)):
+                    yield from search(folder / name, (*parts, name), depth - 1)
+
+    def folders_in(folder: Path) -> Iterator[str]:
+        with os.scandir(folder) as entries:
+            for entry in entries:
+                if next(passed) > ENTRIES_MAX:
+                    raise RecordError(
+                        expected=f"a folder of runs, with at most {ENTRIES_MAX:,} other files",
+                        got="more",
+                        at=str(root),
+                        hint="name the folder that holds the runs",
+                    )
+                if entry.is_dir() and not entry.name.startswith("."):
+                    yield entry.name
+
+    return search(root, (), DEPTH_MAX)

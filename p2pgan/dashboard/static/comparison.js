@@ -1,0 +1,79 @@
+/** A folder of `p2pgan compare`, as far as its runs have come. */
+
+import { poll } from "./api.js";
+import { Curves } from "./curves.js";
+import { byId, element, fill, small, td, th } from "./dom.js";
+import { linkTo } from "./place.js";
+import { standing } from "./runs.js";
+import { offer } from "./save.js";
+import { reporter } from "./trouble.js";
+import { bytes, count, many, number } from "./words.js";
+
+const LINES = 6; // methods that are drawn until the user ticks others
+
+const [host, report] = [byId("comparison"), reporter()];
+const ticked = new Map();
+let curves = null;
+let groups = [];
+
+export const comparison = {
+  open({ comparison: name }) {
+    curves ??= new Curves(byId("method-curves"));
+    curves.clear();
+    ticked.clear();
+    byId("comparison-name").textContent = name;
+    show({ groups: [] });
+    this.close?.();
+    this.close = poll(`api/comparisons/${encodeURIComponent(name)}`, show, report);
+  },
+};
+
+const varied = ({ nodes, vary }) =>
+  [many(nodes, "node"), ...Object.entries(vary).map(([key, value]) => `${key} ${value}`)].join(", ");
+const nameOf = (group) => `${group.method}, ${varied(group)}`;
+const isDrawn = (group, i) => ticked.get(nameOf(group)) ?? i < LINES;
+
+function show(told) {
+  groups = told.groups;
+  const states = groups.flatMap(({ runs }) => runs.map(({ run }) => run?.state));
+  const are = (...wanted) => states.filter((state) => wanted.includes(state)).length;
+  const [done, running] = [are("finished", "diverged"), are("running")];
+  Object.assign(host.querySelector("progress"), { max: states.length || 1, value: done });
+  byId("done").textContent = `${count(done)} of ${many(states.length, "run")} done${running ? `, ${running} running` : ""}`;
+  const best = Math.min(...groups.map(({ fid }) => fid?.median ?? Infinity));
+  fill(host.querySelector("tbody"), groups.map((group) => cells(group, group.fid?.median === best)));
+  host.querySelectorAll("tbody input").forEach((box, i) => (box.checked = isDrawn(groups[i], i)));
+  const lines = groups.filter(isDrawn).map((group) => ({
+    run: nameOf(group), curves: group.curves, end_s: group.curves.scored?.at(-1)[0] ?? 0,
+  }));
+  byId("method-curves").parentElement.hidden = !lines.some((line) => line.curves.fid);
+  curves.compare(lines);
+}
+
+function cells(group, isBest) {
+  const box = element("input", { type: "checkbox", value: nameOf(group), "aria-label": `Draw ${nameOf(group)}` });
+  const seeds = group.runs.map(({ seed, run }) =>
+    run
+      ? element("a", { href: linkTo({ run: run.name }), title: run.note }, `${seed}: `, standing(run))
+      : element("span", { class: "quiet" }, `${seed}: not begun`),
+  );
+  return [
+    th(box, element("b", {}, group.method), small(varied(group))),
+    td(element("div", { class: "links" }, ...seeds)),
+    median(group.fid, number, isBest),
+    median(group.ms, number),
+    median(group.bytes, bytes),
+  ];
+}
+
+function median(found, said, isBest = false) {
+  if (!found) return td("–");
+  const range = found.min < found.max ? `(${said(found.min)} to ${said(found.max)})` : "";
+  return td(element(isBest ? "strong" : "span", {}, said(found.median)), small(range));
+}
+
+host.querySelector("tbody").addEventListener("change", ({ target }) => {
+  ticked.set(target.value, target.checked);
+  show({ groups });
+});
+for (const card of host.querySelectorAll(".card")) offer(card);

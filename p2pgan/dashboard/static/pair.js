@@ -1,0 +1,105 @@
+/** Two runs side by side, live or at their ends: in the same charts, and how their settings differ. */
+
+import { get } from "./api.js";
+import { CARDS } from "./cards.js";
+import { Curves } from "./curves.js";
+import { byId, calm, element, fill, td, th } from "./dom.js";
+import { OverlayMap } from "./map.js";
+import { go, here, linkTo } from "./place.js";
+import { Player } from "./player.js";
+import { Run } from "./run.js";
+import { offer } from "./save.js";
+import { reporter } from "./trouble.js";
+
+const CALM_MS = 700;
+
+let [halves, curves] = [null, null];
+
+export const pair = {
+  open({ run, beside }) {
+    halves ??= [...byId("pair").querySelectorAll(".half")].map((host) => new Half(host));
+    curves ??= new Curves(byId("pair-curves"));
+    curves.clear();
+    this.players = halves.map(({ player }) => player);
+    [run, beside].forEach((name, i) => halves[i].open(name));
+    showBoth();
+  },
+  close() {
+    for (const player of this.players) player.close();
+  },
+  escape: () => go({ run: here().run }),
+};
+
+class Half {
+  constructor(host) {
+    host.append(byId("half").content.cloneNode(true));
+    this.host = host;
+    this.cards = ["strip", "film"].map((name) => new CARDS[name](host.querySelector(`.${name}`), this));
+    this.map = new OverlayMap(host.querySelector(".graph"), (index) => this.choose(index));
+    for (const card of host.querySelectorAll(".card")) offer(card, this);
+    this.show = calm(() => this._show(), CALM_MS);
+    this.player = new Player({
+      state: (state) => this._take(state),
+      frame: (frame) => this._apply(frame),
+      mode: this.show,
+      trouble: reporter(),
+    });
+  }
+
+  open(name) {
+    this.run = this.settings = null;
+    this.host.ariaLabel = name;
+    this.host.ariaBusy = "true";
+    Object.assign(this.host.querySelector("a"), { href: linkTo({ run: name }), textContent: name });
+    this.player.open(name);
+  }
+
+  choose(index) {
+    if (index >= 0) go({ run: this.run.run, node: this.run.nodes.ids[index] });
+  }
+
+  _take(state) {
+    this.run = new Run(state);
+    this.run.addEventListener("noted", () => this.map.refresh());
+    this.host.ariaBusy = null;
+    this.map.show(this.run);
+    this.show();
+  }
+
+  _apply(frame) {
+    this.run.apply(frame);
+    if (frame.joined || frame.edges) this.map.place();
+    if (frame.flights?.length) this.map.flights.fly(frame.flights);
+    this.show();
+  }
+
+  async _show() {
+    const { run } = this;
+    if (!run) return;
+    this.map.by = run.nodes.fid.some(Number.isFinite) ? "fid" : "status";
+    this.map.refresh();
+    for (const card of this.cards) card.show(run, -1);
+    const settings = this.settings ?? (await get([run.run, "settings"]).catch(() => ({})));
+    if (run === this.run && Object.keys(settings).length) this.settings = settings;
+    showBoth();
+  }
+}
+
+function showBoth() {
+  const runs = halves.map(({ run }) => run);
+  const [one, other] = halves.map(({ settings }) => settings);
+  byId("pair-curves").parentElement.hidden = runs.includes(null);
+  if (!runs.includes(null)) curves.compare(runs);
+  const card = byId("differences");
+  card.hidden = !one || !other;
+  if (card.hidden) return;
+  const said = (value) => (typeof value === "string" ? value : JSON.stringify(value ?? undefined) ?? "–");
+  const keys = Object.keys({ ...one, ...other }).filter((key) => said(one[key]) !== said(other[key]));
+  const heads = ["Setting", ...runs.map(({ run }) => run)].map((name) => element("th", { scope: "col" }, name));
+  card.querySelector("h2").textContent = keys.length ? "Settings that differ" : "The settings are the same";
+  card.querySelector("table").hidden = !keys.length;
+  fill(card.querySelector("thead"), [heads]);
+  fill(card.querySelector("tbody"), keys.map((key) => [th(key), td(said(one[key])), td(said(other[key]))]));
+}
+
+for (const card of byId("pair").querySelectorAll(".card")) offer(card);

@@ -1,0 +1,39 @@
+/**
+ * What is shown, as the part of the address behind `#`: `RUN`, `RUN/NODE?at=SECONDS`,
+ * `RUN?beside=OTHER`, `?comparison=NAME` or `?runs=SEARCH`.
+ */
+
+const encode = (text) => encodeURIComponent(text).replaceAll("%3A", ":");
+
+function decode(text) {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text; // a `%` that was typed
+  }
+}
+
+export function here() {
+  const [path, query] = location.hash.slice(1).split("?");
+  const [run, node] = path.split("/").map((part) => decode(part) || undefined);
+  const { at, ...rest } = Object.fromEntries(new URLSearchParams(query));
+  return { ...rest, run, node, at: at && at >= 0 && at < Infinity ? Number(at) : undefined };
+}
+
+export function linkTo({ run, node, ...rest }) {
+  const path = [run, node].filter(Boolean).map(encode).join("/");
+  const given = Object.entries(rest).filter(([, value]) => value !== undefined);
+  const query = given.map(([key, value]) => (value === "" ? key : `${key}=${encode(value)}`)).join("&");
+  return `#${path}${query && "?"}${query}`;
+}
+
+/** Show another place. */
+export function go(place) {
+  location.hash = linkTo(place);
+}
+
+/** Write what is shown already into the address; as a step of the history, if `isStep`. */
+export function keep(place, isStep = false) {
+  const link = linkTo(place);
+  if (link !== linkTo(here())) history[isStep ? "pushState" : "replaceState"](null, "", link);
+}

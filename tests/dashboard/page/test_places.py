@@ -1,0 +1,78 @@
+"""Several runs, and the way between them: links, back and forward, Escape."""
+
+import shutil
+
+from playwright.sync_api import expect
+
+from p2pgan.record.schema import Scores
+
+
+def test_back_and_forward_go_through_runs_nodes_and_moments(site, show, folder):
+    folder.add("other")
+    folder.add("50% #1?")
+    page = show(site, is_ready=False)
+    clock, node = page.get_by_test_id("clock"), page.get_by_test_id("node")
+    page.get_by_role("link", name="50% #1?").click()
+    page.get_by_test_id("nodes").get_by_role("button", name="b", exact=True).click()
+    page.get_by_test_id("at").press("Home")
+    expect(clock).to_have_text("0.0 s of 20.0 s")
+    expect(page).to_have_url(f"{site}#50%25%20%231%3F/b?at=0")
+    page.keyboard.press("Escape")
+    expect(node).to_be_hidden()
+    page.go_back()
+    expect(node).to_be_visible()
+    page.go_back()
+    expect(clock).to_have_text("20.0 s of 20.0 s")
+    page.go_back()
+    expect(node).to_be_hidden()
+    page.go_back()
+    expect(page.get_by_test_id("list")).to_be_visible()
+    for _ in range(3):
+        page.go_forward()
+    expect(clock).to_have_text("0.0 s of 20.0 s")
+    expect(page).to_have_title("50% #1? · node b · p2pgan")
+
+
+def test_runs_appear_and_two_stand_side_by_side(site, show, folder):
+    page = show(site, is_ready=False)
+    expect(page.get_by_text("There is no run to show")).to_be_visible()
+    folder.add("old", 40.0, seed=1)
+    new = folder.add("<b>new", 70.0, is_over=False, seed=2)
+    names = page.locator("#list tbody a")
+    expect(names).to_have_text(["<b>new", "old"])
+    page.get_by_role("button", name="FID").click()
+    expect(names).to_have_text(["old", "<b>new"])
+    page.get_by_label("Compare old").check()
+    page.get_by_label("Search for a run").fill("running")
+    expect(names).to_have_text(["<b>new"])
+    page.get_by_label("Compare <b>new").check()
+    page.get_by_role("button", name="Show side by side").click()
+    expect(page.locator("#differences tbody tr > *")).to_have_text(["seed", "1", "2"])
+    for node in "ab":
+        new.write(node, Scores(round=3, iterations=30, fid=33.0, samples=5), 21)
+    expect(page.locator(".half .strip")).to_contain_text(["300 → 40", "300 → 33"])
+    page.keyboard.press("Escape")
+    expect(page).to_have_url(f"{site}#old")
+
+
+def test_a_comparison_fills_while_it_runs(site, show, folder):
+    folder.plan("grid", 2)
+    folder.add("grid/runs/s0", 40.0)
+    shown = show(site, is_ready=False).get_by_test_id("comparison")
+    expect(shown).to_contain_text("1: not begun")
+    folder.add("grid/runs/s1", 60.0)
+    expect(shown).to_contain_text("2 of 2 runs done")
+    expect(shown.locator(".chart").first).to_contain_text("50")
+    expect(shown.locator("strong")).to_have_text("50")
+
+
+def test_a_run_that_is_made_anew_takes_the_place_of_the_old(site, show, folder):
+    run = folder.add("demo", 40.0, is_over=False)
+    page = show(site)
+    expect(page.get_by_test_id("strip")).to_contain_text("300 → 40")
+    for node in "ab":
+        run.write(node, Scores(round=3, iterations=30, fid=33.0, samples=5), 21)
+    expect(page.get_by_test_id("strip")).to_contain_text("300 → 33")
+    shutil.move(run.directory.path, folder.path.parent / "gone")
+    folder.add("demo", 77.0)
+    expect(page.get_by_test_id("strip")).to_contain_text("300 → 77")

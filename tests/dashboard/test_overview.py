@@ -1,0 +1,70 @@
+"""Many runs in a line each, and comparisons on their way."""
+
+import math
+
+import pytest
+
+from p2pgan.dashboard.catalog import Catalog
+from p2pgan.dashboard.overview import Overview
+from p2pgan.record.schema import Scores
+
+
+@pytest.fixture(autouse=True)
+def unhurried(monkeypatch):
+    monkeypatch.setattr("p2pgan.dashboard.overview.READING_S", math.inf)
+
+
+def lines(overview):
+    return [(row.name, row.state, row.fid) for row in overview.everything()["runs"]]
+
+
+def test_runs_that_are_over_are_told_newest_first_without_their_logs(folder, monkeypatch):
+    folder.add("b", 40.0)
+    folder.add("c", None)
+    folder.add("a").directory.write_summary({"interrupted": True})
+    monkeypatch.delattr("p2pgan.dashboard.overview.WatchedRun")
+    told = lines(Overview(Catalog([folder.path])))
+    assert told == [("a", "stopped", None), ("c", "diverged", None), ("b", "finished", 40.0)]
+
+
+def test_a_live_run_is_followed_to_its_end(folder):
+    run = folder.add("demo", 40.0, is_over=False)
+    overview = Overview(Catalog([folder.path]))
+    assert lines(overview) == [("demo", "running", 40.0)]
+    run.write("a", Scores(round=3, iterations=30, fid=20.0, samples=5), 30)
+    assert lines(overview) == [("demo", "running", 30.0)]
+    run.directory.write_summary({"scores": {"fid": {"mean": 25.0}}})
+    assert lines(overview) == [("demo", "finished", 25.0)]
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("run.toml", "["),
+        ("run.toml", "nodes = []"),
+        ("summary.json", '{"scores": 1}'),
+        ("events.jsonl", "x\n{}\n"),
+    ],
+)
+def test_a_damaged_run_is_named_and_leaves_the_others(folder, file, text):
+    folder.add("good")
+    (folder.add("bad", is_over=False).directory.path / file).write_text(text)
+    bad, good = Overview(Catalog([folder.path])).everything()["runs"]
+    assert (bad.state, good.state) == ("unreadable", "finished")
+    assert file in bad.note
+
+
+def test_a_comparison_has_medians_of_whole_runs_and_curves_of_all(folder, monkeypatch):
+    folder.plan("grid", 4)
+    for seed, fid in enumerate((10.0, 20.0, 90.0)):
+        folder.add(f"grid/runs/s{seed}", fid, is_over=seed < 2)
+    overview = Overview(Catalog([folder.path]))
+    monkeypatch.setattr("p2pgan.dashboard.overview.READING_S", -1)  # one finished run an answer
+    assert [overview.comparison("grid")["is_whole"] for _ in range(2)] == [False, True]
+    [group] = overview.comparison("grid")["groups"]
+    assert group["fid"].median == 15
+    assert [point[1:] for point in group["curves"]["fid"]] == [[300, 300, 300], [20, 10, 90]]
+    assert [iterations for _, iterations in group["curves"]["scored"]] == [10, 20]
+    states = [one["run"] and one["run"].state for one in group["runs"]]
+    assert states == ["finished", "finished", "running", None]
+    assert overview.comparison("other") is None
