@@ -62,7 +62,7 @@ function showHead() {
 function offer(select, known, chosen) {
   const values = [...new Set([...known, chosen])];
   if (String(values) !== String([...select.options].map(({ value }) => value))) {
-    select.replaceChildren(...values.map((value) => new Option(value || "no other run", value)));
+    select.replaceChildren(...values.map((value) => new Option(value || "none", value)));
   }
   if (select.value !== chosen) select.value = chosen;
   select.title = chosen;

@@ -85,6 +85,7 @@ export class Player {
 
   /** Go on from the moment that is shown; from a finished run's end, from its beginning. */
   async play() {
+    if (Number.isNaN(this.at_s)) return; // the run is still being read
     if (this.at_s >= this.end_s) {
       if (this.is_live) return this.live();
       if (!(await this.load(0))) return;
