@@ -37,7 +37,7 @@ STEPS: Final = 10
 
 VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
     "unknown": ("Too early to say", "Too few scores to say"),
-    "learning": ("It is learning", "It has learned"),
+    "learning": ("It is learning", "It kept learning"),
     "plateau": ("Learned, now level", "Learned, then level"),
     "flat": ("Not improving", "It did not improve"),
     "worse": ("Getting worse", "It got worse"),
@@ -91,10 +91,12 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
     """A run at a moment; `None`: now, by the wall `clock`."""
     look = _Look(run, at_s, clock())
     fids, ranked, is_over = look.fids(), look.ranked(), look.standing != "running"
-    tendency = "diverged" if "diverged" in look.troubles else trend(fids)
+    tendency = "diverged" if "diverged" in look.troubles else trend(fids, look.real_fid())
     verdict = VERDICTS[tendency][is_over]
     if tendency == "diverged" and ranked and not look.is_shared:
         verdict = "Partly diverged"
+    if run.timeline.is_stand_in:
+        tendency, verdict = "unknown", "No networks trained"
     has_ranks = len(ranked) > 1 and not look.is_shared
     warnings = look.summary.get("warnings") if is_over else None
     time_text, time_note = look.times()
@@ -135,7 +137,7 @@ class _Look:
         self._silent_s = 0.0
         """Since the last record of a live run."""
         if at_s is None and end and not self._is_last:
-            self._silent_s = max(now_s - timeline.wall.timestamp(), 0)
+            self._silent_s = max(now_s - timeline.wall.timestamp(), 0.0)
         count = timeline.known(end)
         self.ids = np.array(timeline.nodes[:count], dtype=object)
         self._rounds = timeline.rounds.latest(end, count)
@@ -143,7 +145,9 @@ class _Look:
         self._statuses = timeline.statuses.latest(end, count)
         self._stops = timeline.stops.latest(end, count)
         self._diverged = timeline.divergences.latest(end, count)["diverged"]
-        self._honest = np.array([node not in timeline.hostile for node in self.ids], dtype=bool)
+        self._honest: Mask = np.array(
+            [node not in timeline.hostile for node in self.ids], dtype=bool
+        )
         self.is_shared = timeline.settings.get("algorithm") in ("fl-gan", "md-gan")
 
     def _are(self, *statuses: Status) -> Mask:
@@ -189,13 +193,16 @@ class _Look:
         if self.standing != "running":
             return self._at_work & (self.standing == "silent")
         rounds, timeline = self._rounds, self._timeline
-        since_s = self._at_s - rounds["at_s"] + (0 if timeline.is_virtual else self._silent_s)
+        since_s = np.full(len(rounds), 0.0 if timeline.is_virtual else self._silent_s)
+        if not timeline.is_lockstep:  # where no node can fall behind
+            since_s += self._at_s - rounds["at_s"]
         limit_s = np.maximum(
             STUCK_ROUNDS * rounds["round_s"], 0 if timeline.is_virtual else STUCK_S
         )
         is_due = self._pacers & self._at_work & (rounds["iterations"] < self.total)
         is_due &= rounds["record"] > self._statuses["record"]  # not one that has just come back
-        return self._are("degraded") | (is_due & (since_s > limit_s))
+        is_late: Mask = is_due & (since_s > limit_s)
+        return self._are("degraded") | is_late
 
     @cached_property
     def troubles(self) -> dict[str, list[str]]:

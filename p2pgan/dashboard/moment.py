@@ -186,7 +186,8 @@ def points(timeline: Timeline, moment: Moment, first: int) -> dict[str, list[flo
     if len(scores):
         at_s = timeline.at_s(int(scores["record"][-1]))
         added |= {name: [at_s, *moment.point(name)] for name in SPREAD}
-        added["scored"] = [at_s, moment.point("scored")[0]]
+        mean, _, latest = moment.point("scored")
+        added["scored"] = [at_s, latest if timeline.is_lockstep else mean]
     rounds = timeline.rounds.between(first, moment.record)
     if len(rounds):
         at_s = timeline.at_s(int(rounds["record"][-1]))

@@ -207,6 +207,7 @@ class Timeline:
         self._latest = LatestScores()
         self._first_rounds: dict[str, tuple[int, int, float]] = {}
         """Round, iterations and time of each node's first one since its start."""
+        self._had_losses: set[str] = set()
         self._diverged: set[str] = set()
         self._takers = self._all_takers()
         if overlay is not None:
@@ -225,6 +226,12 @@ class Timeline:
     def nodes(self) -> list[str]:
         """Ids by index, in the order in which they became known."""
         return list(self._index)
+
+    @property
+    def is_stand_in(self) -> bool:
+        """Whether the run tries the protocol without networks."""
+        virtual = self.settings.get("virtual") if self.is_virtual else None
+        return isinstance(virtual, dict) and virtual.get("train", "networks") != "networks"
 
     def index(self, node: str) -> int | None:
         """Index of a node; `None`: nobody has named it."""
@@ -402,7 +409,9 @@ class Timeline:
         round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
         times = at_s, (self.wall - self._first_wall).total_seconds(), at_s - first_s, round_s
         self.rounds.add((self.count, self._index[node], round_, done, first, *losses, *times))
-        if body.loss_g is None and body.train_s is not None and node != COORDINATOR:
+        if not all(map(math.isnan, losses)):
+            self._had_losses.add(node)
+        elif node in self._had_losses and node != COORDINATOR:
             self._diverge(node, is_diverged=True)
 
     def _diverge(self, node: str, *, is_diverged: bool) -> None:
@@ -428,7 +437,7 @@ class Timeline:
         if isinstance(body, Scores) and body.samples:
             self._diverge(node, is_diverged=not math.isfinite(_number(body.fid)))
         has_generator = node == COORDINATOR or self.settings.get("algorithm") != "md-gan"
-        if has_generator and node not in self.samples:
+        if has_generator and node not in self.samples and not self.is_stand_in:
             self._picture(node, body.iterations, is_sampled=False)
 
     def _picture(self, node: str, iterations: int, *, is_sampled: bool) -> None:
@@ -462,6 +471,11 @@ class Timeline:
             count=body.count,
             columns=body.columns,
         )
+        is_matrix = (
+            self.is_lockstep and COORDINATOR in self._index and COORDINATOR not in self.started
+        )
+        if is_matrix and COORDINATOR != node == next(iter(self.samples)):
+            self._saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
 
     def _met(self, node: str, body: PeerJoined) -> None:
         self._link(self._index[node], self._index[body.peer])

@@ -12,6 +12,9 @@ Trend = Literal["unknown", "learning", "plateau", "flat", "worse", "diverged"]
 NOISE: Final = 0.1
 """Share of an FID by which another must differ to count as lower or higher."""
 
+NEAR_REAL: Final = 3
+"""A level FID within this factor of that of real images has fallen before the first score."""
+
 
 def time_left_s(done: float, total: float, spent_s: float) -> float | None:
     """Seconds until `total` at the pace at which `done` was reached; `None`: nothing is done."""
@@ -32,7 +35,7 @@ def mean_fid(fids: Iterable[float | None]) -> float | None:
     return sum(values) / len(values) if values else None
 
 
-def trend(fids: Sequence[float]) -> Trend:
+def trend(fids: Sequence[float], real_fid: float | None = None) -> Trend:
     """What mean FIDs at about even steps, the earliest first, say of the training."""
     if fids and not math.isfinite(fids[-1]):
         return "diverged"
@@ -43,5 +46,8 @@ def trend(fids: Sequence[float]) -> Trend:
     if last > best * (1 + 2 * NOISE) and last > (first + best) / 2:  # half of the gain is lost
         return "worse"
     if last > first * (1 - NOISE):
-        return "flat"
-    return "plateau" if last > fids[(len(fids) - 1) // 2] * (1 - NOISE / 2) else "learning"
+        return "plateau" if real_fid and last < NEAR_REAL * real_fid else "flat"
+    later = fids[len(fids) // 3 :]
+    half = len(later) // 2
+    is_level = half > 1 and sum(later[-half:]) > sum(later[:half]) * (1 - NOISE / 2)
+    return "plateau" if is_level else "learning"

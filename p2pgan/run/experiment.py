@@ -77,6 +77,8 @@ class Experiment(Design):
     """Positions of test images that only one node has; empty: all nodes share them."""
     secret: int | None = field(default=None, repr=False)
     """Seed of what privacy rests on, where others may know the run's; `None`: that one does."""
+    own_classes: tuple[str, ...] = field(default=(), repr=False)
+    """Names by label, where images are a node's own or in memory; peers may have others."""
 
     @property
     def architecture(self) -> str:

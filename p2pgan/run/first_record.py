@@ -42,11 +42,12 @@ def first_record(
     names = None
     if any(shard.classes for shard in shards.values()):
         data = design.dataset
-        known = design.class_names or LABELS.get(data.name) or map(str, range(data.classes))
-        names = list(known)
+        known = design.own_classes or design.class_names or LABELS.get(data.name)
+        names = list(known or map(str, range(data.classes)))
     is_worker = design.algorithm.has_coordinator and node != COORDINATOR
     is_scored = node is None or not (is_worker or design.config.scorer in SLOW_SCORERS)
-    real_fid = _real_fid(design, nodes) if is_scored and design.can_score else None
+    scored = () if design.algorithm.has_coordinator and time else nodes
+    real_fid = _real_fid(design, scored) if is_scored and design.can_score else None
     return msgspec.structs.replace(record, shards=shards, class_names=names, real_fid=real_fid)
 
 
@@ -56,7 +57,8 @@ def _shard(experiment: Experiment, node: str) -> Shard:
         counted = experiment.counted(node)
         return Shard(images=power_of_two(counted) if counted else None, is_private=True)
     counts = np.bincount(data.labels[shard], minlength=data.classes).tolist()
-    return Shard(images=len(shard), classes=counts if data.classes > 1 else None)
+    has_classes = data.classes > 1 or any(experiment.own_classes)
+    return Shard(images=len(shard), classes=counts if has_classes else None)
 
 
 def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:

@@ -120,6 +120,7 @@ def prepare(
         {node: training for node, (training, _) in images.sites.items()},
         images.whole,
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
+        own_classes=images.classes,
     )
     if experiment.can_score:
         check_scorer(experiment.scorer, images.dataset)

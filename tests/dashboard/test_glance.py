@@ -121,6 +121,12 @@ def test_virtual_time_may_end_a_run_before_its_iterations(run):
     assert look(run).standing == "finished"
 
 
+def test_a_stand_in_has_no_losses_and_has_not_diverged(run):
+    begin(run, "", "virtual", virtual={"train": "none"})
+    run.write("a", schema.RoundFinished(round=1, iterations=10, train_s=1), 1)
+    assert (look(run).verdict, look(run).troubles) == ("No networks trained", {})
+
+
 def test_an_older_log_has_the_real_score_in_its_summary(run):
     run.directory.summary.write_text('{"real": {"fid": 7.5}}')
     assert look(run).real_fid == 7.5

@@ -14,7 +14,7 @@ from p2pgan.inspect.progress import left_text, mean_fid, time_left_s, trend
         ([300], "unknown"),
         ([300, 200], "learning"),
         ([300, 200, 150, 100, 110], "learning"),
-        ([300, 100, 50, 52, 51], "plateau"),
+        ([300, 100, 50, 52, 51, 50], "plateau"),
         ([300, 310, 295], "flat"),
         ([300, 100, 250], "worse"),
         ([300, 400], "worse"),
@@ -23,6 +23,10 @@ from p2pgan.inspect.progress import left_text, mean_fid, time_left_s, trend
 )
 def test_trends(fids, expected):
     assert trend(fids) == expected
+
+
+def test_a_run_that_was_good_at_its_first_score_has_learned():
+    assert (trend([20, 19], 9), trend([200, 190], 9)) == ("plateau", "flat")
 
 
 def test_time_left_goes_by_the_pace_so_far():

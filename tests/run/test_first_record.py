@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import msgspec
 import pytest
+from PIL import Image
 
 from p2pgan.config.toml import config_from
 from p2pgan.record.schema import Shard
@@ -41,3 +42,13 @@ def test_a_private_node_tells_what_peers_hear_unless_it_shares(experiment, table
     assert (kept.shards, kept.class_names) == ({"1": Shard(images=images, is_private=True)}, None)
     shared = record_of(site={"share_classes": True})
     assert sum(shared.shards["1"].classes) == len(experiment.shards["1"])
+
+
+def test_shared_classes_have_the_names_of_their_folders(tmp_path):
+    for shade in range(60):
+        folder = tmp_path / "scans" / ("cat", "dog")[shade % 2]
+        folder.mkdir(parents=True, exist_ok=True)
+        Image.new("L", (8, 8), 4 * shade).save(folder / f"{shade}.png")
+    tables = {"data": str(tmp_path / "scans"), "model": "mlp-digits", "nodes": 2, "device": "cpu"}
+    config = config_from(tables | {"site": {"share_classes": True}}, at="test")
+    assert first_record(prepare(config, tmp_path), node="0").class_names == ["cat", "dog"]

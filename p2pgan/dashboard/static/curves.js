@@ -21,7 +21,7 @@ const DASHES = [["solid", []], ["dashed", [7, 4]], ["dotted", [2, 3]]];
 const colorOf = (run) => COLORS[run % COLORS.length];
 const dashOf = (run, curve = 0) => DASHES[(Math.floor(run / COLORS.length) + curve) % DASHES.length];
 
-const HEIGHT = 132;
+const [HEIGHT_MIN, HEIGHT_MAX] = [132, 340];
 const SYNC = uPlot.sync("time");
 
 /** `iterations` or `time`, for all charts of the page. */
@@ -105,7 +105,7 @@ class Chart {
     });
     this.name = name;
     this.data = null;
-    new ResizeObserver(() => this.fit()).observe(this.place);
+    new ResizeObserver(() => requestAnimationFrame(() => this.fit())).observe(this.place);
   }
 
   show(runs) {
@@ -185,7 +185,8 @@ class Chart {
   }
 
   size() {
-    return { width: Math.max(120, this.place.clientWidth), height: HEIGHT };
+    const width = Math.max(120, this.place.clientWidth);
+    return { width, height: Math.min(HEIGHT_MAX, Math.max(HEIGHT_MIN, width >> 1)) };
   }
 
   fit() {

@@ -37,7 +37,7 @@ export class Film {
     const { run, node, frames = [], is_from_checkpoint } = this.film ?? {};
     const median = node === this.median ? ", median by FID" : "";
     this.title.textContent = frames.length ? `Samples of ${called(node)}${median}` : "Samples";
-    const how = is_from_checkpoint ? "made from its checkpoint" : "the same noise, after so many iterations";
+    const how = is_from_checkpoint ? "made from its checkpoint" : "from the same noise, by iteration";
     this.note.textContent = frames.length ? how : this.film ? noSamples(this.run) : "";
     const shown = spread(frames, Math.max(2, Math.floor(this.frames.clientWidth / FRAME_PX)));
     const figures = shown.map(({ iterations, record }) => {
@@ -52,7 +52,12 @@ export class Film {
 
 /** Indices of the nodes with the most to show, by FID. */
 function candidates({ nodes }) {
-  const wishes = [(i) => nodes.sampled[i], (i) => nodes.status[i] !== "dead", (i) => nodes.fid[i] !== null];
+  const wishes = [
+    (i) => nodes.ids[i] === "coordinator",
+    (i) => nodes.sampled[i],
+    (i) => nodes.status[i] !== "dead",
+    (i) => nodes.fid[i] !== null,
+  ];
   const pictured = [...nodes.ids.keys()].filter((i) => nodes.pictured?.[i]);
   const found = wishes.reduce((left, wish) => (left.some(wish) ? left.filter(wish) : left), pictured);
   return found.sort((a, b) => nodes.fid[a] - nodes.fid[b]);

@@ -83,7 +83,7 @@ export class Mix {
 export function holdings(mix, id) {
   const shard = mix?.shards.find((one) => one.id === id);
   if (!shard) return [];
-  const title = element("h3", {}, shard.images === null ? "What it holds" : `It holds ${size(shard)}`);
+  const title = element("h3", {}, shard.images === null ? "What it holds" : `It holds ${size(shard)}${shard.counts ? ", by class" : ""}`);
   if (!shard.counts) {
     return [title, element("p", { class: "quiet" }, shard.is_private ? "It keeps its classes private." : "They have no classes.")];
   }
@@ -118,9 +118,11 @@ function inWords(classes, shard) {
   return [size(shard), ...held].join(", ");
 }
 
-/** What a saved card is made of; without any classes, its text. */
+/** What a saved card is made of. */
 function saver(classes, shards) {
   const told = shards.filter((shard) => shard.counts);
-  if (!told.length) return undefined;
+  if (!told.length) {
+    return () => ({ kind: "table", name: "Class mix", head: ["Node", "Holds"], rows: shards.map((one) => [one.id, size(one)]) });
+  }
   return () => ({ kind: "classes", classes, nodes: told.map((one) => one.id), counts: told.map((one) => one.counts) });
 }

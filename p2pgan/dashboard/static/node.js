@@ -38,7 +38,6 @@ export class NodePanel {
       element("div", { class: "head" }, this.name, back),
       this.facts, this.pictures, this.held, this.charts, this.peers, this.story,
     );
-    this.host.addEventListener("keydown", (event) => event.key === "Escape" && leave());
     this.refresh = calm(() => this.read(), REFRESH_MS);
   }
 

@@ -1,0 +1,53 @@
+"""Strip, film, class mix and axes on the real server, while a log grows."""
+
+import subprocess
+import sys
+
+import numpy as np
+from playwright.sync_api import expect
+
+from p2pgan.data.picture import png_sheet
+from p2pgan.record import schema
+from tests.dashboard.test_glance import stop, train
+
+
+def test_the_first_view_follows_a_run(show, run):
+    (run.directory.path / "s.png").write_bytes(png_sheet(np.zeros((8, 1, 8, 8), "f4"), 8))
+    shards = {"a": schema.Shard(images=9, classes=[7, 2]), "b": schema.Shard(is_private=True)}
+    told = {"shards": shards, "class_names": ["<b>cat", "dog"], "real_fid": 9.0}
+    run.write("", schema.RunStarted(config={"iterations": 100}, versions={}, **told), 0)
+
+    def play(round_, fid):
+        for node, factor in ("a", 1), ("b", 3):
+            train(run, node, round_, round_, factor * fid)
+            saved = schema.SamplesSaved(path="s.png", iterations=10 * round_, count=8, columns=8)
+            run.write(node, saved, round_)
+
+    for node in "ab":
+        run.write(node, schema.NodeStarted(), 0)
+    play(1, 200)
+    command = [sys.executable, "-m", "p2pgan", "dashboard", str(run.directory.path)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            page = show(process.stdout.readline().split()[-1])
+            strip, curves = page.get_by_test_id("strip"), page.get_by_test_id("curves")
+            expect(strip).to_contain_text("Too early to say")
+            play(2, 50)
+            expect(strip).to_contain_text("It is learningFID 400 → 100 · real images 9")
+            expect(page.get_by_test_id("film").locator("figcaption")).to_have_text(["10", "20"])
+
+            chart = curves.locator(".chart").first
+            last_x = "(chart) => Math.round(chart.saved().series[0].points.at(-1)[0])"
+            expect(chart).to_contain_text("100 (50 to 150)")
+            assert chart.evaluate(last_x) == 20
+            curves.get_by_test_id("axis").select_option("time")
+            assert chart.evaluate(last_x) == 2
+
+            strip.get_by_role("button", name="Node b").first.click()
+            expect(page.get_by_test_id("held")).to_contain_text("keeps its classes private")
+            page.get_by_test_id("mix").get_by_role("button", name="Node a").click()
+            expect(page.get_by_test_id("held")).to_contain_text("<b>cat7dog2")
+            stop(run, "a", 3)
+            expect(strip).to_contain_text("Node b died")
+        finally:
+            process.terminate()
