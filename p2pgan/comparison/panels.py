@@ -1,4 +1,4 @@
-"""What all figures of a comparison share: colors, panels, key, title and file names."""
+"""What all figures of a comparison share: colors, markers, panels, key, caption and file names."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -10,16 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from p2pgan.comparison.curves import Curve, Curves, Seen
 from p2pgan.comparison.read import Comparison, Group, fits
-from p2pgan.inspect.pictures import (
-    COLORS,
-    DPI,
-    NOTHING,
-    finish,
-    in_lines,
-    logarithmic,
-    save,
-    stroke,
-)
+from p2pgan.inspect.pictures import COLORS, NOTHING, finish, in_lines, logarithmic, stroke
+from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, marker, new_figure, publish
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -54,15 +46,18 @@ harder to tell from others."""
 FEW = 10
 """Methods; the lines of more need a larger figure."""
 
-PANEL_INCHES = (3.6, 2.9)
-LARGE_INCHES = (9.0, 4.4)
-KEY_INCHES = 0.7
-"""Height of the title and of the key below the panels."""
-LINE_INCHES = 0.18
-"""Height of one more line of the title."""
-LETTERS_PER_INCH = 13
-"""Of a title."""
-STROKE_INCHES = 0.65
+_MARKED = tuple(dict.fromkeys([_BLUE, _RED, _GREEN, *COLOR_OF.values(), *SPARE]))
+"""Colors in the order of their markers."""
+
+PANEL_INCHES = (COLUMN_INCHES, 1.7)
+LARGE_INCHES = (PAGE_INCHES, 2.8)
+KEY_INCHES = 0.3
+"""Height of the space around the key below the panels."""
+LINE_INCHES = 0.15
+"""Height of a line of the key."""
+LETTERS_PER_INCH = 17
+"""Of a key."""
+STROKE_INCHES = 0.38
 """Of a key, with the space around it."""
 
 DIVERGED = "diverged"
@@ -71,7 +66,7 @@ LAST_STEP = "after the last step"
 """In the key, beside a diamond."""
 DIAMOND = "D"
 """Marks what a last step left."""
-HOLLOW: Mapping[str, Any] = {"marker": DIAMOND, "fillstyle": "none", "markersize": 7}
+HOLLOW: Mapping[str, Any] = {"marker": DIAMOND, "fillstyle": "none", "markersize": 6.5}
 
 
 @dataclass(frozen=True)
@@ -121,6 +116,11 @@ def colors_of(algorithms: Mapping[str, str]) -> dict[str, str]:
     return {name: found.get(name) or next(more) for name in algorithms}
 
 
+def look_of(color: str, points: int = 1) -> dict[str, Any]:
+    """A method's color with the marker that always goes with it, for a line of so many points."""
+    return {"color": color, **marker(_MARKED.index(color) if color in _MARKED else 0, points)}
+
+
 def file_name(what: str, combination: Mapping[str, Any]) -> str:
     """Name of a figure of one combination of varied values, which folders may have."""
     parts = [what, *(f"{key}-{value}" for key, value in combination.items())]
@@ -133,6 +133,11 @@ def title_of(what: str, combination: Mapping[str, Any]) -> str:
     return f"{what}\n{told}" if told else what
 
 
+def caption_of(what: str, combination: Mapping[str, Any]) -> str:
+    """The same on one line."""
+    return title_of(what, combination).replace("\n", "; ")
+
+
 def samples_of(comparison: Comparison, *, at_end: bool) -> str:
     """How many images the scores are of, those on the way or those at the end; empty: of none."""
     is_thorough = at_end and comparison.judged == "quality"
@@ -143,12 +148,9 @@ def samples_of(comparison: Comparison, *, at_end: bool) -> str:
 
 def panels_of(drawn: Drawn, rows: int) -> tuple["Figure", list[list["Axes"]]]:
     """A column of `rows` panels for each number of nodes; panels of a row share their y-axis."""
-    from matplotlib.figure import Figure
-
     columns = len(drawn.sizes)
-    width, height = (6.5, PANEL_INCHES[1]) if len(drawn.colors) <= FEW else LARGE_INCHES
-    size = (max(PANEL_INCHES[0] * columns, width), height * rows + KEY_INCHES)
-    figure = Figure(figsize=size, dpi=DPI, layout="constrained")
+    width, height = PANEL_INCHES if len(drawn.colors) <= FEW else LARGE_INCHES
+    figure = new_figure(height * rows + KEY_INCHES, width if columns == 1 else PAGE_INCHES)
     axes = figure.subplots(rows, columns, squeeze=False, sharey="row")
     return figure, [list(column) for column in axes.T]
 
@@ -162,52 +164,46 @@ def finish_figure(
     *,
     has_key: bool = True,
 ) -> Path:
-    """Key and title, and the file.
+    """Key and caption, and the files.
 
     Args:
         drawn: the comparison.
         figure: with all its panels.
         what: begins the file's name.
-        title: above all panels.
+        title: begins the caption.
         combination: the varied values that it is of.
         has_key: no, if names of methods stand in the panels.
     Returns:
-        The file.
+        The PNG file.
     Raises:
         RecordError: if it cannot be written.
     """
     width = figure.get_figwidth()
     if has_key:
         keys = _keys(drawn, figure)
+        names = [in_lines(name, int((width - STROKE_INCHES) * LETTERS_PER_INCH)) for name in keys]
         widest = STROKE_INCHES + max(map(len, keys), default=0) / LETTERS_PER_INCH
         columns = min(len(keys), int(width / widest)) or 1
-        more = max(0, -(-len(keys) // columns) - 2)  # lines that `KEY_INCHES` has no room for
-        figure.set_figheight(figure.get_figheight() + LINE_INCHES * more)
-        figure.legend(
-            list(keys.values()),
-            list(keys),
-            loc="outside lower center",
-            ncols=columns,
-            frameon=False,
-        )
-    told = in_lines(title_of(title, combination), int(width * LETTERS_PER_INCH))
-    figure.set_figheight(figure.get_figheight() + LINE_INCHES * told.count("\n"))
-    figure.suptitle(told, fontsize=10, x=0.01, ha="left")
+        figure.set_figheight(figure.get_figheight() + LINE_INCHES * -(-len(keys) // columns))
+        figure.legend(list(keys.values()), names, loc="outside lower center", ncols=columns)
+    figure.set_label(caption_of(f"{title}; n = {', '.join(map(str, drawn.sizes))}", combination))
+    figure.align_ylabels()
     path = drawn.folder / file_name(what, combination)
-    save(figure, path)
+    publish(figure, path)
     return path
 
 
 def _keys(drawn: Drawn, figure: "Figure") -> dict[str, "Line2D"]:
-    """What the key shows, by label: the algorithms that are there, and the diamond."""
-    from matplotlib.lines import Line2D
-
+    """What the key shows, by label: the methods that are there, then what `explain` has named."""
     lines = [line for axes in figure.axes for line in axes.lines]
     colors = {line.get_color() for line in lines}
-    keys = {name: stroke(color) for name, color in drawn.colors.items() if color in colors}
-    if any(line.get_marker() == DIAMOND for line in lines):
-        keys[LAST_STEP] = Line2D([], [], color="#444444", linestyle="", **HOLLOW)
-    return keys
+    keys = {name: stroke(**look_of(c)) for name, c in drawn.colors.items() if c in colors}
+    return keys | {str(line.get_label()): line for line in figure.lines}
+
+
+def explain(axes: "Axes", name: str, style: str = "", color: str = INK, **look: Any) -> None:
+    """Adds a kind of line or marker to the key of the figure."""
+    axes.figure.lines.append(stroke(color, style, label=name, in_layout=False, **look))
 
 
 def finish_panel(
@@ -219,15 +215,21 @@ def finish_panel(
     x: str = "iterations",
     log: bool = False,
 ) -> None:
-    """Titles a panel, naming those of the algorithms that diverged, or some of whose runs did."""
+    """Labels a panel, naming those of the algorithms that diverged, or some of whose runs did."""
     names = list(dict.fromkeys(group.name for group in groups if group.diverged))
-    told = f"\n{DIVERGED}: {', '.join(names)}" if names else ""
-    title = in_lines(f"{what}, n = {nodes}{told}", int(PANEL_INCHES[0] * LETTERS_PER_INCH))
-    finish(axes, title, x=x, log=log, empty="" if names or axes.texts else NOTHING)
+    told = f"{DIVERGED}: {', '.join(names)}" if names else ""
+    empty = "" if names or axes.texts else NOTHING
+    place = axes.get_subplotspec()
+    assert place is not None
+    is_headed = place.is_first_row() and place.get_gridspec().ncols > 1
+    title = "; ".join(filter(None, [f"n = {nodes}" if is_headed else "", told]))
+    title = in_lines(title, int(axes.bbox.width / axes.figure.dpi * LETTERS_PER_INCH))
+    finish(axes, title, x=x, y=what if place.is_first_col() else "", log=log, empty=empty)
 
 
 def level(axes: "Axes", color: str, point: Seen) -> None:
-    axes.axhline(point.middle, color=color, linestyle="--", linewidth=1.4)
+    """A broken line across the panel, with the method's marker at both ends."""
+    axes.axhline(point.middle, 0.02, 0.98, linestyle="--", linewidth=0.9, **look_of(color))
 
 
 def log_x(axes: "Axes", places: Sequence[float]) -> None:
@@ -251,6 +253,8 @@ def diamonds(axes: "Axes", color: str, seen: Sequence[Seen]) -> None:
     x, y = [point.x for point in seen], [point.middle for point in seen]
     if x:
         axes.plot(x, y, color=color, linestyle="", **HOLLOW)
+        axes.plot(x, y, linestyle="", **look_of(color))
+        explain(axes, LAST_STEP, **HOLLOW)
 
 
 def ends(drawn: Drawn, group: Group, x: float) -> list[Seen]:

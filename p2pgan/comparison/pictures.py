@@ -1,37 +1,17 @@
 """Figures of a comparison: how runs went, what they came to, and what it cost.
 
-A figure has a panel per number of nodes. An algorithm has the same color in all of them; a line is
+A figure has a panel per number of nodes. An algorithm keeps its color and marker; a line is
 the median over seeds of the mean over nodes, and the band around it reaches from the least to the
 greatest seed. A diamond is what a last step left. A run of one node, which has all the data, is
 drawn in every panel.
 """
 
 import statistics
-from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-from p2pgan.comparison.curves import Seen, megabytes
-from p2pgan.comparison.panels import (
-    Drawn,
-    band,
-    ends,
-    finish_figure,
-    finish_panel,
-    log_x,
-    on_samples,
-)
-from p2pgan.inspect.pictures import DPI
-from p2pgan.text.escaping import without_mathtext
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
-    from matplotlib.text import Annotation
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -40,18 +20,41 @@ from p2pgan.comparison.curves import (
     Curves,
     Point,
     Score,
+    Seen,
     Value,
     after_last_step,
     iterations,
+    megabytes,
     over_seeds,
-    rounds,
 )
-from p2pgan.comparison.panels import COLOR_OF, DIVERGED, HOLLOW, diamonds, level, panels_of
+from p2pgan.comparison.panels import (
+    COLOR_OF,
+    DIVERGED,
+    FEW,
+    HOLLOW,
+    LAST_STEP,
+    Drawn,
+    band,
+    diamonds,
+    ends,
+    explain,
+    finish_figure,
+    finish_panel,
+    level,
+    log_x,
+    look_of,
+    on_samples,
+    panels_of,
+)
 from p2pgan.comparison.read import Comparison, Group
-from p2pgan.inspect.pictures import NOTHING, finish, from_zero, marks, whole_numbers
+from p2pgan.inspect.pictures import from_zero
+from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, new_figure, short, styled
+from p2pgan.text.escaping import without_mathtext
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+    from matplotlib.text import Annotation
 
 
 # --------------------------------------------------------------------------------------------------
@@ -59,7 +62,7 @@ if TYPE_CHECKING:
 #
 # A line joins the methods that nobody beats both in FID and in bytes.
 
-PANEL_INCHES = (8.5, 5.2)
+PANEL_INCHES = (COLUMN_INCHES, 2.6)
 """Of one number of nodes: names need room."""
 ASIDE_POINTS = 7
 """From a point to its name."""
@@ -70,16 +73,14 @@ STEPS = 4
 """In which a name moves by its height."""
 
 
+@styled()
 def frontier(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
     """FID at the end against all that a node has sent; who sends nothing has a level line.
 
     Not drawn where fewer than two methods send anything.
     """
-    from matplotlib.figure import Figure
-
-    width, height = PANEL_INCHES
-    size = (width, height * len(drawn.sizes))
-    figure = Figure(figsize=size, dpi=DPI, layout="constrained")
+    width, height = PANEL_INCHES if len(drawn.colors) <= FEW else (PAGE_INCHES, 4.4)
+    figure = new_figure(height * len(drawn.sizes), width)
     panels = figure.subplots(len(drawn.sizes), 1, squeeze=False)[:, 0]
     names: list[list[Annotation]] = []
     for nodes, axes in zip(drawn.sizes, panels, strict=True):
@@ -126,14 +127,11 @@ def _panel(
         axes.plot(*zip(*line, strict=True), color="#bbbbbb", zorder=1)
     for name, point in points.items():
         bars = [[point.middle - point.low], [point.high - point.middle]]
-        look: dict[str, Any] = {
-            "marker": "o",
-            "markersize": POINT_SIZE,
-            "capsize": 2,
-            "linewidth": 1,
-        }
-        axes.errorbar([point.x], [point.middle], bars, color=drawn.colors[name], **look)
+        look = look_of(drawn.colors[name])
+        axes.errorbar([point.x], [point.middle], bars, capsize=2, linewidth=0.8, **look)
     finish_panel(axes, "FID", nodes, groups, x="MB sent per node", log=True)
+    if len(drawn.sizes) > 1:
+        axes.set_ylabel(f"{axes.get_ylabel()}, n = {nodes}")
     log_x(axes, [point.x for point in points.values()])
     return [
         *names,
@@ -142,22 +140,19 @@ def _panel(
 
 
 def _level(axes: "Axes", name: str, color: str, end: Seen) -> "Annotation":
-    axes.axhline(end.middle, color=color, linestyle="--", linewidth=1.2)
+    axes.axhline(end.middle, color=color, linestyle="--", linewidth=0.9)
     return axes.annotate(
         name,
         (0.01, end.middle),
         xycoords=axes.get_yaxis_transform(),
         xytext=(0, 3),
         textcoords="offset points",
-        color=color,
-        fontsize=8,
+        color=INK,
     )
 
 
 def _name(axes: "Axes", name: str, color: str, point: Seen) -> "Annotation":
     """To the right of its point, or to the left where the axis ends soon."""
-    from matplotlib.patheffects import withStroke
-
     place = axes.transAxes.inverted().transform(axes.transData.transform((point.x, point.middle)))
     is_right = place[0] < 0.6
     return axes.annotate(
@@ -167,10 +162,9 @@ def _name(axes: "Axes", name: str, color: str, point: Seen) -> "Annotation":
         textcoords="offset points",
         ha="left" if is_right else "right",
         va="center",
-        color=color,
-        fontsize=8,
+        color=INK,
         arrowprops={"arrowstyle": "-", "color": color, "linewidth": 0.5, "shrinkA": 0},
-        path_effects=[withStroke(linewidth=2.5, foreground="white")],
+        bbox={"facecolor": "white", "linewidth": 0, "pad": 0.3, "alpha": 0.8},
     )
 
 
@@ -222,8 +216,9 @@ _FID: Score = "fid"
 _MS: Score = "ms"
 
 
+@styled()
 def draw(comparison: Comparison, curves: Curves, folder: Path) -> list[Path]:
-    """Draws all figures that need no networks and have something to show, as PNG; which.
+    """Draws all figures that need no networks and have something to show; their PNG files.
 
     Raises:
         RecordError: if the disk refuses.
@@ -268,13 +263,15 @@ def _nodes(drawn: Drawn, combination: Mapping[str, Any]) -> Path:
                 values = [v for curve in curves for v in curve.at_end[score].values()]
                 _box(axes, place, values, drawn.colors[group.name])
                 _tell_diverged(axes, place, group, drawn.colors[group.name])
-            empty = "" if axes.texts else NOTHING
-            finish(axes, f"{score.upper()}, n = {nodes}", x="", log=score == _FID, empty=empty)
+            finish_panel(axes, score.upper(), nodes, [], x="", log=score == _FID)
             axes.xaxis.set_visible(True)
-            names = [group.name for group in groups]
-            axes.set_xticks(range(len(names)), names, rotation=30, ha="right")
+            names = [short(group.name, 32) if axes is bottom else "" for group in groups]
+            axes.set_xticks(
+                range(len(names)), names, rotation=35, ha="right", rotation_mode="anchor"
+            )
             axes.set_xlim(-0.6, len(names) - 0.4)
     from_zero([top for top, _ in panels])
+    figure.set_figheight(figure.get_figheight() + 0.03 * min(32, max(map(len, drawn.colors))))
     told = "a dot: a node; box: quartiles; all seeds"
     title = f"Nodes at the end{on_samples(drawn, at_end=True)}; {told}"
     return finish_figure(drawn, figure, "nodes", title, combination, has_key=False)
@@ -293,7 +290,8 @@ def _traffic(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
         here: list[float] = []
         groups = drawn.groups(nodes, combination)
         if goal := goal_of(groups, drawn.curves):
-            axes.axhline(2 * goal, color=COLOR_OF["centralised"], linestyle=":", linewidth=1.4)
+            axes.axhline(2 * goal, color=COLOR_OF["centralised"], linestyle=":", linewidth=0.9)
+            explain(axes, "twice centralised", ":")
             goals.append(goal)
         for group in groups:
             sent = [p for p in over_seeds(drawn.of(group), megabytes, _fid_trained) if p.x > 0]
@@ -306,6 +304,7 @@ def _traffic(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
                 silent = over_seeds(drawn.of(group), iterations, _fid)[-1:]
                 for point in silent:
                     level(axes, drawn.colors[group.name], point)
+                    explain(axes, "sends nothing", "--")
                 levels += silent
         finish_panel(axes, "FID", nodes, groups, x="MB sent per node", log=True)
         log_x(axes, here)
@@ -319,21 +318,14 @@ def _traffic(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
 
 
 def _consensus(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
-    """Consensus distances of generators and discriminators against rounds of training.
-
-    Against iterations, where rounds of one run are longer than those of another.
-    """
+    """Consensus distances of generators and discriminators against iterations."""
     figure, panels = panels_of(drawn, 2)
-    several = [group for group in drawn.comparison.of(combination) if group.nodes > 1]
-    lengths = {row.settings.get("exchange_every") for group in several for row in group.whole}
-    x, unit = (iterations, "iterations") if len(lengths) > 1 else (rounds, "rounds")
     zeros = False
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups = [group for group in drawn.groups(nodes, combination) if group.nodes > 1]
-        for axes, value, name in ((top, _g, "generators"), (bottom, _d, "discriminators")):
-            zeros |= _distances(axes, drawn, groups, (x, value))
-            finish_panel(axes, name, nodes, groups, x=unit, log=True)
-            whole_numbers(axes)
+        for axes, value, name in ((top, _g, "G"), (bottom, _d, "D")):
+            zeros |= _distances(axes, drawn, groups, (iterations, value))
+            finish_panel(axes, f"distance of {name}", nodes, groups, log=True)
     if not any(axes.lines for axes in figure.axes):
         return None
     told = "; hollow markers at the floor: 0, all are equal" if zeros else ""
@@ -348,7 +340,7 @@ def _forgotten(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
         groups = drawn.groups(nodes, combination)
         for group in groups:
             _curve(axes, drawn, group, iterations, attrgetter("forgotten"))
-        finish_panel(axes, "%", nodes, groups)
+        finish_panel(axes, "classes forgotten, %", nodes, groups)
     if not any(axes.lines for axes in figure.axes):
         return None
     from_zero([axes for (axes,) in panels])
@@ -370,6 +362,7 @@ def _split(drawn: Drawn, what: str, partitions: Sequence[Any], rest: Mapping[str
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
         groups: list[Group] = []
         for partition, style in zip(partitions, STYLES, strict=False):
+            explain(top, str(partition), style)
             for group in drawn.groups(nodes, {**rest, "partition": partition}):
                 if "partition" not in group.vary and style != STYLES[0]:
                     continue  # it has all the data, and is drawn already
@@ -380,7 +373,8 @@ def _split(drawn: Drawn, what: str, partitions: Sequence[Any], rest: Mapping[str
         finish_panel(bottom, "FID", nodes, groups, log=True)
     from_zero([top for top, _ in panels])
     words = {"-": "solid", "--": "broken", ":": "dotted", "-.": "broken and dotted"}
-    told = ", ".join(f"{words[s]}: {p}" for p, s in zip(partitions, STYLES, strict=False))
+    told = "MS and FID by partition; "
+    told += ", ".join(f"{words[s]}: {p}" for p, s in zip(partitions, STYLES, strict=False))
     return finish_figure(drawn, figure, what, f"{told}{on_samples(drawn)}{band(drawn)}", rest)
 
 
@@ -407,7 +401,7 @@ def _varied(drawn: Drawn, key: str, rest: Mapping[str, Any]) -> Path | None:
                 _tell_diverged(axes, at + aside, group, drawn.colors[name])
         finish_panel(axes, "FID", nodes, spared, x=key, log=True)
         axes.xaxis.set_visible(True)
-        axes.set_xticks(range(len(values)), [str(value) for value in values])
+        axes.set_xticks(range(len(values)), [short(str(value), 24) for value in values])
         if max(len(str(value)) for value in values) * len(values) > 30:
             axes.tick_params(axis="x", rotation=25)
         axes.set_xlim(-0.4, len(values) - 0.6)
@@ -431,7 +425,7 @@ def _distances(
     axes: "Axes", drawn: Drawn, groups: Sequence[Group], of: tuple[Value, Value]
 ) -> bool:
     """Curves on a logarithmic axis, with zeros at its floor; whether there are any."""
-    told = 0
+    told, ends_at_zero = 0, False
     for group in groups:
         curves, color = drawn.of(group), drawn.colors[group.name]
         seen, after = over_seeds(curves, *of), after_last_step(curves, *of)
@@ -440,12 +434,15 @@ def _distances(
         diamonds(axes, color, [after] if after and after.middle > 0 else [])
         if zeros := [point.x for point in seen if point.middle <= 0]:
             # Around each other, since several may be there.
-            _at_floor(axes, color, zeros, {"marker": ZERO, "markersize": 5 + 3 * told})
+            look: dict[str, Any] = {"marker": ZERO, "markersize": 4 + 2.5 * told}
+            _at_floor(axes, color, zeros[:: 1 + len(zeros) // 12], look)
+            explain(axes, f"{group.name}: 0", color=color, fillstyle="none", **look)
             told += 1
         if after and after.middle <= 0:
             _at_floor(axes, color, [after.x], HOLLOW)
-            told += 1
-    return told > 0
+            explain(axes, LAST_STEP, **HOLLOW)
+            ends_at_zero = True
+    return told > 0 or ends_at_zero
 
 
 def _at_floor(axes: "Axes", color: str, x: Sequence[float], look: Mapping[str, Any]) -> None:
@@ -458,7 +455,7 @@ def _at_floor(axes: "Axes", color: str, x: Sequence[float], look: Mapping[str, A
 def _tell_diverged(axes: "Axes", x: float, group: Group, color: str) -> None:
     """The word at the top, where some run of the group diverged."""
     if group.diverged:
-        look: dict[str, Any] = {"rotation": 90, "ha": "center", "va": "top", "fontsize": 8}
+        look: dict[str, Any] = {"rotation": 90, "ha": "center", "va": "top"}
         axes.text(x, 0.98, DIVERGED, transform=axes.get_xaxis_transform(), color=color, **look)
 
 
@@ -472,9 +469,9 @@ def _line(axes: "Axes", color: str, seen: Sequence[Seen], style: str = "-") -> N
         return
     x = [point.x for point in seen]
     low, high = [point.low for point in seen], [point.high for point in seen]
-    axes.fill_between(x, low, high, color=color, alpha=0.15, linewidth=0)
+    axes.fill_between(x, low, high, color=color, alpha=0.11, linewidth=0)
     middle = [point.middle for point in seen]
-    axes.plot(x, middle, color=color, linestyle=style, **marks(len(seen)))
+    axes.plot(x, middle, linestyle=style, **look_of(color, len(seen)))
 
 
 def _above_zero(seen: Sequence[Seen]) -> list[list[Seen]]:
@@ -501,8 +498,8 @@ def _bars(axes: "Axes", points: Sequence[Seen], color: str, *, are_joined: bool)
     below = [point.middle - point.low for point in points]
     above = [point.high - point.middle for point in points]
     x = [point.x for point in points]
-    look = {**marks(len(points)), "marker": "o", "linestyle": "-" if are_joined else ""}
-    axes.errorbar(x, middle, [below, above], color=color, capsize=3, **look)
+    look = {**look_of(color), "linestyle": "-" if are_joined else ""}
+    axes.errorbar(x, middle, [below, above], capsize=2, **look)
 
 
 def _box(axes: "Axes", place: int, values: Sequence[float], color: str) -> None:
@@ -514,7 +511,7 @@ def _box(axes: "Axes", place: int, values: Sequence[float], color: str) -> None:
     left, right = place - 0.28, place + 0.28
     lowest, low, middle, high, highest = np.percentile(values, [0, 25, 50, 75, 100]).tolist()
     axes.add_patch(Rectangle((left, low), right - left, high - low, fill=False, color=color))
-    axes.plot([left, right], [middle, middle], color=color, linewidth=2)
+    axes.plot([left, right], [middle, middle], color=color, linewidth=1.5)
     for quartile, extreme in ((low, lowest), (high, highest)):
         axes.plot([place, place], [quartile, extreme], color=color, linewidth=1)
     # The golden ratio spreads any number of dots evenly, and the same at every drawing.

@@ -11,6 +11,7 @@ from p2pgan.comparison.read import Comparison, Group, Row, read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.inspect.text import number_text
+from p2pgan.paper import publish
 from p2pgan.record.rundir import write_text_atomic
 from p2pgan.run.saved import Run
 
@@ -27,6 +28,7 @@ class Results:
     overview: str
     """FID by algorithm and nodes, and what that has cost, as Markdown."""
     paths: list[Path]
+    """Tables and PNG files; beside each PNG lie a PDF, an SVG and the caption."""
     mixed: list[str]
     """What of the code differs between the runs."""
     damaged: list[str]
@@ -117,8 +119,8 @@ def _draw_samples(
 
     Of the first seed, and of the node with the median FID at the end.
     """
-    from p2pgan.comparison.panels import file_name, samples_of, title_of
-    from p2pgan.inspect.pictures import image_rows
+    from p2pgan.comparison.panels import caption_of, file_name, samples_of
+    from p2pgan.inspect.pictures import samples_figure
 
     paths, counted = [], samples_of(comparison, at_end=True)
     for combination in comparison.combinations():
@@ -131,7 +133,8 @@ def _draw_samples(
                 path = directory.figures / file_name(f"samples-n{nodes}", combination)
                 on = f"; FID on {counted}" if counted else ""
                 told = f"n = {nodes}; node with median FID, first seed{on}"
-                image_rows(rows, path, title_of(f"Samples at the end, {told}", combination))
+                caption = caption_of(f"Samples at the end, {told}", combination)
+                publish(samples_figure(rows, caption), path)
                 paths.append(path)
     return paths
 

@@ -12,7 +12,7 @@ from PIL import Image
 from p2pgan.data.partition import Shard
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import write_atomic
-from p2pgan.text.escaping import without_mathtext
+from p2pgan.paper import class_bars, class_bars_inches, new_figure, rendered, short, styled
 
 SUFFIXES = (".png", ".svg", ".pdf")
 
@@ -28,30 +28,13 @@ def draw_shards(shards: Sequence[Shard], title: str, path: Path) -> None:
         DataError: for another suffix, or if the file cannot be written.
     """
     check_suffix(path)
-    from matplotlib import colormaps
-    from matplotlib.figure import Figure
-
     counts = np.array([shard.counts for shard in shards])
-    bottoms = np.cumsum(counts, axis=1) - counts
-    figure = Figure(figsize=(min(4.0 + 0.3 * len(shards), 16.0), 4.0), layout="constrained")
-    axes = figure.subplots()
-    positions = np.arange(len(shards))
-    colors = colormaps["tab20" if counts.shape[1] > 10 else "tab10"]
-    for label in range(counts.shape[1]):
-        axes.bar(positions, counts[:, label], bottom=bottoms[:, label], color=colors(label))
-    if len(shards) <= 40:
-        axes.set_xticks(positions, [shard.node for shard in shards])
-    axes.set(xlabel="node", ylabel="images", title=title)
-    axes.legend(
-        [str(label) for label in range(counts.shape[1])],
-        title="class",
-        loc="center left",
-        bbox_to_anchor=(1.0, 0.5),
-    )
-    file = io.BytesIO()
-    without_mathtext(figure)
-    figure.savefig(file, format=path.suffix.lower().removeprefix("."), dpi=120)
-    write_atomic(path, file.getvalue(), DataError)
+    classes = [str(label) for label in range(counts.shape[1])]
+    with styled():
+        figure = new_figure(class_bars_inches(len(shards), classes) + 0.2, caption=title)
+        axes = figure.add_subplot(title=short(title, 50))
+        class_bars(axes, [shard.node for shard in shards], classes, counts)
+    write_atomic(path, rendered(figure, path.suffix.lower().removeprefix(".")), DataError)
 
 
 def check_suffix(path: Path) -> None:

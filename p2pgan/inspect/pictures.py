@@ -5,10 +5,9 @@ display is needed. K samples, C channels, H and W pixels.
 """
 
 import io
-import itertools
 import math
 import textwrap
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -17,8 +16,9 @@ import numpy.typing as npt
 
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
-from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint, Spread
+from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint
 from p2pgan.inspect.text import natural
+from p2pgan.paper import COLUMN_INCHES, INK, marker, new_figure, short, styled
 from p2pgan.text.escaping import without_mathtext
 
 if TYPE_CHECKING:
@@ -33,6 +33,10 @@ COLORS = ("#0072B2", "#D55E00", "#009E73", "#CC79A7", "#E69F00", "#56B4E9", "#00
 """Okabe and Ito's palette, told apart with any color vision; their yellow is too pale for lines."""
 
 DPI = 100
+CHART_INCHES = 1.5
+"""Height of a panel with curves."""
+BETTER = {"FID": "FID (lower is better)", "MS": "MS (higher is better)"}
+"""Scores as an axis names them."""
 NOTHING = "nothing recorded"
 """In a panel without a curve."""
 HEADROOM = 1.06
@@ -45,8 +49,9 @@ _SHEET_MAX = 1024
 """Images of a saved sheet that is enlarged."""
 
 
+@styled()
 def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> None:
-    """Draw FID, MS and consensus distance against iterations or virtual time, as PNG.
+    """Draw FID, MS and consensus distance against iterations, as PNG.
 
     A line is the mean over nodes, the band around it reaches from the least to the greatest.
 
@@ -60,49 +65,105 @@ def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> N
     from matplotlib.figure import Figure
 
     panels = 2 + any(curve.consensus for curve in curves.values())
-    figure = Figure(figsize=(4 * panels, 3.9), dpi=DPI, layout="constrained")
+    figure = Figure(figsize=(3.2 * panels, 3.1), dpi=1.25 * DPI, layout="constrained")
     draw_curves(figure, curves, title)
     save(figure, path)
 
 
+@styled()
 def draw_curves(
     figure: "Figure | SubFigure", curves: Mapping[str, Curves], title: str, *, has_ms: bool = True
 ) -> None:
     """Fills a figure with the panels of `score_curves`; `has_ms`: whether MS gets one."""
-    panels = 1 + has_ms + any(curve.consensus for curve in curves.values())
-    fid, *others = figure.subplots(1, panels, squeeze=False)[0]
-    of_ms, rest = others[:has_ms], others[has_ms:]
-    colors = list(itertools.islice(itertools.cycle(COLORS), len(curves)))
-    for curve, color in zip(curves.values(), colors, strict=True):
-        _band(fid, curve.scores, lambda point: point.fid, color, positive=True)
-        for ms in of_ms:
-            _band(ms, curve.scores, lambda point: point.ms, color)
-        for consensus in rest:
-            _distance(consensus, curve.consensus, lambda point: point.g, color, "-")
-            _distance(consensus, curve.consensus, lambda point: point.d, color, "--")
-    samples = {point.samples for curve in curves.values() for point in curve.scores}
-    on = f" on {min(samples)} samples" if len(samples) == 1 else ""
-    times = (point.time_s for curve in curves.values() for point in curve.scores)
-    x = "iterations" if all(time_s is None for time_s in times) else "virtual time, s"
-    finish(fid, f"FID{on}, lower is better", x=x, log=True)
-    for ms in of_ms:
-        finish(ms, f"MS{on}, higher is better", x=x)
-        from_zero([ms])
-    for consensus in rest:
-        finish(consensus, "Consensus distance", x=x)
-        from_zero([consensus])
-        if consensus.lines:
-            _key_of_networks(consensus)
+    names = _panels(curves.values(), has_ms)
+    for name, axes in zip(names, figure.subplots(1, len(names), squeeze=False).flat, strict=True):
+        _panel(axes, name, curves.values(), by_time=False)
     if len(curves) > 1:
-        figure.legend(
-            [stroke(color) for color in colors],
-            list(curves),
-            loc="outside lower center",
-            ncols=7,
-            frameon=False,
-        )
-    told = "mean over nodes, and the band from the lowest to the highest"
-    figure.suptitle(f"{title}: {told}" if title else told, fontsize=12, x=0.01, ha="left")
+        keys = [stroke(COLORS[i % len(COLORS)], **marker(i)) for i in range(len(curves))]
+        figure.legend(keys, list(curves), loc="outside lower center", ncols=7)
+    told = _caption(curves.values())
+    figure.suptitle(f"{title}: {told}" if title else told, fontsize=9, x=0.01, ha="left")
+
+
+@styled()
+def scores_figure(curves: Curves, *, has_ms: bool = True, by_time: bool = False) -> "Figure":
+    """The curves of one run in a column, against iterations or virtual time."""
+    names = _panels([curves], has_ms)
+    figure = new_figure(CHART_INCHES * len(names) + 0.3, caption=_caption([curves]))
+    for name, axes in zip(names, figure.subplots(len(names), squeeze=False).flat, strict=True):
+        _panel(axes, name, [curves], by_time=by_time)
+    right = max(axes.get_xlim()[1] for axes in figure.axes)
+    for axes in figure.axes:
+        axes.set_xlim(0, right)
+    figure.align_ylabels()
+    return figure
+
+
+def _panels(curves: Iterable[Curves], has_ms: bool) -> list[str]:
+    return ["FID", *["MS"] * has_ms, *["consensus distance"] * any(c.consensus for c in curves)]
+
+
+def _caption(curves: Iterable[Curves]) -> str:
+    samples = {point.samples for curve in curves for point in curve.scores}
+    on = f" on {min(samples):,} samples" if len(samples) == 1 else ""
+    return f"Scores{on}; line: mean over nodes; band: from the lowest to the highest"
+
+
+def _panel(axes: "Axes", name: str, curves: Collection[Curves], *, by_time: bool) -> None:
+    def x(point: ScorePoint | ConsensusPoint) -> float | None:
+        return point.time_s if by_time else point.iterations
+
+    for series, curve in enumerate(curves):
+        if name in BETTER:
+            spreads = [(x(point), getattr(point, name.lower())) for point in curve.scores]
+            rows = [(at, s.mean, s.min, s.max) for at, s in spreads if s.min > 0 or name == "MS"]
+            draw_line(axes, rows, series)
+        else:
+            draw_line(axes, [(x(point), point.g) for point in curve.consensus], series)
+            draw_line(axes, [(x(point), point.d) for point in curve.consensus], series, "--")
+    is_diverged = any(math.isnan(point.fid.mean) for curve in curves for point in curve.scores)
+    unit, empty = (
+        "virtual time, s" if by_time else "iterations",
+        "diverged" if is_diverged else NOTHING,
+    )
+    finish(axes, "", x=unit, y=name, log=name == "FID", empty=empty)
+    if name != "FID":
+        from_zero([axes])
+    if name not in BETTER and axes.lines:
+        key_above(axes, [stroke(INK), stroke(INK, "--")], ["generators", "discriminators"])
+
+
+@styled()
+def samples_figure(images_by_label: Mapping[str, npt.NDArray[Any]], caption: str) -> "Figure":
+    """A row of images `[K, C, H, W]` below each label, a column wide."""
+    columns = max(map(len, images_by_label.values()))
+    rows = [(label, tiles(images, columns)) for label, images in images_by_label.items()]
+    figure = new_figure(sheets_inches(rows, 1), caption=caption)
+    draw_sheets(figure, rows, 1)
+    return figure
+
+
+def sheets_inches(sheets: Sequence[tuple[str, Pixels]], columns: int) -> float:
+    """The height that `draw_sheets` needs."""
+    shape: float = max(pixels.shape[0] / pixels.shape[1] for _, pixels in sheets)
+    return math.ceil(len(sheets) / columns) * (min(shape, 4) * COLUMN_INCHES / columns + 0.15)
+
+
+def draw_sheets(
+    figure: "Figure | SubFigure", sheets: Sequence[tuple[str, Pixels]], columns: int
+) -> None:
+    """Fills a figure with labelled pictures. Vector files hold their pixels unchanged."""
+    axes = figure.add_axes((0, 0, 1, 1))
+    step_x, step_y = COLUMN_INCHES / columns, sheets_inches(sheets, columns)
+    step_y /= math.ceil(len(sheets) / columns)
+    for place, (label, pixels) in enumerate(sheets):
+        x, y = place % columns * step_x + 0.02, place // columns * step_y + 0.15
+        width = step_x - (0.04 if columns == 1 else 0.08)
+        bottom = y + width * min(pixels.shape[0] / pixels.shape[1], 4)
+        axes.imshow(pixels, extent=(x, x + width, bottom, y), interpolation="none", aspect="auto")
+        axes.text(x + 0.02, y - 0.025, short(label, 64 // columns))
+    axes.set(xlim=(0, COLUMN_INCHES), ylim=(sheets_inches(sheets, columns), 0))
+    axes.set_axis_off()
 
 
 def sample_grid(
@@ -240,66 +301,41 @@ def _enlargement(side: int, scale: int) -> npt.NDArray[np.float64]:
     return np.asarray(weights / weights.sum(1, keepdims=True))
 
 
-def _band(
-    axes: "Axes",
-    points: Sequence[ScorePoint],
-    value: Callable[[ScorePoint], Spread],
-    color: str,
-    *,
-    positive: bool = False,
+def draw_line(
+    axes: "Axes", points: Sequence[Sequence[float | None]], series: int, style: str = "-"
 ) -> None:
-    """Mean and range over nodes, where they are numbers (above zero for a logarithmic axis)."""
-    drawn = [
-        (_x(point), value(point))
-        for point in points
-        if math.isfinite(value(point).mean) and (value(point).min > 0 or not positive)
-    ]
-    if not drawn:
+    """A line through `(x, y)`, with a band for `(x, y, least, greatest)`, where all are numbers."""
+    rows = [row for row in np.array(points, dtype=float) if np.isfinite(row).all()]
+    if not rows:
         return
-    x = [place for place, _ in drawn]
-    low, high = [s.min for _, s in drawn], [s.max for _, s in drawn]
-    axes.fill_between(x, low, high, color=color, alpha=0.18, linewidth=0)
-    axes.plot(x, [s.mean for _, s in drawn], color=color, **marks(len(drawn)))
-
-
-def _distance(
-    axes: "Axes",
-    points: Sequence[ConsensusPoint],
-    value: Callable[[ConsensusPoint], float | None],
-    color: str,
-    style: str,
-) -> None:
-    drawn = [
-        (_x(point), distance)
-        for point in points
-        if math.isfinite(_x(point)) and (distance := value(point)) is not None
-    ]
-    if drawn:
-        x, y = zip(*drawn, strict=True)
-        axes.plot(x, y, color=color, linestyle=style, **marks(len(drawn)))
-
-
-def _x(point: ScorePoint | ConsensusPoint) -> float:
-    """Where a point lies; NaN: the log does not say."""
-    x = point.iterations if point.time_s is None else point.time_s
-    return math.nan if x is None else x
+    x, y, *band = np.transpose(rows)
+    color = COLORS[series % len(COLORS)]
+    if band:
+        axes.fill_between(x, band[0], band[1], color=color, alpha=0.18, linewidth=0)
+    axes.plot(x, y, color=color, linestyle=style, **marker(series, len(x)))
 
 
 def marks(points: int) -> dict[str, Any]:
-    """Dots where the points are few: a single one would not show as a line."""
-    return {"linewidth": 1.8, "marker": "o" if points <= 25 else "", "markersize": 4}
+    """The markers of a line that is alone."""
+    return marker(0, points)
 
 
-def _key_of_networks(axes: "Axes") -> None:
-    strokes = [stroke("#444444"), stroke("#444444", "--")]
-    axes.legend(strokes, ["generators", "discriminators"], frameon=False, fontsize=9)
+def key_columns(names: Sequence[str]) -> int:
+    """How many entries of a key fit side by side above a panel."""
+    return max(1, 58 // (9 + max(map(len, names), default=0)))
 
 
-def stroke(color: str, style: Literal["-", "--"] = "-") -> "Line2D":
+def key_above(axes: "Axes", lines: Sequence["Line2D"], names: Sequence[str]) -> None:
+    """A key where it covers no curve."""
+    place: dict[str, Any] = {"loc": "lower right", "bbox_to_anchor": (1, 1), "borderaxespad": 0}
+    axes.legend(lines, names, ncols=key_columns(names), borderpad=0.1, handlelength=2.6, **place)
+
+
+def stroke(color: str, style: str = "-", **look: Any) -> "Line2D":
     """What a key shows in front of a label."""
     from matplotlib.lines import Line2D
 
-    return Line2D([], [], color=color, linestyle=style, linewidth=1.8)
+    return Line2D([], [], color=color, **{"linestyle": style, **look})
 
 
 def finish(
@@ -307,28 +343,31 @@ def finish(
     title: str,
     *,
     x: str = "iterations",
+    y: str = "",
     log: bool = False,
     empty: str = NOTHING,
 ) -> None:
-    """Title, name of the x-axis, grid and limits, in the style of all our figures.
+    """Heading, names of the axes, grid and limits, in the style of all our figures.
 
     Where nothing is drawn, it says `empty`. A linear y-axis has its limits from `from_zero`, once
     all that shares it is drawn.
     """
-    axes.set_title(title, loc="left", fontsize=10)
-    axes.set_xlabel(x, fontsize=9)
-    axes.tick_params(labelsize=9)
+    axes.set_title(title, loc="left")
+    axes.set(xlabel=x, ylabel=BETTER.get(y, y))
     axes.spines[["top", "right"]].set_visible(False)
-    axes.grid(color="#dddddd", linewidth=0.6)
+    axes.grid(color="#e2e2e2", linewidth=0.4)
     axes.set_axisbelow(True)
     if not axes.lines:
         axes.text(0.5, 0.5, empty, transform=axes.transAxes, ha="center")
         axes.xaxis.set_visible(False)  # not its ticks, which belong to all that share it
-        axes.yaxis.set_visible(False)
+        axes.tick_params(left=False, labelleft=False)
+        axes.grid(False)
         return
     if log:
         logarithmic(axes)
     axes.set_xlim(left=0)
+    if x == "iterations":
+        whole_numbers(axes)
 
 
 def from_zero(sharing: Sequence["Axes"]) -> None:
@@ -339,15 +378,16 @@ def from_zero(sharing: Sequence["Axes"]) -> None:
 
 def logarithmic(axes: "Axes", which: Literal["x", "y"] = "y") -> None:
     """A logarithmic axis with plain numbers, also where it spans less than a decade."""
-    from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullFormatter
+    from matplotlib.ticker import FuncFormatter, LogLocator, MaxNLocator, NullLocator
 
     axes.set(**{f"{which}scale": "log"})
     axis = axes.xaxis if which == "x" else axes.yaxis
     low, high = axis.get_view_interval()
     steps = (1.0,) if high / low > 1000 else (1.0, 2.0, 5.0)
-    axis.set_major_locator(MaxNLocator(5) if high / low < 6 else LogLocator(subs=steps))
+    even = MaxNLocator(6, steps=[1, 2, 5, 10])
+    axis.set_major_locator(even if high / low < 8 else LogLocator(subs=steps))
     axis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:g}"))
-    axis.set_minor_formatter(NullFormatter())
+    axis.set_minor_locator(NullLocator())
 
 
 def whole_numbers(axes: "Axes") -> None:
@@ -355,6 +395,7 @@ def whole_numbers(axes: "Axes") -> None:
     from matplotlib.ticker import MaxNLocator
 
     axes.xaxis.set_major_locator(MaxNLocator(6, integer=True, steps=[1, 2, 5, 10]))
+    axes.xaxis.set_major_formatter("{x:,.0f}")
 
 
 def in_lines(text: str, width: int) -> str:

@@ -3,12 +3,17 @@
 import math
 from collections.abc import Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
 
-from p2pgan.inspect.pictures import DPI, save
+from p2pgan.inspect.pictures import save
 from p2pgan.inspect.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
 from p2pgan.inspect.tables import table
+from p2pgan.paper import SCORES, color_bar, new_figure, ramp, short, styled
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
 
 PICTURED_NODES = 10
 """More have no place side by side."""
@@ -58,10 +63,11 @@ def _look_row(look: tuple[int, Mapping[str, Classes]]) -> list[str]:
     ]
 
 
+@styled()
 def draw_recognition(recognitions: Recognitions, path: Path, title: str = "") -> None:
     """Draw what each node's discriminator knows of each class over time, as PNG.
 
-    Blue is known, red is forgotten, white neither. Of many nodes, the first are shown.
+    Pale is known, dark is forgotten. Of many nodes, the first are shown.
 
     Args:
         recognitions: with one look at least.
@@ -70,34 +76,40 @@ def draw_recognition(recognitions: Recognitions, path: Path, title: str = "") ->
     Raises:
         RecordError: if the file cannot be written.
     """
-    from matplotlib.figure import Figure
+    figure = recognition_figure(recognitions)
+    figure.suptitle(title, fontsize=9)
+    save(figure, path)
 
+
+@styled()
+def recognition_figure(recognitions: Recognitions) -> "Figure":
+    """The figure of `draw_recognition`."""
     looks = recognitions.looks
     shown = list(recognitions.last)[:PICTURED_NODES]
     classes = max(len(known) for look in looks.values() for known in look.values())
-    columns = min(5, len(shown))
+    columns = min(2 if len(shown) == 4 else 3, len(shown))
     lines = -(-len(shown) // columns)
-    figure = Figure(figsize=(2.3 * columns + 1.2, 1.9 * lines + 0.8), dpi=DPI, layout="constrained")
-    all_axes = figure.subplots(lines, columns, squeeze=False, sharex=True, sharey=True)
-    for axes in all_axes.flat[len(shown) :]:
-        axes.set_visible(False)
-    for node, axes in zip(shown, all_axes.flat, strict=False):
+    figure = new_figure(1.05 * lines + 0.7, caption="What discriminators know of each class")
+    all_axes = [figure.add_subplot(lines, columns, place + 1) for place in range(len(shown))]
+    for node, axes in zip(shown, all_axes, strict=True):
         known_CT = np.full((classes, len(looks)), np.nan)
         for column, look in enumerate(looks.values()):
             if node in look:
                 known_CT[:, column] = np.array(look[node], dtype=float)  # `None` is NaN
         picture = axes.imshow(
-            known_CT, vmin=0, vmax=1, cmap="RdBu", aspect="auto", interpolation="nearest"
+            known_CT,
+            vmin=0,
+            vmax=1,
+            cmap=ramp(SCORES).reversed(),
+            aspect="auto",
+            interpolation="none",
         )
-        axes.set_title(f"node {node}", fontsize=9)
-        axes.tick_params(labelsize=8)
-        ends = sorted({0, len(looks) - 1})
+        axes.set_title(f"node {short(node, 10)}", fontsize=8)
+        ends = sorted({0, len(looks) - 1}) if axes in all_axes[-columns:] else []
         axes.set_xticks(ends, [f"{list(looks)[end]:,}" for end in ends])
-        axes.set_yticks(range(classes) if classes <= 10 else [0, classes - 1])
-    bar = figure.colorbar(picture, ax=all_axes, ticks=[0, 0.5, 1])
-    bar.ax.set_yticklabels(["forgotten", "0.5", "known"], fontsize=8)
+        axes.set_yticks(range(0, classes, -(-classes // 5)) if axes in all_axes[::columns] else [])
+    bar = color_bar(axes, picture, ax=all_axes, location="top", shrink=0.7)
+    bar.set_ticks([0, 0.5, 1], labels=["forgotten", "0.5", "known"])
     figure.supylabel("class", fontsize=9)
     figure.supxlabel("iterations", fontsize=9)
-    told = "what discriminators know of each class"
-    figure.suptitle(f"{title}: {told}" if title else told, fontsize=11, x=0.01, ha="left")
-    save(figure, path)
+    return figure

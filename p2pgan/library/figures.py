@@ -12,11 +12,17 @@ from matplotlib.image import imread
 
 from p2pgan.inspect.pictures import DPI, draw_curves, tiles
 from p2pgan.inspect.summary import RunSummary
+from p2pgan.paper import styled
 from p2pgan.text.escaping import without_mathtext
 
 
 class NotebookFigure(Figure):
     """A figure that is shown as the value of a cell, whatever matplotlib's backend is."""
+
+    @styled()
+    def savefig(self, *args: Any, **kwargs: Any) -> None:
+        """With fonts embedded as in all other figures."""
+        super().savefig(*args, **kwargs)
 
     def _repr_png_(self) -> bytes:
         file = io.BytesIO()
@@ -24,10 +30,11 @@ class NotebookFigure(Figure):
         return file.getvalue()
 
 
+@styled()
 def run_figure(summary: RunSummary, images: Mapping[str, npt.NDArray[Any]]) -> Figure:
     """The curves of a run, and below them a row of `images` for each of some nodes."""
-    heights = [3.7, *([0.4 + 0.55 * len(images)] if images else [])]
-    figure = NotebookFigure(figsize=(11, sum(heights)), dpi=DPI, layout="constrained")
+    heights = [2.7, *([0.3 + 0.4 * len(images)] if images else [])]
+    figure = NotebookFigure(figsize=(8, sum(heights)), dpi=1.375 * DPI, layout="constrained")
     parts = figure.subfigures(len(heights), squeeze=False, height_ratios=heights)[:, 0]
     draw_curves(parts[0], {summary.run: summary.curves}, summary.run, has_ms=summary.has_ms)
     if images:
@@ -37,7 +44,7 @@ def run_figure(summary: RunSummary, images: Mapping[str, npt.NDArray[Any]]) -> F
         axes.imshow(grid, interpolation="bilinear")
         axes.set_yticks((np.arange(len(images)) + 0.5) * len(grid) / len(images), [*images])
         axes.set_xticks([])
-        axes.set_title("Generated images, by node", loc="left", fontsize=11)
+        axes.set_title("Generated images, by node", loc="left")
         axes.tick_params(length=0)
         axes.spines[:].set_visible(False)
     without_mathtext(figure)

@@ -1,15 +1,12 @@
 """A drawing of an overlay as a file."""
 
-import io
 import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import matplotlib
 import numpy as np
 from matplotlib.axes import Axes
-from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.collections import LineCollection
 from matplotlib.colors import Normalize
 from matplotlib.figure import Figure
@@ -20,13 +17,21 @@ from p2pgan.files import write_atomic
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import Positions, positions, shape_of_edges, square_around
-from p2pgan.text.escaping import without_mathtext
+from p2pgan.paper import (
+    COLUMN_INCHES,
+    INK,
+    PRINT_DPI,
+    color_bar,
+    new_figure,
+    ramp,
+    rendered,
+    styled,
+)
+from p2pgan.types import COORDINATOR
 
 SUFFIXES = (".png", ".svg", ".pdf")
 
-_INCHES = 7.0
-_DPI = 150
-_COLORS = matplotlib.colormaps["viridis"]
+_COLORS = ramp()
 _DEGREES_LISTED_MAX = 6
 """Up to so many different degrees get an entry each in the legend; more get a colour bar."""
 
@@ -34,6 +39,7 @@ _LABELLED_NODES_MAX = 64
 _LABEL_LENGTH_MAX = 6
 
 
+@styled()
 def draw(overlay: Overlay, path: str | os.PathLike[str]) -> None:
     """Draws an overlay into a PNG, SVG or PDF file, which is replaced if it exists.
 
@@ -46,20 +52,16 @@ def draw(overlay: Overlay, path: str | os.PathLike[str]) -> None:
     path = Path(path)
     if path.suffix.lower() not in SUFFIXES:
         raise unknown_name(OverlayError, "a suffix of pictures", path.suffix, SUFFIXES, str(path))
-    figure = Figure(figsize=(_INCHES, _INCHES), dpi=_DPI, layout="constrained")
-    FigureCanvasAgg(figure)
-    _paint(overlay, figure)
-    without_mathtext(figure)
-    # The ids of an SVG's elements and the date in it would differ from one call to the next.
-    svg = path.suffix.lower() == ".svg"
-    file = io.BytesIO()
-    with matplotlib.rc_context({"svg.hashsalt": "p2pgan"}):
-        kind = path.suffix.lower().removeprefix(".")
-        figure.savefig(file, format=kind, metadata={"Date": None} if svg else None)
-    write_atomic(path, file.getvalue(), OverlayError)
+    figure = overlay_figure(overlay)
+    figure.suptitle("\n".join(str(figure.get_label()).rsplit(": ", 1)), fontsize=9)
+    write_atomic(path, rendered(figure, path.suffix.lower().removeprefix(".")), OverlayError)
 
 
-def _paint(overlay: Overlay, figure: Figure) -> None:
+@styled()
+def overlay_figure(overlay: Overlay) -> Figure:
+    """The figure of `draw`, without a title."""
+    figure = new_figure(COLUMN_INCHES)
+    figure.set_dpi(PRINT_DPI)
     axes = figure.add_subplot()
     where_N2 = positions(overlay)
     _paint_edges(axes, overlay, where_N2)
@@ -69,12 +71,11 @@ def _paint(overlay: Overlay, figure: Figure) -> None:
     axes.set_axis_off()
     gap = spectral_gap(metropolis_hastings(overlay))
     edges = overlay.graph.number_of_edges()
-    axes.set_title(
-        f"{overlay.name}\n{_counted(len(overlay.nodes), 'node')}, {_counted(edges, 'edge')}, "
-        f"spectral gap {gap:.3g}",
-        fontsize=12,
-        parse_math=False,
+    figure.set_label(
+        f"{overlay.name}: {_counted(len(overlay.nodes), 'node')}, {_counted(edges, 'edge')}, "
+        f"spectral gap {gap:.3g}"
     )
+    return figure
 
 
 def _counted(count: int, what: str) -> str:
@@ -91,7 +92,7 @@ def _paint_edges(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
         LineCollection(
             segments,
             colors="#556070",
-            linewidths=0.35 + 0.85 * share,
+            linewidths=0.25 + 0.45 * share,
             alpha=0.25 + 0.5 * share,
             zorder=1,
         )
@@ -102,20 +103,24 @@ def _paint_nodes(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
     degrees = [len(peers) for peers in overlay.neighbor_indices()]
     scale = Normalize(min(degrees), max(max(degrees), min(degrees) + 1))
     labelled = _is_labelled(overlay)
-    area = float(np.clip(9000 / len(degrees), 22, 620))
+    area = float(np.clip(min(2600 / len(degrees), (520 / len(degrees)) ** 2), 3, 190))
     x_N, y_N = where_N2.T
     marks = axes.scatter(
-        x_N, y_N, s=area, c=degrees, cmap=_COLORS, norm=scale, edgecolors="white", zorder=2
+        x_N, y_N, s=area, c=degrees, cmap=_COLORS, norm=scale, edgecolors=INK, zorder=2
     )
-    marks.set_linewidth(0.8)
+    marks.set_linewidth(0.3)
     if labelled:
-        size = float(np.clip(0.42 * np.sqrt(area), 5.5, 11))
+        size = float(np.clip(0.7 * np.sqrt(area), 4, 8))
         for node, (x, y), degree in zip(overlay.nodes, where_N2, degrees, strict=True):
-            _label(axes, node, (float(x), float(y)), size, dark=scale(degree) > 0.6)
+            _label(axes, node, (float(x), float(y)), size, dark=scale(degree) < 0.45)
     _explain_colors(axes, degrees, scale, marks)
 
 
 def _label(axes: Axes, node: str, at: tuple[float, float], size: float, *, dark: bool) -> None:
+    if node == COORDINATOR:
+        ground = {"boxstyle": "round,pad=0.5", "color": _COLORS(1.0)}
+        axes.text(*at, node, ha="center", va="center", color="white", bbox=ground)
+        return
     axes.annotate(
         node,
         at,
@@ -130,15 +135,13 @@ def _label(axes: Axes, node: str, at: tuple[float, float], size: float, *, dark:
 
 def _is_labelled(overlay: Overlay) -> bool:
     few = len(overlay.nodes) <= _LABELLED_NODES_MAX
-    return few and max(map(len, overlay.nodes)) <= _LABEL_LENGTH_MAX
+    return few and all(len(n) <= _LABEL_LENGTH_MAX for n in overlay.nodes if n != COORDINATOR)
 
 
 def _explain_colors(axes: Axes, degrees: Sequence[int], scale: Normalize, marks: Any) -> None:
     different = sorted(set(degrees))
     if len(different) > _DEGREES_LISTED_MAX:
-        bar = axes.figure.colorbar(marks, ax=axes, shrink=0.5, pad=0.01)
-        bar.set_label("degree")
-        bar.outline.set_visible(False)
+        color_bar(axes, marks, shrink=0.5, label="degree")
         return
     handles = [
         Line2D(
@@ -146,7 +149,9 @@ def _explain_colors(axes: Axes, degrees: Sequence[int], scale: Normalize, marks:
             [],
             linestyle="",
             marker="o",
-            markersize=8,
+            markersize=6,
+            markeredgecolor=INK,
+            markeredgewidth=0.3,
             label=str(degree),
             color=_COLORS(scale(degree)),
         )

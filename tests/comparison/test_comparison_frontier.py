@@ -29,7 +29,9 @@ def sent(megabytes: float) -> Curve:
 @pytest.fixture
 def figures(monkeypatch: pytest.MonkeyPatch) -> list[Figure]:
     kept: list[Figure] = []
-    monkeypatch.setattr("p2pgan.comparison.panels.save", lambda figure, path: kept.append(figure))
+    monkeypatch.setattr(
+        "p2pgan.comparison.panels.publish", lambda figure, path: kept.append(figure)
+    )
     return kept
 
 

@@ -37,6 +37,7 @@ def drawn(directory: ComparisonDirectory) -> list[Path]:
 def names(paths: list[Path]) -> set[str]:
     for path in paths:
         assert path.read_bytes().startswith(b"\x89PNG\r\n\x1a\n")
+        assert all(path.with_suffix(suffix).is_file() for suffix in (".pdf", ".svg", ".txt"))
     return {path.name for path in paths}
 
 
@@ -63,18 +64,37 @@ def test_varied_keys_and_partitions_have_figures_of_their_own(
 
 
 def test_more_partitions_than_styles_have_more_figures(
-    comparison: ComparisonDirectory, add: Add, monkeypatch: pytest.MonkeyPatch
+    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
 ) -> None:
-    titles = []
-    monkeypatch.setattr(Figure, "suptitle", lambda figure, title, **how: titles.append(title))
     partitions = ["iid", *(f"by-class:{count}" for count in range(1, len(STYLES) + 1))]
     for partition in partitions:
         add("gossip", 2, summary=summary(50.0), partition=partition)
-    found = names(drawn(comparison))
-    assert {"partitions.png", "partitions-2.png"} <= found
-    assert "partitions-3.png" not in found
-    told = "; ".join(title for title in titles if "solid: " in title)
-    assert all(f": {partition}" in told for partition in partitions)
+    drawn(comparison)
+    assert "partitions-3" not in figures
+    assert key(figures["partitions"]) == ["gossip", *partitions[:-1]]
+    assert key(figures["partitions-2"]) == ["gossip", partitions[-1]]
+
+
+def key(figure: Figure) -> list[str]:
+    return [text.get_text() for text in figure.legends[0].get_texts()]
+
+
+def test_figures_are_a_column_wide_untitled_and_legible_without_color(
+    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
+) -> None:
+    for method in ("gossip", "fl-gan", "gosgd"):
+        add(method, 2, summary=summary(50.0))
+    drawn(comparison)
+    for figure in figures.values():
+        assert figure.get_figwidth() == 3.5
+        assert not figure.get_suptitle()
+        assert not any(axes.get_title("left") for axes in figure.axes)
+    drawn_as, told_as = (
+        {(line.get_marker(), line.get_markerfacecolor() == "white") for line in lines}
+        for lines in (figures["scores"].axes[0].lines, figures["scores"].legends[0].get_lines())
+    )
+    assert drawn_as == told_as
+    assert len(drawn_as) == 3
 
 
 def test_diverged_missing_and_lonely_runs_are_drawn(
@@ -106,7 +126,7 @@ def figures(monkeypatch: pytest.MonkeyPatch) -> dict[str, Figure]:
     def keep(figure: Figure, path: Path) -> None:
         kept[path.stem] = figure
 
-    monkeypatch.setattr("p2pgan.comparison.panels.save", keep)
+    monkeypatch.setattr("p2pgan.comparison.panels.publish", keep)
     return kept
 
 
@@ -135,8 +155,8 @@ def of_seed(fids: Mapping[str, float | None], ms: float = 5.0, g: float = 1.0) -
     return [*scores, ("", Consensus(g=g, d=1.0, **when))]
 
 
-def title(figure: Figure) -> str:
-    return figure.get_suptitle().replace("\n", " ")
+def caption(figure: Figure) -> str:
+    return str(figure.get_label())
 
 
 def words(axes: Axes) -> list[str]:
@@ -159,22 +179,19 @@ def test_shared_axes_hold_what_every_panel_has(
             assert 9.0 < top < 10.0
 
 
-@pytest.mark.parametrize(("periods", "unit"), [((5, 5), "rounds"), ((5, 20), "iterations")])
-def test_rounds_that_differ_in_length_are_told_in_iterations(
+@pytest.mark.parametrize("periods", [(5, 5), (5, 20)])
+def test_consensus_is_told_in_iterations(
     comparison: ComparisonDirectory,
     add: Add,
     figures: dict[str, Figure],
     periods: tuple[int, int],
-    unit: str,
 ) -> None:
     for name, period in zip(("gossip", "standalone"), periods, strict=True):
         add(name, 2, summary={**summary(50.0), "exchange_every": period})
     drawn(comparison)
     axes = figures["consensus"].axes[0]
-    assert axes.get_xlabel() == unit
-    assert np.asarray(axes.lines[0].get_xdata()).tolist() == (
-        [2, 4] if unit == "rounds" else [20, 40]
-    )
+    assert axes.get_xlabel() == "iterations"
+    assert np.asarray(axes.lines[0].get_xdata()).tolist() == ([20, 40])
     assert all(tick == int(tick) for tick in axes.get_xticks())
 
 
@@ -190,7 +207,7 @@ def test_zeros_stand_at_the_floor_of_a_logarithmic_axis(
     assert np.asarray(zeros.get_ydata()).tolist() == [0.0, 0.0]
     assert [line.get_marker() for line in generators.lines] == ["o"]
     assert words(discriminators) == []
-    assert "at the floor: 0" in title(figures["consensus"])
+    assert "at the floor: 0" in caption(figures["consensus"])
     figures["consensus"].canvas.draw()
 
 
@@ -204,12 +221,11 @@ def test_what_a_last_step_left_is_a_diamond_in_the_key(
     lines += [("0", VectorSent(peer="1", round=4, nets=["G"], bytes=2_000_000, exchange="x"))]
     relog(cell, [*lines, ("", Consensus(g=0.0, d=0.0, **left))])
     drawn(comparison)
-    for name, x in (("scores", 10), ("consensus", 1), ("traffic", 1.0)):
+    for name, x in (("scores", 10), ("consensus", 10), ("traffic", 1.0)):
         for axes in figures[name].axes:
             [diamond] = [line for line in axes.lines if line.get_marker() == "D"]
             assert np.asarray(diamond.get_xdata()).tolist() == [x]
-        [key] = figures[name].legends
-        assert [text.get_text() for text in key.get_texts()] == ["gossip", "after the last step"]
+        assert key(figures[name]) == ["gossip", "after the last step"]
 
 
 def test_the_end_is_that_of_the_tables_with_its_sample_size(
@@ -231,9 +247,9 @@ def test_the_end_is_that_of_the_tables_with_its_sample_size(
     dots = figures["nodes-fanout-1"].axes[1].lines[-1]
     assert np.asarray(dots.get_ydata()).tolist() == [8.0, 8.0]
     for name in ("nodes-fanout-1", "by-fanout"):
-        assert "; 2,000 samples" in title(figures[name])
+        assert "; 2,000 samples" in caption(figures[name])
     for name in ("scores-fanout-1", "traffic-fanout-2"):
-        assert "; 50 samples" in title(figures[name])
+        assert "; 50 samples" in caption(figures[name])
 
 
 def test_a_band_is_explained_where_there_is_one(
@@ -241,11 +257,11 @@ def test_a_band_is_explained_where_there_is_one(
 ) -> None:
     add("gossip", 2, 0, summary=summary(50.0))
     drawn(comparison)
-    assert not any("over seeds" in title(figure) for figure in figures.values())
+    assert not any("over seeds" in caption(figure) for figure in figures.values())
     add("gossip", 2, 1, summary=summary(50.0))
     drawn(comparison)
     for name in ("scores", "traffic", "consensus"):
-        assert "band: least to greatest over seeds" in title(figures[name])
+        assert "band: least to greatest over seeds" in caption(figures[name])
 
 
 @pytest.mark.parametrize(("values", "style"), [((1, 2), "-"), (("ring", "star"), "None")])
@@ -260,7 +276,7 @@ def test_bars_stand_side_by_side_and_only_numbers_are_joined(
         for name in ("gossip", "fl-gan"):
             add(name, 2, summary=summary(50.0), key=value)
     drawn(comparison)
-    lines = [line for line in figures["by-key"].axes[0].lines if line.get_marker() == "o"]
+    lines = [bars[0] for bars in figures["by-key"].axes[0].containers]
     places = np.array([line.get_xdata() for line in lines], dtype=float)
     assert (np.diff(places, axis=0) > 0.02).all()
     assert {line.get_linestyle() for line in lines} == {style}

@@ -1,0 +1,50 @@
+"""The figures in a run's `pictures/`."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy.typing as npt
+
+from p2pgan.inspect.pictures import samples_figure, scores_figure
+from p2pgan.inspect.recognition import Recognitions
+from p2pgan.inspect.recognition_views import recognition_figure
+from p2pgan.inspect.summary import summarise
+from p2pgan.inspect.text import natural
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.layout import as_used
+from p2pgan.overlay.picture import overlay_figure
+from p2pgan.paper import publish
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.types import COORDINATOR
+
+
+def draw_run(
+    directory: RunDirectory,
+    overlay: Overlay,
+    algorithm: str,
+    images: Mapping[str, npt.NDArray[Any]],
+) -> list[Path]:
+    """Draws the `images` of some nodes, the overlay and what the log has to show; the PNG files.
+
+    Raises:
+        RecordError: if the disk refuses.
+    """
+    figures, recognitions = {}, Recognitions()
+    summary = summarise(directory, recognitions)
+    if images:
+        rows = {
+            node if node == COORDINATOR else f"node {node}": images[node]
+            for node in sorted(images, key=natural)
+        }
+        figures["samples"] = samples_figure(rows, "Generated images at the end")
+    figures["scores"] = scores_figure(summary.curves, has_ms=summary.has_ms)
+    if any(point.time_s is not None for point in summary.curves.scores):
+        figures["scores-time"] = scores_figure(summary.curves, has_ms=summary.has_ms, by_time=True)
+    figures["overlay"] = overlay_figure(as_used(overlay, algorithm))
+    if recognitions.last:
+        figures["discriminators"] = recognition_figure(recognitions)
+    paths = [directory.pictures / f"{name}.png" for name in figures]
+    for figure, path in zip(figures.values(), paths, strict=True):
+        publish(figure, path)
+    return paths

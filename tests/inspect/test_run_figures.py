@@ -1,0 +1,31 @@
+"""What a run's `pictures/` holds."""
+
+import numpy as np
+
+from p2pgan.inspect import run_figures
+from p2pgan.inspect.pictures import scores_figure
+from p2pgan.inspect.summary import Curves, ScorePoint, spread
+from p2pgan.overlay.generate import generate
+
+
+def test_figures_have_captions_for_titles_and_a_coordinator_has_its_star(run, monkeypatch):
+    kept = {}
+    monkeypatch.setattr(
+        run_figures, "publish", lambda figure, path: kept.update({path.name: figure})
+    )
+    ring = generate("ring", 4, np.random.default_rng(0))
+    run_figures.draw_run(run, ring, "fl-gan", {"0": np.zeros((2, 1, 8, 8))})
+    assert list(kept) == ["samples.png", "scores.png", "overlay.png"]
+    assert {(figure.get_figwidth(), figure.get_suptitle()) for figure in kept.values()} == {
+        (3.5, "")
+    }
+    assert "5 nodes, 4 edges" in kept["overlay.png"].get_label()
+
+
+def test_virtual_time_is_a_choice_beside_iterations():
+    point = ScorePoint(
+        iterations=40, time_s=2.5, nodes=1, samples=9, fid=spread([3]), ms=spread([2])
+    )
+    for by_time, x in ((False, 40), (True, 2.5)):
+        figure = scores_figure(Curves(scores=[point], consensus=[]), by_time=by_time)
+        assert figure.axes[0].lines[0].get_xydata().tolist() == [[x, 3]]
