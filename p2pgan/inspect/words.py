@@ -384,6 +384,7 @@ class Narrator:
         """Doubted nodes that have lost a connection."""
         self._explained: set[str] = set()
         """Nodes whose silence has a cause that was told."""
+        self._overlay = ""
 
     def explain(self, node: str) -> None:
         """The caller has told why a node is silent; its neighbors add nothing until it starts."""
@@ -402,6 +403,9 @@ class Narrator:
             return self._of_itself(record)
         if record.node in self._standing.doubts:
             self._standing.add(record)
+        if record.kind == "overlay_changed":  # which every member notes
+            before, self._overlay = self._overlay, text_of(record)
+            return None if before == self._overlay else record
         return record
 
     def _of_itself(self, record: Record) -> Record | None:

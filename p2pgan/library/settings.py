@@ -47,7 +47,8 @@ class TrainSettings(TypedDict, total=False):
     brightness, the more often the more it overfits (ADA). The generator's images stay plain."""
     projection: bool
     """With `conditional`: the discriminator judges whether an image is a real one of its class,
-    and does not classify. Images vary more than with ACGAN. Not with a gradient penalty."""
+    and does not classify. Images vary more than with ACGAN. For built-in models, and losses
+    without a gradient penalty."""
 
 
 class ExchangeSettings(TypedDict, total=False):
@@ -208,7 +209,8 @@ class SamplesSettings(TypedDict, total=False):
 
 
 class SiteSettings(TypedDict, total=False):
-    """How a node divides its own images (`data`, or a subfolder of `sites:PATH`)."""
+    """How a node divides its own images (`data`, or a subfolder of `sites:PATH`), and what it tells
+    of them."""
 
     together: str
     """Images that go into one part, for training or for tests, such as those of a patient:
@@ -216,6 +218,9 @@ class SiteSettings(TypedDict, total=False):
     name, up to the separator, such as `name:_`; `none`: each for itself."""
     test_share: float
     """Share of the images that are kept for scores, and never trained on."""
+    share_classes: bool
+    """Whether a node with private images (`data`, or differential privacy) writes into its log how
+    many it has of each class, and the names of the classes. Readers of the log see them."""
 
 
 class CoordinatorSettings(TypedDict, total=False):

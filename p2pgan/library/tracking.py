@@ -48,7 +48,7 @@ class Tracking:
 
     def follow(self, run: Path, node: str = "") -> None:
         """Has a run sent, or one daemon of it; the run before is over. A repeated call is free."""
-        if run == self._run:
+        if self._run is not None and (run == self._run or run.resolve() == self._run.resolve()):
             return
         self._run = run
         while self._targets:

@@ -107,7 +107,8 @@ def test_help_imports_nothing_slow() -> None:
 
 def test_a_run_ends_with_status_0_and_json_is_one_document(tmp_path: Path) -> None:
     done = p2pgan("simulate", *TINY, "--json", "--out", "run", cwd=tmp_path)
-    assert (done.returncode, done.stderr) == (0, "")
+    assert done.returncode == 0
+    assert [line.partition(":")[0] for line in done.stderr.splitlines()] == ["iteration 20/20"]
     document = json.loads(done.stdout)
     assert document == json.loads((tmp_path / "run/summary.json").read_text())
 
@@ -153,7 +154,7 @@ def test_an_interrupt_saves_and_is_status_130(tmp_path: Path) -> None:
     finally:
         process.kill()
     assert process.returncode == 130, stderr
-    assert stderr.startswith("Stopping after this round; Ctrl-C again stops at once.\n")
+    assert "Stopping after this round; Ctrl-C again stops at once." in stderr.splitlines()
     assert "can be resumed" in stderr
     summary = json.loads(stdout)
     assert summary["interrupted"] is True

@@ -19,7 +19,7 @@ from p2pgan.sim.lockstep.gossip import Lockstep
 TINY = ["-i", "4", "--exchange-every", "2", "--set", "score.samples=20", "--device", "cpu"]
 SMALL = [*TINY, "--algorithms", "gossip,centralised", "--nodes", "1,2", "--out", "here"]
 
-OWN = {"--algorithms", "--nodes", "--seeds", "--vary", "--out", "--json", "--draw-only"}
+OWN = {"--track", "--algorithms", "--nodes", "--seeds", "--vary", "--out", "--json", "--draw-only"}
 """Beyond the options of `simulate`, of which `--algorithm` and `--nodes` are left out."""
 
 

@@ -496,7 +496,7 @@ def test_scores_that_are_not_finite_can_be_shown(log: Any) -> None:
     nan = float("nan")
     fields = {"round": 1, "iterations": 2, "fid": nan, "ms": nan, "samples": 9}
     write(Record(kind="scores", fields=fields, clock=1))
-    assert "nan" in said[0]
+    assert "diverged" in said[0]
 
 
 def test_a_full_disk_is_a_warning_not_the_end(log: Any) -> None:

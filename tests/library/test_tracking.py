@@ -11,7 +11,7 @@ QUICK = {"nodes": 2, "iterations": 20, "progress": False}
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:a run in virtual time is played again")
 @pytest.mark.parametrize(("clock", "runs"), [("lockstep", 1), ("virtual", 2)])
-def test_a_resumed_run_is_sent_too(clock, runs, tmp_path):
+def test_a_resumed_run_is_sent_too(clock, runs, tmp_path, capsys):
     run = p2pgan.simulate(**QUICK, clock=clock, out=tmp_path / "run")
     run.track("tensorboard")
     (first,) = run.path.glob("tensorboard/*/mean/*")
@@ -20,6 +20,7 @@ def test_a_resumed_run_is_sent_too(clock, runs, tmp_path):
     sizes = [file.stat().st_size for file in run.path.glob("tensorboard/*/mean/*")]
     assert len(sizes) == runs
     assert max(sizes) > size
+    assert "warning" not in capsys.readouterr().err
     assert "tensorboard" not in (run.path / "run.toml").read_text()
 
 
