@@ -104,20 +104,12 @@ def dashboard(
     _check_installed()
     from p2pgan.dashboard.access import Access, host_names
     from p2pgan.dashboard.catalog import default_path
-    from p2pgan.dashboard.server import is_loopback, serve
+    from p2pgan.dashboard.server import serve
 
     watched = list(runs or ())
     if not watched and not member:
         watched.append(default_path())
-    if url is not None and prefix is not None:
-        raise ConfigError(expected="`--url` or `--prefix`", got="both", at="p2pgan dashboard")
-    if url is not None and not port:
-        raise ConfigError(expected="the port that the proxy calls", got="none", at="--port")
-    if not is_loopback(host):
-        _warn(
-            "not only this machine reaches the page, and what it says is not encrypted; "
-            "`ssh -L` is safer"
-        )
+    _check_address(host, port, url, prefix)
     access = Access(
         names=host_names(allow_host or ()), prefix=prefix, file=_kept_file(), warn=_warn
     )
@@ -133,6 +125,20 @@ def dashboard(
             typer.launch(url)
 
     serve(watched, host, port, ready, url, access)
+
+
+def _check_address(host: str, port: int, url: str | None, prefix: str | None) -> None:
+    from p2pgan.dashboard.server import is_loopback
+
+    if url is not None and prefix is not None:
+        raise ConfigError(expected="`--url` or `--prefix`", got="both", at="p2pgan dashboard")
+    if url is not None and not port:
+        raise ConfigError(expected="the port that the proxy calls", got="none", at="--port")
+    if not is_loopback(host):
+        _warn(
+            "not only this machine reaches the page, and what it says is not encrypted; "
+            "`ssh -L` is safer"
+        )
 
 
 def _warn(line: str) -> None:
