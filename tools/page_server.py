@@ -28,6 +28,8 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 import p2pgan
+from p2pgan.dashboard.answers import Json
+from p2pgan.dashboard.glance import Glance, Ranked
 from p2pgan.dashboard.server import HEADERS
 from p2pgan.dashboard.watched import drawing_of
 
@@ -142,6 +144,35 @@ class MadeUp:
             * (count > 0),
         }
 
+    def glance(self) -> Glance:
+        return Glance(
+            standing="running",
+            title="Still running",
+            iterations=400,
+            total=800,
+            share=0.5,
+            spent_s=50,
+            left_s=50,
+            time="About 50 s left",
+            time_note="50 s so far",
+            trend="learning",
+            verdict="It is learning",
+            fid=48,
+            first_fid=300,
+            lowest_fid=48,
+            real_fid=9,
+            best=Ranked("0", 46),
+            worst=Ranked("2", 52),
+            is_shared=False,
+            nodes=self.nodes,
+            troubles={},
+            warnings=[],
+        )
+
+    def mix(self) -> dict[str, Any]:
+        shards = [{"id": str(i), "images": 100, "counts": [10] * 10} for i in range(self.nodes)]
+        return {"classes": list("0123456789"), "shards": shards, "is_uneven": False}
+
     def node(self, name: str) -> dict[str, Any]:
         samples = {"iterations": 400, "count": 1, "columns": 1}
         samples["url"] = f"/api/runs/{self.name}/nodes/{name}/samples/400.png"  # type: ignore[assignment]
@@ -249,6 +280,8 @@ def app(*runs: MadeUp) -> ASGIApp:
             Route("/api/runs", names),
             Route(f"{below}/state", state),
             Route(f"{below}/events", events),
+            Route(f"{below}/glance", lambda request: Json(run_of(request).glance())),
+            Route(f"{below}/mix", lambda request: Json(run_of(request).mix())),
             Route(f"{below}/matrix", matrix),
             Route(f"{below}/nodes/{{id}}", node),
             Route(f"{below}/nodes/{{id}}/film", film),

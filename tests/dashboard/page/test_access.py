@@ -46,10 +46,16 @@ def test_a_finger_scrolls_the_page_and_taps_nodes(show: Open) -> None:
     """Half of a phone's screen is the overlay: it must not hold the page."""
     with served(MadeUp()) as url:
         page = show(url, viewport=PHONE, has_touch=True, is_mobile=True)
-        box = page.get_by_test_id("map").bounding_box()
+        expect(page.get_by_test_id("strip")).to_contain_text("FID")
+        page.locator("#map").tap()
+        page.evaluate(
+            "document.getElementById('strip').style.height = '400px'"
+        )  # as a warning does
+        box = page.locator("#map").bounding_box()
         assert box is not None
         x, y = box["x"] + box["width"] / 2, box["y"] + box["height"] / 2
-        page.touchscreen.tap(x, box["y"] + 32)  # the first node of a ring stands at its top
+        first = page.locator("#map").evaluate("(map) => map.saved().nodes[0]")
+        page.touchscreen.tap(box["x"] + first["x"], box["y"] + first["y"])
         heading = page.get_by_role("heading", name="Node 0", exact=True)
         expect(heading).to_be_visible()
         touch = page.context.new_cdp_session(page)
