@@ -25,7 +25,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import networkx as nx
 import numpy as np
@@ -82,7 +82,7 @@ def write_run(folder: Path, family: str, nodes: int, prefix: str = "") -> RunDir
     return run
 
 
-def _story(overlay: Overlay, rng: np.random.Generator) -> Iterator[tuple[str, schema.Body]]:
+def _story(overlay: Overlay, rng: np.random.Generator) -> Iterator[tuple[str, Any]]:
     yield "", schema.RunStarted(config={"iterations": 20}, versions={})
     for node in overlay.nodes:
         fid = rng.uniform(100, 200)

@@ -484,6 +484,8 @@ class _Collected:
         if not self._is_virtual:
             return list(self._scores.points().values())
         looks = {point.time_s for point in self._consensus if point.time_s is not None}
+        if self._scores.last().keys() == {COORDINATOR}:  # each of its scores is of the whole run
+            looks = set(self._scores.points())
         return self._scores.points_at(looks, self._last_scores().values())
 
     def _warnings(

@@ -160,6 +160,16 @@ class Measured:
         return {kind: total[kind] for kind in (*ordered, *sorted(total.keys() - set(ordered)))}
 
     @property
+    def counted_bytes(self) -> Counter[str]:
+        """Payload of the kinds in `COUNTED`, by the node that sent it."""
+        return +Counter(
+            {
+                node: sum(told[kind].payload_bytes for kind in COUNTED if kind in told)
+                for node, told in self._told.items()
+            }
+        )
+
+    @property
     def is_networked(self) -> bool:
         """Whether the run's nodes were daemons, as far as their traffic tells."""
         return any(t.bytes is not None for told in self._told.values() for t in told.values())

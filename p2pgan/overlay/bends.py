@@ -18,14 +18,14 @@ Bend = list[list[float]]
 """No point: a straight edge. One: its control point. Two: the tips of a stub at each end."""
 
 NODE_SHARE: Final[dict[Form, float]] = {
-    "circle": 0.36, "star": 0.36, "grid": 0.27, "torus": 0.25, "free": 0.25,
+    "circle": 0.36, "star": 0.36, "grid": 0.29, "torus": 0.29, "free": 0.25,
 }  # fmt: skip
 """Greatest radius of a node, as a share of `gap`; less where edges pass between nodes."""
 
 PULL: Final = 0.6
 """Share of the way to the center by which the control points of the longest chords move."""
 
-STUB: Final = 0.55
+STUB: Final = 0.65
 """Length of a stub of a torus, in steps of its grid."""
 
 DODGING_MAX: Final = 2000

@@ -34,7 +34,7 @@ def test_the_state_has_what_the_log_says(run: Any) -> None:
     assert state["nodes"]["status"] == ["up", "waiting", "waiting"]
     assert state["edges"] == [[0, 1], [0, 2]]
     assert state["at_s"] == state["end_s"] == pytest.approx(2)
-    assert [news.text for news in state["news"]] == ["is up"]
+    assert [news.text for news in state["news"]] == ["node a started"]
 
 
 def test_the_past_does_not_know_who_came_later(run: Any) -> None:

@@ -2,6 +2,7 @@ import networkx as nx
 import numpy as np
 import pytest
 
+from p2pgan.overlay.bends import gap
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import positions
@@ -57,3 +58,8 @@ def test_positions_do_not_depend_on_edge_attributes() -> None:
     heavy = nx.path_graph(4)
     heavy.edges[0, 1]["weight"] = 1000
     np.testing.assert_array_equal(positions(Overlay("a", plain)), positions(Overlay("b", heavy)))
+
+
+def test_leaves_of_the_same_hubs_are_pushed_apart() -> None:
+    where = positions(family("barabasi-albert", 300))
+    assert gap(where) > 0.02 * np.ptp(where, axis=0).max()

@@ -7,7 +7,7 @@ import { along } from "./scene.js";
 const FLIGHT_MS = 700;
 const SPREAD_MS = 100; // of one frame's exchanges, which did not start all at once
 const RING_MS = 1600;
-const TAILS_MAX = 150; // flights; the tails of more are hairlines, which cost a tenth
+const TAILS_MAX = 150; // flights; more are plain dots, which cost a tenth
 const LIT_MS = 1000; // without motion, an edge is lit for so long, and all change together
 
 const KEYS = { name: "keys", shape: "bar", color: "--quiet" };
@@ -105,9 +105,13 @@ export class Flights {
     for (const [kind, places] of kinds) {
       const look = NETS[kind] ?? NETS.GD;
       context.fillStyle = context.strokeStyle = color(look.color);
+      if (isCrowd && kind !== "lost") {
+        for (const [x, y] of places) context.fillRect(x - 1.5, y - 1.5, 3, 3);
+        continue;
+      }
       if (kind !== "lost") {
-        context.globalAlpha = isCrowd ? 1 : 0.4;
-        context.lineWidth = isCrowd ? 1 : size / 2;
+        context.globalAlpha = 0.4;
+        context.lineWidth = size / 2;
         context.beginPath();
         for (const [x, y, tx, ty] of places) {
           context.moveTo(tx, ty);

@@ -1,58 +1,58 @@
-/** Places for the names of nodes, where they cover no node and no other name. */
+/** Places for the names of nodes, where they cover no node, no other name and no short edge. */
 
 export const LABEL_PX = 12;
 const SPACE = 3; // pixels between a node and its label
-const SIDES = [[0, 1], [0, -1], [1, 0], [-1, 0], [1, 1], [-1, 1], [1, -1], [-1, -1]];
 
 /** A name with its middle left out where it is too long: its end tells it from others. */
 export function shortened(name, most) {
-  const kept = Math.floor((most - 1) / 2);
-  return name.length <= most ? name : `${name.slice(0, kept)}…${name.slice(kept + 1 - most)}`;
+  const kept = Math.floor((most - 2) / 2);
+  return name.length <= most + 1 ? name : `${name.slice(0, kept)}…${name.slice(kept + 1 - most)}`;
 }
 
 /**
- * Set `label` of each wish's `mark` to the first of its `texts` that has room, or to null. Where a
- * node would go without, all but those in trouble make do with their next text.
+ * Set `label` of each wish's `mark` to the first of its `texts` that has room at one of its `sides`,
+ * or to null. All take shorter texts if more nodes get a label that way.
  */
 export function placeLabels(wishes, marks, frame, widthOf) {
-  for (const kept of [3, 2, 1]) {
-    const taken = marks.map((mark) => ({ x: mark.x, y: mark.y, wide: extent(mark), high: extent(mark) }));
-    for (const { mark, texts, edges } of wishes) {
-      mark.label = null;
-      for (const text of mark.trouble ? texts : texts.slice(-kept)) {
-        const box = room(mark, widthOf(text) / 2, edges, taken, frame);
+  const fixed = [
+    ...marks.map((mark) => ({ x: mark.x, y: mark.y, wide: extent(mark), high: extent(mark) })),
+    ...frame.spared.map(([x, y]) => ({ x, y, wide: 0, high: 0 })),
+  ];
+  const rivals = wishes.map(({ mark }) => mark);
+  let best = new Map();
+  for (let kept = 4; kept > 0 && best.size < wishes.length; kept -= 1) {
+    const [taken, labels] = [[...fixed], new Map()];
+    for (const { mark, texts, sides, isHub } of wishes) {
+      for (const text of new Set(isHub ? texts : texts.slice(-kept))) {
+        const box = room(mark, widthOf(text) / 2, sides, taken, rivals, frame);
         if (!box) continue;
-        mark.label = { text, x: box.x, y: box.y, inside: box === mark, size: LABEL_PX };
+        labels.set(mark, { text, x: box.x, y: box.y, inside: box === mark, size: LABEL_PX });
         if (box !== mark) taken.push(box);
         break;
       }
     }
-    // A node in a crowd of edges, such as a hub, gains nothing by the others' shorter texts.
-    if (wishes.every(({ mark, edges }) => mark.label || !sides(edges).length)) return;
+    if (labels.size > best.size) best = labels;
   }
+  for (const { mark } of wishes) mark.label = best.get(mark) ?? null;
 }
 
 const isSolid = ({ shape }) => shape === "circle" || shape === "square";
 
 const extent = (mark) => mark.radius * (mark.image || isSolid(mark) ? 1 : 1.3);
 
-/** The sides of a node, those farthest from its edges first; none where edges fan out. */
-function sides(edges) {
-  return SIDES.map(([dx, dy]) => {
-    const near = edges.map((angle) => Math.cos(angle - Math.atan2(dy, dx)));
-    return { dx, dy, near: Math.max(-1, ...near) + (dx && dy ? 0.25 : 0), fan: near.filter((cos) => cos > 0.9).length };
-  }).filter(({ fan }) => fan <= 3).sort((a, b) => a.near - b.near);
-}
-
 /** A free box by its middle and half sides; the mark itself if the text fits on it. */
-function room(mark, half, edges, taken, { width, height }) {
-  if (!mark.image && isSolid(mark) && Math.max(half, 7.5) < 0.85 * mark.radius) return mark;
-  const [wide, high] = [half + 2, LABEL_PX / 2 + 1];
+function room(mark, half, sides, taken, rivals, { width, height }) {
+  if (!mark.image && isSolid(mark) && Math.max(half, 7.7) < 0.85 * mark.radius) return mark;
+  const [wide, high] = [half + 1.5, LABEL_PX / 2 + 0.5];
   const isFree = ({ x, y }) =>
     x >= wide && y >= high && x <= width - wide && y <= height - high &&
     taken.every((box) => Math.abs(box.x - x) >= box.wide + wide || Math.abs(box.y - y) >= box.high + high);
-  return sides(edges).map(({ dx, dy }) => {
-    const away = extent(mark) + (dx && dy ? 0.1 : SPACE);
-    return { x: mark.x + dx * (away + wide), y: mark.y + dy * (away + high), wide, high };
-  }).find(isFree);
+  // A label that is nearer to another named node would be read as its name.
+  const isOwn = ({ x, y }) =>
+    rivals.every((other) => Math.hypot(other.x - x, other.y - y) >= 0.95 * Math.hypot(mark.x - x, mark.y - y));
+  return [SPACE, 0.1].flatMap((space) => sides.map((angle) => {
+    const [dx, dy, away] = [Math.cos(angle), Math.sin(angle), extent(mark) + space];
+    const longer = Math.max(Math.abs(dx), Math.abs(dy));
+    return { x: mark.x + (dx / longer) * (away + wide), y: mark.y + (dy / longer) * (away + high), wide, high };
+  })).find((box) => isOwn(box) && isFree(box));
 }

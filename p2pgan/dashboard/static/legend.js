@@ -11,6 +11,7 @@ const CARRIED = { "md-gan": ["D"] };
 export class Legend {
   constructor(map) {
     this.map = map;
+    this.range = element("span", { class: "range" });
     onTheme(() => {
       this.shown = null;
       if (this.run) this.show(this.run);
@@ -33,18 +34,19 @@ export class Legend {
     this._showTotals();
     const [states, span] = [run.states(), this.map.span()];
     const kinds = [...Object.keys(run.messages ?? {}), ...(CARRIED[run.settings.algorithm] ?? ["G", "D", "GD"]), "lost"];
-    const shown = JSON.stringify([[...states], span?.map(number), this.map.by, kinds]);
+    this.range.replaceChildren(...scale(span));
+    const shown = JSON.stringify([[...states], this.map.by, kinds]);
     if (shown === this.shown) return;
     this.shown = shown;
     const nets = kinds.map((kind) => NETS[kind]).map((net) => entry(net.shape, color(net.color), net.name));
     byId("legend").replaceChildren(
-      element("div", {}, ...this._entries(states, span)),
+      element("div", {}, ...this._entries(states)),
       element("div", {}, "Exchanges: ", ...nets),
     );
   }
 
   /** States that there are, and the scale if colors are values. */
-  _entries(states, span) {
+  _entries(states) {
     const isState = this.map.by === "status";
     const entries = Object.entries(STATES)
       .filter(([status]) => states.has(status))
@@ -52,8 +54,7 @@ export class Legend {
         const number = element("b", {}, count(states.get(status)));
         return entry(shape, color(isState ? own : "--text"), number, ` ${name}`);
       });
-    if (isState) return entries;
-    return [...entries, span ? scale(span) : element("span", {}, "no values yet")];
+    return isState ? entries : [...entries, this.range];
   }
 
   _showTotals() {
@@ -65,7 +66,7 @@ export class Legend {
       told.push(element("span", {}, element("b", {}, bytes(totals.bytes))));
     }
     const others = Object.entries(messages ?? {}).map(([kind, [sent, size]]) =>
-      element("span", {}, `${NETS[kind].name}: `, element("b", {}, count(sent)), " messages, ", element("b", {}, bytes(size))),
+      element("span", {}, `${NETS[kind].name}: `, element("b", {}, bytes(size)), ` in\u00a0${count(sent)}\u00a0messages`),
     );
     if (others.length) told.unshift(...others, element("span", {}, "networks:"));
     const all = edges.length + (drawing?.left_out ?? 0);
@@ -78,8 +79,11 @@ export class Legend {
 
 const entry = (shape, filled, ...text) => element("span", {}, glyph(shape, filled), ...text);
 
-function scale([best, worst]) {
-  const bar = element("i", { class: "scale" });
-  bar.style.background = `linear-gradient(to right, ${tone(0)}, ${tone(1)})`;
-  return element("span", {}, `better ${number(best)}`, bar, `${number(worst)} worse`);
+function scale(span) {
+  if (!span) return ["no values yet"];
+  const [best, worst] = span;
+  if (best === worst) return [];
+  const bar = element("i");
+  bar.style.background = `linear-gradient(to right, ${tone(0)}, ${tone(0.5)}, ${tone(1)})`;
+  return [bar, element("span", {}, `${number(best)} better`), element("span", {}, `worse ${number(worst)}`)];
 }

@@ -16,6 +16,7 @@ import { number, stateOf } from "./words.js";
 
 const REACH = 6; // pixels beside a node that still mean it
 const NODES_MS = 200; // between two looks of the nodes that only the run has changed
+const CROWD = 300; // nodes; more of them get a new look five times as seldom
 const FACES_MAX = 32; // nodes; more of them show their samples under the pointer
 const LABELS_MAX = 60; // nodes in view; of more, the notable ones have names
 const SYMBOL_RADIUS = 13; // the largest
@@ -58,7 +59,8 @@ export class OverlayMap {
     });
     this._leavePageItsScrolling();
     new ResizeObserver(() => this.resize()).observe(host);
-    this.refresh = calm(() => this.paint(), NODES_MS);
+    const [often, seldom] = [1, 5].map((times) => calm(() => this.paint(), times * NODES_MS));
+    this.refresh = () => (this.run.count > CROWD ? seldom() : often());
     onTheme(() => this.paint({ edges: true }));
     isStill.addEventListener("change", () => this.flights.clear());
   }
@@ -234,11 +236,12 @@ export class OverlayMap {
       const name = shortened(mark.id, 16);
       const hasValue = mark.value !== null && (this.hasFaces || !isFew);
       const note = mark.trouble ?? (hasValue ? number(mark.value) : null);
-      const texts = [...(note ? [`${name} · ${note}`] : []), name, shortened(mark.id, 7)];
-      return { mark, texts, edges: scene.directions(mark.index) };
+      const texts = [...(note ? [`${name} · ${note}`] : []), name, shortened(mark.id, 8), shortened(mark.id, 3)];
+      return { mark, texts, sides: scene.sides(mark.index), isHub: mark.index === scene.hub };
     });
     context.font = `${LABEL_PX}px ${this.font}`;
-    placeLabels(wishes, seen, this, (text) => context.measureText(text).width);
+    const spared = scene.spared.map((point) => this.zoomed(point));
+    placeLabels(wishes, seen, { width, height, spared }, (text) => context.measureText(text).width);
   }
 
   _drawEdges() {

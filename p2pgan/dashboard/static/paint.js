@@ -26,23 +26,15 @@ const light = (channels) => {
   return 0.2126 * r + 0.7152 * g + 0.0722 * b + 0.05;
 };
 
-/** The theme's text color or its opposite: which of them reads best on a ground. */
-export function ink(ground) {
-  const name = `ink ${ground}`;
-  if (!known.has(name)) {
-    const lights = ["--text", "--page"].map((variable) => light(rgb(color(variable))));
-    const below = light(rgb(ground));
-    const [text, page] = lights.map((own) => Math.max(own, below) / Math.min(own, below));
-    known.set(name, color(text > page ? "--text" : "--page"));
-  }
-  return known.get(name);
-}
+/** Black or white, whichever reads better on a ground: the contrast is 4.58 at least. */
+export const ink = (ground) => (light(rgb(ground)) > 0.229 ? "#000000" : "#ffffff");
 
 const rgb = (hex) => [1, 3, 5].map((start) => parseInt(hex.slice(start, start + 2), 16));
 const hex = (channels) => `#${channels.map((c) => c.toString(16).padStart(2, "0")).join("")}`;
 
 /** Color of a score: 0 is the best, 1 the worst, whichever score it is. */
-export const tone = (share) => ramp(share, ["--better", "--worse"]);
+export const tone = (share) =>
+  share < 0.5 ? ramp(2 * share, ["--better", "--middling"]) : ramp(2 * share - 1, ["--middling", "--worse"]);
 
 /** Color of a share in [0, 1] between two of the theme, by default those of amounts; 16 steps. */
 export function ramp(share, ends = ["--low", "--high"]) {

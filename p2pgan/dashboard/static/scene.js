@@ -1,7 +1,8 @@
 /** The server's drawing of an overlay, fitted to the pixels of a map that is not zoomed. */
 
 const STRETCH = 1.8; // one direction is stretched to at most so many times the other
-const MARGINS = [24, 18]; // pixels beside and above the outermost nodes, for their labels
+const SHORT = 60; // pixels between two nodes; a label would hide most of a shorter edge
+const SIDES = [2, 6, 0, 4, 1, 3, 7, 5].map((eighths) => (eighths * Math.PI) / 4);
 const RADIUS_MAX = { face: 40, symbol: 13 };
 const PLAIN = { form: "free", node_share: 0.25, bends: [] };
 
@@ -12,10 +13,12 @@ export class Scene {
     const outline = [...shares, ...bends.filter((bend) => bend.length === 2).flat()];
     const most = hasFaces ? RADIUS_MAX.face : RADIUS_MAX.symbol;
     const share = node_share * (hasFaces ? 1.1 : 1); // no corner of a face sticks out, as a triangle's does
+    const margins = [Math.min(60, 0.07 * width), 18]; // for the labels of the outermost nodes
+    this.isRound = form === "circle" || form === "star";
     let project;
     const radiusWithin = (border) => {
-      const room = [width, height].map((side, i) => Math.max(1, side - 2 * (MARGINS[i] + border)));
-      project = projection(outline, room, [width / 2, height / 2], form === "circle" || form === "star");
+      const room = [width, height].map((side, i) => Math.max(1, side - 2 * (margins[i] + border)));
+      project = projection(outline, room, [width / 2, height / 2], this.isRound);
       this.places = shares.map(project);
       return Math.min(most, (form === "star" ? 0.1 : 0.13) * Math.min(...room), share * gap(this.places));
     };
@@ -36,6 +39,10 @@ export class Scene {
       return bend.length === 2 ? [curve(a, bend[0]), curve(bend[1], b)] : [curve(a, b, bend[0])];
     });
     this.pairs = edges;
+    this.center = project([0.5, 0.5]);
+    const isShort = ([ax, ay, , , bx, by]) => Math.hypot(bx - ax, by - ay) < SHORT + 2 * this.radius;
+    /** Points of edges that labels leave free. Around a circle, labels stand clear of all edges. */
+    this.spared = form === "circle" ? [] : this.edges.flat().filter(isShort).flatMap((piece) => [0.3, 0.4, 0.5, 0.6, 0.7, 0.85].map((t) => along(piece, t)));
   }
 
   /** The pieces from one node to another: their edge, or without one an arc that avoids the hub. */
@@ -52,12 +59,21 @@ export class Scene {
     return this.edges[edge].map(([ax, ay, cx, cy, bx, by]) => [bx, by, cx, cy, ax, ay]).reverse();
   }
 
-  /** Angles at which the edges leave a node. */
-  directions(index) {
-    return [...this.neighbors[index].keys()].map((peer) => {
-      const [[x, y, cx, cy]] = this.way(index, peer);
+  /** Angles at which a node's label may stand: outward, or those farthest from its edges first. */
+  sides(index) {
+    const [x, y] = this.places[index];
+    if (this.isRound && index !== this.hub) {
+      const outward = Math.atan2(y - this.center[1], x - this.center[0]);
+      return [0, 0.3, -0.3, 0.6, -0.6, 1, -1].map((turn) => outward + turn);
+    }
+    const leaving = [...this.neighbors[index].keys()].map((peer) => {
+      const [[, , cx, cy]] = this.way(index, peer);
       return Math.atan2(cy - y, cx - x);
     });
+    const near = new Map(SIDES.map((side, rank) => (
+      [side, 0.04 * rank + Math.max(-1, ...leaving.map((angle) => Math.cos(angle - side)))]
+    )));
+    return [...SIDES].sort((a, b) => near.get(a) - near.get(b));
   }
 }
 

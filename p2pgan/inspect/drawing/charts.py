@@ -154,7 +154,7 @@ NAMED: Final = 20
 SMALL_MAX: Final = 6
 """Up to so many nodes the square is a small one."""
 
-_NAME_LENGTH_MAX: Final = 10
+_NAME_LENGTH_MAX: Final = 11
 
 
 def heat_map(

@@ -12,7 +12,7 @@ from markupsafe import Markup
 
 from p2pgan.inspect.drawing.charts import shortened
 from p2pgan.inspect.drawing.svg import Element, Levels, at, drawing, element
-from p2pgan.overlay.bends import NODE_SHARE, bends, curves, gap
+from p2pgan.overlay.bends import NODE_SHARE, along, bends, curves, gap
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import Positions, form_of, positions
 
@@ -35,6 +35,9 @@ CROSS: Final = (
     (0, 0.4), (-0.75, 1.15), (-1.15, 0.75), (-0.4, 0), (-1.15, -0.75), (-0.75, -1.15),
 )  # fmt: skip
 """Corners of the symbol of a dead node, in radii."""
+
+_SHORT: Final = 90
+"""Names leave shorter edges free, since they would hide most of them."""
 
 _MARGIN: Final = 32
 _RADIUS_MAX: Final = 13.0
@@ -70,13 +73,14 @@ def overlay_map(
     form, where_N2 = form_of(overlay), positions(overlay) * [1, -1]
     if form not in ("circle", "star"):
         where_N2 -= (where_N2.min(axis=0) + where_N2.max(axis=0)) / 2
-    half = max(float(np.abs(where_N2).max()), 1e-9) + 0.5 * (form == "torus")
+    half = max(float(np.abs(where_N2).max()), 1e-9) + 0.5 * (form == "torus")  # with its stubs
     where_N2 = SIDE / 2 + where_N2 * (SIDE / 2 - _MARGIN) / half
     radii_N = np.full(len(where_N2), np.clip(NODE_SHARE[form] * gap(where_N2), 1, _RADIUS_MAX))
     if form == "star":
         radii_N[0] = _RADIUS_MAX
     paths: defaultdict[str, list[str]] = defaultdict(list)
     leaving: list[list[Positions]] = [[] for _ in overlay.nodes]
+    spared = [np.zeros((0, 2))]
     looks = _edge_looks(overlay, vectors)
     ends_E22 = where_N2[np.array(list(looks), dtype=np.intp)]
     for (i, j), bend in zip(looks, bends(form, where_N2, ends_E22, SIDE / 2), strict=True):
@@ -84,11 +88,12 @@ def overlay_map(
         paths[looks[i, j]] += [
             "M{:g} {:g}Q{:g} {:g} {:g} {:g}".format(*p.round(1).flat) for p in pieces
         ]
+        spared += [along(p, 7)[2:-1] for p in pieces if math.dist(p[0], p[2]) < _SHORT]
         leaving[i].append(pieces[0][1] - where_N2[i])
         leaving[j].append(pieces[-1][1] - where_N2[j])
     parts = [element("path", d="".join(paths[look]), class_=look) for look in sorted(paths)]
     in_order = {node: marks[node] for node in overlay.nodes}
-    names = dict(_names(in_order, where_N2, radii_N, leaving))
+    names = dict(_names(in_order, where_N2, radii_N, leaving, np.vstack(spared)))
     for (node, mark), (x, y), radius in zip(in_order.items(), where_N2, radii_N, strict=True):
         children = [element("title", mark.told), shape(mark.state, mark.level, radius)]
         children += [names[node]] if node in names else []
@@ -138,9 +143,11 @@ def _names(
     where_N2: Positions,
     radii_N: Positions,
     leaving: Sequence[Sequence[Positions]],
+    spared_K2: Positions,
 ) -> Iterator[tuple[str, Element]]:
     """Names that have room, on their nodes or beside them; notable nodes choose first."""
-    middles_K2, halves_K2 = where_N2, np.outer(radii_N, [1.2, 1.2])
+    middles_K2 = np.vstack([where_N2, spared_K2])
+    halves_K2 = np.vstack([np.outer(radii_N, [1.2, 1.2]), np.zeros_like(spared_K2)])
     for index, (node, mark) in sorted(
         enumerate(marks.items()), key=lambda n: not n[1][1].is_notable
     ):
@@ -155,10 +162,9 @@ def _names(
             x, y = side_2 * (halves_K2[index] + half_2 + (0.1 if side_2.all() else 2))
             middle_2 = where_N2[index] + (x, y)
             is_inside = (np.abs(middle_2 - SIDE / 2) + half_2 <= SIDE / 2).all()
-            if (
-                is_inside
-                and (np.abs(middles_K2 - middle_2) >= halves_K2 + half_2).any(axis=1).all()
-            ):
+            is_free = (np.abs(middles_K2 - middle_2) >= halves_K2 + half_2).any(axis=1).all()
+            nearest = np.linalg.norm(where_N2 - middle_2, axis=1).min()
+            if is_inside and is_free and nearest >= 0.85 * math.hypot(x, y):
                 middles_K2 = np.vstack([middles_K2, middle_2])
                 halves_K2 = np.vstack([halves_K2, half_2])
                 yield node, element("text", name, x=x, y=y, dy="0.35em", class_="middle beside")
@@ -169,7 +175,7 @@ def _sides(leaving: Sequence[Positions]) -> Positions:
     """The sides of a node, those farthest from its edges first."""
     angles_K = np.array([math.atan2(y, x) for x, y in leaving])
     near_8K = np.cos(np.arctan2(_SIDES_82[:, 1], _SIDES_82[:, 0])[:, None] - angles_K)
-    near_8 = near_8K.max(axis=1, initial=-1) + 0.25 * _SIDES_82.all(axis=1)
+    near_8 = near_8K.max(axis=1, initial=-1) + 0.04 * np.arange(len(_SIDES_82))
     return _SIDES_82[np.argsort(near_8.round(6), kind="stable")]
 
 

@@ -25,6 +25,7 @@ from p2pgan.record.schema import (
     SamplesSaved,
     VectorMixed,
 )
+from p2pgan.types import COORDINATOR
 
 
 class Saved(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,7 +64,7 @@ class Collected:
         match body:
             case RunStarted():
                 self.versions, self.commit = self.versions or body.versions, body.commit
-            case RoundFinished():
+            case RoundFinished() if record.node != COORDINATOR or body.loss_g is not None:
                 self.losses[body.iterations][record.node] = body.loss_d, body.loss_g
             case VectorMixed() if body.staleness_rounds is not None:
                 self.staleness[body.staleness_rounds] += 1

@@ -1,26 +1,30 @@
 """Iterations and time of a run in terms of each other, so that every chart has both axes."""
 
-from bisect import bisect_right
 from collections.abc import Sequence
+from functools import cached_property
 
 import numpy as np
+import numpy.typing as npt
 from markupsafe import Markup
 
 from p2pgan.record.schema import Record, RoundFinished, Scores
+from p2pgan.types import COORDINATOR
 
 
 class Pace:
-    """Takes records in the order of time."""
+    """Takes records in the order of time, and answers once it has them all."""
 
     def __init__(self) -> None:
         self.is_virtual = False
+        self.dead: set[str] = set()
+        """Nodes that would hold back the mean, so that it never reached the run's end."""
         self.rounds: dict[int, int] = {0: 0}
         """Iterations at the end of each round."""
         self._reached: dict[int, tuple[float, int]] = {}
         """By iterations: the sum of the times at which nodes reached them, and how many did."""
         self._made: dict[str, int] = {}
-        self._times_s, self._sums = [0.0], [0]
-        """Iterations of all nodes together, and since when."""
+        self._steps: list[tuple[str, float, int]] = []
+        """Which node had made how many more iterations, and when."""
 
     def add(self, record: Record, at_s: float) -> None:
         """Takes a record and its time on the run's common clock."""
@@ -33,8 +37,7 @@ class Pace:
             self._made[record.node] = body.iterations
             sum_s, count = self._reached.get(body.iterations, (0.0, 0))
             self._reached[body.iterations] = sum_s + at_s, count + 1
-            self._times_s.append(max(at_s, self._times_s[-1]))
-            self._sums.append(self._sums[-1] + more)
+            self._steps.append((record.node, at_s, more))
 
     @property
     def is_known(self) -> bool:
@@ -53,11 +56,16 @@ class Pace:
         return list(map(float, np.interp(iterations, [made for made, _ in reached], means_s)))
 
     def iterations_at(self, at_s: float) -> float:
-        """The nodes' mean at a time."""
-        after = bisect_right(self._times_s, at_s)
-        around = slice(max(0, after - 1), after + 1)
-        total = float(np.interp(at_s, self._times_s[around], self._sums[around]))
-        return total / max(1, len(self._made))
+        """Those of the coordinator at a time; without one, the mean of the surviving nodes."""
+        return float(np.interp(at_s, *self._course))
+
+    @cached_property
+    def _course(self) -> tuple[npt.NDArray[np.float64], npt.NDArray[np.float64]]:
+        nodes = set(self._made)
+        nodes = nodes & {COORDINATOR} or nodes - self.dead or nodes
+        steps = [(at_s, more) for node, at_s, more in self._steps if node in nodes]
+        times_s, more = np.array([(0.0, 0), *steps]).T
+        return np.maximum.accumulate(times_s), np.cumsum(more) / max(1, len(nodes))
 
 
 def either(by_iterations: Markup, by_time: Markup) -> Markup:

@@ -184,6 +184,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     folder = log.path if isinstance(log, RunDirectory) else None
     grid = over_time(folder, collected.samples) if folder else None
     pace, spokes = collected.pace, collected.traffic.spokes if COORDINATOR in states else None
+    pace.dead = {node for node, state in states.items() if state == "gone"}
     return _template().render(
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,
@@ -203,6 +204,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         pictures=[] if grid or not folder else of_the_end(folder),
         distances=collected.distances,
         kinds=kinds_table(collected.traffic.kinds),
+        counted_bytes=collected.traffic.counted_bytes,
         meanings=meanings,
         troubles=time_line(collected.lanes, is_virtual=pace.is_virtual, pace=pace),
         staleness=staleness_bars(collected.staleness),

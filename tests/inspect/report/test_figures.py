@@ -25,7 +25,7 @@ def test_the_map_has_a_key_of_what_is_in_it(run: RunDirectory) -> None:
     found = nodes_map(run, summarise(run), states, tally(run))
     assert found is not None
     assert found.told == "exchanges: 3 nodes, 3 edges"
-    assert [text for _, text in found.levels] == ["10.0"]
+    assert [text for _, text in found.levels] == ["10.0", "diverged"]
     assert len(found.shapes) == 3
 
 

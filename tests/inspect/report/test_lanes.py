@@ -79,7 +79,7 @@ def test_others_tell_of_a_node(lanes_of: LanesOf) -> None:
         "d": ["refused"],
         "e": ["refused"],
     }
-    assert lanes["c"].events[0].told.startswith("0.0 s: `a` says: peer `c` suspected")
+    assert lanes["c"].events[0].told == "0.0 s: node c stopped answering"
 
 
 def test_a_farewell_is_no_trouble(lanes_of: LanesOf) -> None:
