@@ -53,6 +53,10 @@ export class OverlayMap {
     this.cy.on("tap", (event) => choose(this.nearest(event.renderedPosition)));
     this.cy.on("mousemove", (event) => this.hover(this.nearest(event.renderedPosition)));
     host.addEventListener("pointerleave", () => this.hover(-1));
+    // Cytoscape.js keeps the host's place, which changes when a card above it grows.
+    for (const kind of ["pointerenter", "pointerdown"]) {
+      host.addEventListener(kind, () => this.cy.renderer().invalidateContainerClientCoordsCache());
+    }
     this.cy.on("viewport", () => {
       this.view = { zoom: this.cy.zoom(), ...this.cy.pan() };
       this.paint({ edges: true });

@@ -20,8 +20,8 @@ export class Matrix {
     // It may be large: it is read only when somebody looks.
     this.isSeen = false;
     const isBelow = { rootMargin: "0px 0px -120px 0px" }; // what the bar at the foot hides
-    new IntersectionObserver(([entry]) => {
-      this.isSeen = entry.isIntersecting;
+    new IntersectionObserver((entries) => {
+      this.isSeen = entries.at(-1).isIntersecting;
       if (this.isSeen && this.isOld) this.read();
     }, isBelow).observe(this.host.parentElement);
   }
