@@ -95,6 +95,7 @@ function showState(state) {
     curves.clear();
     map.whole();
     legend.open(run);
+    matrix.age(run.run);
   }
   map.chosen = -1;
   map.show(run);

@@ -32,6 +32,7 @@ def test_axe_finds_nothing_serious(show: Open, size: dict[str, int], scheme: str
         news = {"id": 2, "at_s": 50.0, "node": "3", "kind": "peer_lost", "weight": "warning"}
         run.say(nodes={"3": {"status": "dead"}}, news=[{**news, "text": "is gone"}])
         expect(page.get_by_test_id("legend")).to_contain_text("1 dead")
+        expect(page.get_by_test_id("mix")).to_contain_text("Node 7")  # it moves the matrix
         page.get_by_test_id("matrix").scroll_into_view_if_needed()
         expect(page.get_by_test_id("matrix").locator("table")).to_be_visible()
         assert findings(page) == []

@@ -100,8 +100,11 @@ def test_the_matrix_has_numbers_and_for_many_nodes_a_picture(show: Open) -> None
     with served(MadeUp(), MadeUp(name="large", nodes=30)) as url:
         page = show(url)
         matrix = page.get_by_test_id("matrix")
+        expect(page.get_by_test_id("mix")).to_contain_text("Node 7")  # it moves the matrix
         matrix.scroll_into_view_if_needed()
         expect(matrix.get_by_role("row", name="0 7 7", exact=True)).to_be_visible()
         page.get_by_test_id("runs").select_option("large")
+        expect(page.get_by_test_id("mix")).to_contain_text("Node 29")
+        matrix.scroll_into_view_if_needed()
         matrix.locator("canvas").press("ArrowRight")
         expect(matrix.locator("output")).to_have_text("Node 0 to node 1: 7")
