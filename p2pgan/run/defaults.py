@@ -31,6 +31,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
+from p2pgan.types import NETS
 
 Shell = Literal["all nodes", "one node"]
 """What a command starts: `simulate` and `up` all nodes, `node start` one beside other machines."""
@@ -45,7 +46,7 @@ SEARCHED: Final = (
     "push-sum",
     "ad-psgd",
 )
-"""Algorithms whose nodes train as those of the search did; so do those of a user's algorithm."""
+"""Algorithms that get all settings, as a user's does. Others get rates and moments on digits."""
 
 DIGITS: Final = tuple("0123456789")
 """The classes of a public data set, for a model that has no outputs for them."""
@@ -64,7 +65,7 @@ OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
     "mlp-mnist-small": _adam("hinge", 4e-3, 4e-3, 0.0),
     "mlp-mnist": _adam("hinge", 2e-3, 2e-3, 0.0),
     "cnn-cifar10-small": _adam("nonsaturating", 4e-3, 2e-3, 0.5),
-    "cnn-mnist-small": _adam("nonsaturating", 8e-3, 4e-3, 0.5),
+    "cnn-mnist-small": _adam("nonsaturating", 8e-3, 4e-3, 0.0),
     **{
         name: _adam("relativistic", rate, rate, 0.0)
         for name, (_, side, _) in RESIDUAL.items()
@@ -93,18 +94,20 @@ def best_settings(
     start = {key: value for key, value in _of_start(config).items() if key not in given}
     if not _is_searched(config, shell):
         return start
+    if config.algorithm not in SEARCHED and "algorithm" not in own_code(config):
+        return start | _rates(with_settings(config, start), given, shell)
     config, given = with_settings(config, start), {*given, *start}
     best = _sized(config, shell, data_dir)
     pair = model(best.get("model") or with_model(config).model or "")
     optimiser = OPTIMISERS.get(pair.name, {})
     if "train.loss" not in given or config.train.loss == optimiser.get("train.loss"):
         best |= optimiser
-    if shell == "one node" and config.exchange.moments == "travel":
-        best.pop("train.beta1", None)  # at 0 one moment less travels, which 0.1.0 would refuse
+    if shell == "one node" and _moments_travel(config):
+        best.pop("train.beta1", None)
     if best.get("train.loss", config.train.loss) == "relativistic":
         best["train.gradient_penalty"] = round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
     if not algorithm(config.algorithm).has_coordinator:  # else all have one generator
-        best["train.ema"] = 0.99
+        best["train.ema"] = 0.997
     # A node of 0.1.0 would refuse a conditional neighbor; names of own classes are told to peers.
     is_public = config.dataset in DATASETS and config.data is None
     is_usual = is_public and config.partition == "iid" and shell != "one node"
@@ -124,6 +127,21 @@ def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     """The configuration with other values of some keys."""
     changes = (nested(key, value) for key, value in values.items())
     return config_from(merge(to_tables(config), *changes), at="defaults")
+
+
+def _rates(config: RunConfig, given: Collection[str], shell: Shell) -> dict[str, Any]:
+    """For algorithms that exchange discriminators, feedback or images; their loss stays."""
+    if with_model(config).model != "mlp-digits" or config.train.loss != "nonsaturating":
+        return {}
+    if shell == "one node" and _moments_travel(config):
+        return {}
+    usual = OPTIMISERS["mlp-digits"]
+    return {key: usual[key] for key in usual.keys() - {"train.loss", *given}}
+
+
+def _moments_travel(config: RunConfig) -> bool:
+    """With `beta1=0` one moment less would then travel, which a node of 0.1.0 refuses."""
+    return any(algorithm(config.algorithm).moments(net, config) == "travel" for net in NETS)
 
 
 def _of_start(config: RunConfig) -> dict[str, Any]:
@@ -148,8 +166,7 @@ def _of_start(config: RunConfig) -> dict[str, Any]:
 
 
 def _is_searched(config: RunConfig, shell: Shell) -> bool:
-    is_averaging = config.algorithm in SEARCHED or "algorithm" in own_code(config)
-    if config.defaults == "plain" or not is_averaging or "model" in own_code(config):
+    if config.defaults == "plain" or config.md.asynchronous or "model" in own_code(config):
         return False
     if config.privacy.is_on or config.virtual.train != "networks":
         return False

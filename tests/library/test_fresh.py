@@ -34,7 +34,8 @@ def test_a_comparison_takes_what_is_best_for_all_its_runs(tmp_path):
 
     assert (base().train.loss, base().train.ema) == ("hinge", 0)
     assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), NOTHING, "all nodes")
-    assert base(algorithms=("gossip", "md-gan")) == RunConfig()
+    mixed = base(algorithms=("gossip", "md-gan")).train
+    assert (mixed.loss, mixed.conditional, mixed.learning_rate_g) == ("nonsaturating", False, 3e-3)
     assert not base(vary={"partition": ("iid", "by-class")}).train.conditional
 
 

@@ -36,7 +36,7 @@ def test_no_default_is_refused(algorithm, shell):
     [
         {"defaults": "plain"},
         {"privacy": {"noise": 1.0}},
-        *({"algorithm": name} for name in ALGORITHMS if name not in SEARCHED),
+        *({"algorithm": name, "dataset": "mnist"} for name in ALGORITHMS if name not in SEARCHED),
     ],
     ids=str,
 )
@@ -47,6 +47,11 @@ def test_what_was_not_searched_stays_plain(tables):
 def test_what_is_said_counts_even_where_it_is_the_plain_value():
     left = best(train={"ema": 0.0, "conditional": False}).keys()
     assert best().keys() - left == {"train.ema", "train.conditional", "train.projection", "classes"}
+
+
+def test_other_algorithms_keep_their_loss_and_get_rates():
+    found = best(algorithm="md-gan", train={"beta2": 0.9})
+    assert found == {"train.learning_rate_g": 3e-3, "train.learning_rate_d": 3e-3, "train.beta1": 0}
 
 
 def test_rates_go_with_their_loss():
@@ -87,6 +92,7 @@ def test_arrays_tell_their_size(tmp_path):
 
 def test_no_default_clashes_with_other_settings():
     assert "train.beta1" not in best("one node", exchange={"moments": "travel"})
+    assert "train.beta1" not in best("one node", algorithm="gossip-swap")
     assert "train.conditional" not in best(classes=["a", "b"])
 
 
