@@ -355,7 +355,7 @@ class Stage:
             self.checkers.finish()
         self._look_at_end()
         self._is_scored = True
-        on_progress(replace(self.progress(), share=1.0))
+        on_progress(replace(self.progress(), share=1.0, living=len(self.survivors)))
         self.busy_s = time.monotonic() - begun_s - self._looked_s
         return is_interrupted
 
