@@ -290,13 +290,17 @@ class CohortWork(NodeWork):
             tensors |= {f"{net}.sent": sent_P.clone() for net, sent_P in sent.items()}
         return Checkpoint(
             vectors={net: vectors[net][self._index].detach().clone() for net in NETS},
-            ema=self._judged.clone() if self._experiment.config.train.ema else None,
+            ema=self.ema(),
             run=self._seat.run,
             node=self._node,
             iterations=self._iterations,
             kept=tensors,
             state=kept.encode() if state else b"",
         )
+
+    def ema(self) -> torch.Tensor | None:
+        """A copy of the generator's running mean `(P,)`, if there is one."""
+        return self._judged.clone() if self._experiment.config.train.ema else None
 
     def restore(self, saved: Checkpoint, kept: Kept) -> None:
         """Goes on from a checkpoint, to the bit.

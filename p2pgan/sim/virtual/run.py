@@ -429,14 +429,15 @@ class Stage:
         between two pieces of work, into the log."""
         begun_s = time.monotonic()
         standing = self._standing()
+        scored = self._with_running_means(standing)
         fids = []
         for node in spread_out(list(standing), self.design.config.virtual.score_nodes):
-            fids.append(self._score(node, standing[node]["G"]))
-            self._keep_if_best(node, standing[node], fids[-1])
+            fids.append(self._score(node, scored[node]["G"]))
+            self._keep_if_best(node, scored[node], fids[-1])
             self._recognise(node, standing[node])
         self._fid = sum(fids) / len(fids) if fids else None
         self._is_scored = True
-        self._save_samples(standing)
+        self._save_samples(scored)
         self._write_consensus(standing)
         if self.records is not None:
             self.records.flush()  # who watches the run sees it move
@@ -515,6 +516,20 @@ class Stage:
         members = {node: self.world.members[node] for node in self.design.honest}
         found = {node: member.vectors(self.design) for node, member in members.items()}
         return {node: vectors for node, vectors in found.items() if vectors}
+
+    def _with_running_means(
+        self, standing: dict[str, dict[Net, Tensor]]
+    ) -> dict[str, dict[Net, Tensor]]:
+        """The networks that are scored: with `train.ema`, a generator's running mean."""
+        config, cohort = self.design.config, self._cohort
+        if cohort is None or not config.train.ema or config.revision == 1:
+            return standing
+        before = self._together.means_before
+        return {
+            node: {**standing[node], "G": before.get(row, cohort.judged[row].detach()).cpu()}
+            for row, node in enumerate(self.design.nodes)
+            if node in standing
+        }
 
     def _write_consensus(self, standing: Mapping[str, Mapping[Net, Tensor]]) -> None:
         if not standing:

@@ -14,6 +14,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Protocol
 
+from torch import Tensor
+
 from p2pgan.gan.cohort import Trainees
 from p2pgan.node.jobs import Job, JobDone, NodeWork, perform, trained
 from p2pgan.node.work.gossip import CohortWork
@@ -97,6 +99,9 @@ class Together:
     def __init__(self, compute: Computer, until_s: float = math.inf) -> None:
         self._compute, self._until_s = compute, until_s
         self._waiting: list[Training] = []
+        self.means_before: dict[int, Tensor] = {}
+        """By row of the cohort: the generator's running mean before a training that is computed
+        and not yet due."""
         self.calls = 0
         """Batched ones."""
         self.trainings = 0
@@ -108,9 +113,11 @@ class Together:
         self._waiting.append(training)
 
     def drop(self, training: Training) -> None:
-        """Its node is gone; nobody needs it."""
+        """Forgets one that is over, or whose node is gone."""
         if training in self._waiting:
             self._waiting.remove(training)
+        if isinstance(training.work, CohortWork):
+            self.means_before.pop(training.work.row.place, None)
 
     def losses_of(self, training: Training) -> Losses:
         """Those of one that is due; all that wait and will come to their end are computed with
@@ -122,6 +129,9 @@ class Together:
                 is_ready = one is training or one.ends_s <= self._until_s
                 (ready if is_ready else later).append(one)
             self._waiting = later
+            for one in ready:
+                if isinstance(one.work, CohortWork) and (mean := one.work.ema()) is not None:
+                    self.means_before[one.work.row.place] = mean
             results = self._compute([(one.work, one.iterations) for one in ready])
             for one, losses in zip(ready, results, strict=True):
                 one.losses = losses
@@ -129,6 +139,7 @@ class Together:
             self.trainings += len(ready)
             self.trained += sum(one.iterations for one in ready)
         assert training.losses is not None, "a training that never began"
+        self.drop(training)
         return training.losses
 
 

@@ -46,7 +46,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.sim.run import simulate as lockstep
 from p2pgan.sim.virtual.checks.nodes import Waiting
-from p2pgan.sim.virtual.run import Finished, Progress, prepared
+from p2pgan.sim.virtual.run import Finished, Progress, prepared, simulate
 from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.worker import VirtualWorker
 from p2pgan.types import NETS
@@ -468,3 +468,27 @@ def test_rounded_networks_are_exchanged_as_all_others(virtual: Virtual, algorith
     assert {body.bytes for body in received} == {111_296}
     assert len(received) == len(bodies(finished, VectorSent)) >= 12
     assert not [body for body in bodies(finished, VectorDropped) if body.reason != "finished"]
+
+
+def test_a_look_scores_the_running_mean_as_it_is_at_that_time(tmp_path):
+    """The slow node's second round is computed with the fast one's, long before it is due."""
+
+    def fids(iterations):
+        config = RunConfig(
+            algorithm="standalone",
+            nodes=2,
+            overlay="complete",
+            iterations=iterations,
+            exchange_every=10,
+            train=TrainConfig(ema=0.9),
+            virtual=VirtualConfig(
+                speeds="classes:0.5x1,0.5x3",
+                iteration_s=1,
+                score_every_s=18,
+            ),
+        )
+        scores = of(simulate(config, tmp_path, tmp_path / str(iterations)), Scores)
+        return {one.node: one.body.fid for one in scores if one.body.iterations == 10}
+
+    ((slow, fid),) = fids(60).items()
+    assert fid == pytest.approx(fids(10)[slow], rel=1e-3)
