@@ -1,9 +1,10 @@
 """The configuration of a run that begins: what its user says, and the best known for the rest."""
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, value_of
+from p2pgan.config.training import SamplesConfig
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
 from p2pgan.run.defaults import KEYS, Shell, best_settings, with_settings
@@ -11,6 +12,9 @@ from p2pgan.run.defaults import KEYS, Shell, best_settings, with_settings
 if TYPE_CHECKING:
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import Grid
+
+SAMPLED_NODES: Final = 32
+"""As many as the dashboard draws as their samples."""
 
 
 def open_settings(config: RunConfig, sources: Sources, shell: Shell) -> dict[str, Any]:
@@ -22,7 +26,11 @@ def open_settings(config: RunConfig, sources: Sources, shell: Shell) -> dict[str
 
 def fresh(config: RunConfig, sources: Sources, shell: Shell) -> RunConfig:
     """The configuration with those values."""
-    return with_settings(config, open_settings(config, sources, shell))
+    best = open_settings(config, sources, shell)
+    is_open = config.samples == SamplesConfig() and "samples.nodes" not in flat(sources.given())
+    if best and is_open and shell == "all nodes":
+        best["samples.nodes"] = SAMPLED_NODES
+    return with_settings(config, best)
 
 
 def fresh_base(

@@ -22,6 +22,10 @@ def test_a_stored_run_as_a_file_of_settings_is_the_same_run(tmp_path):
     assert fresh(RunConfig(), NOTHING, "all nodes") != RunConfig()
 
 
+def test_every_node_that_is_drawn_as_its_samples_saves_some():
+    assert fresh(RunConfig(), NOTHING, "all nodes").samples.nodes == 32
+
+
 def test_recipes_stay_as_they_are_but_the_quick_start():
     configs = {name: recipe(name).config for name in names()}
     changed = [name for name, c in configs.items() if fresh(c, NOTHING, "all nodes") != c]
@@ -33,7 +37,8 @@ def test_a_comparison_takes_what_is_best_for_all_its_runs(tmp_path):
         return fresh_base(RunConfig(), Grid(**axes), NOTHING, ComparisonDirectory(tmp_path))
 
     assert (base().train.loss, base().train.ema) == ("hinge", 0)
-    assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), NOTHING, "all nodes")
+    ten = Sources({"samples": {"nodes": 10}})
+    assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), ten, "all nodes")
     mixed = base(algorithms=("gossip", "md-gan")).train
     assert (mixed.loss, mixed.conditional, mixed.learning_rate_g) == ("nonsaturating", False, 3e-3)
     assert not base(vary={"partition": ("iid", "by-class")}).train.conditional
