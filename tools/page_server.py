@@ -9,7 +9,6 @@ says what happens next (`MadeUp.say`), a measurement lets it go on by itself.
 import asyncio
 import contextlib
 import json
-import socket
 import threading
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
@@ -30,7 +29,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 import p2pgan
 from p2pgan.dashboard.answers import Json
 from p2pgan.dashboard.glance import Glance, Ranked
-from p2pgan.dashboard.server import HEADERS
+from p2pgan.dashboard.server import HEADERS, listen
 from p2pgan.dashboard.watched import drawing_of
 
 PACKAGE = Path(p2pgan.__file__).parent
@@ -309,7 +308,7 @@ def app(*runs: MadeUp) -> ASGIApp:
 @contextlib.contextmanager
 def hosted(answers: ASGIApp) -> Iterator[str]:
     """Serve from a thread, at a free port of this machine; gives the address of the page."""
-    with socket.create_server(("127.0.0.1", 0)) as listening:
+    with listen("127.0.0.1", 0) as listening:
         config = uvicorn.Config(answers, log_level="error", timeout_graceful_shutdown=1)
         server = uvicorn.Server(config)
         thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]}, daemon=True)

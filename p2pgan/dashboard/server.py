@@ -368,7 +368,7 @@ def serve(
     runs = Catalog(paths)
     if not runs and not runs.comparisons:
         access.warn("there is no run yet; the page shows runs as they begin")
-    listening = _listen(host, port) if port else _listen_again(host, access.ports)
+    listening = listen(host, port) if port else _listen_again(host, access.ports)
     access.keep(None if port else listening.getsockname()[1])
     page = f"http://{_place(host, listening)}"
     if prefix:
@@ -415,14 +415,15 @@ def _own_names(host: str) -> frozenset[str]:
 def _listen_again(host: str, ports: Iterable[int]) -> socket.socket:
     for port in ports:
         with suppress(TransportError):
-            return _listen(host, port)
-    return _listen(host, 0)
+            return listen(host, port)
+    return listen(host, 0)
 
 
-def _listen(host: str, port: int) -> socket.socket:
+def listen(host: str, port: int) -> socket.socket:
+    """The server's socket; raises `TransportError` if the address cannot be bound."""
     try:
         kind, _, _, _, place = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
-        return socket.create_server(place[:2], family=kind)
+        listening = socket.create_server(place[:2], family=kind)
     except OSError as error:
         raise TransportError(
             expected="an address of this machine that is free",
@@ -430,6 +431,10 @@ def _listen(host: str, port: int) -> socket.socket:
             at=f"`{host}`, port {port}",
             hint="choose another with `--port`, or leave it out",
         ) from None
+    # Connections inherit this, and asyncio does not set it on such a socket. Without it, the body
+    # of each small answer waits 40 ms for the acknowledgement of its headers.
+    listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listening
 
 
 def is_loopback(host: str) -> bool:

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -9,7 +10,7 @@ import httpx
 import msgspec
 import pytest
 
-from p2pgan.dashboard.server import Dashboard
+from p2pgan.dashboard.server import Dashboard, listen
 from p2pgan.dashboard.watched import WatchedRun
 from p2pgan.record.schema import NodeStarted, SamplesSaved, Scores
 
@@ -132,3 +133,12 @@ def test_a_log_that_cannot_be_read_is_said(run: Any, ask: Asked) -> None:
     answer = ask(f"{RUN}/state")
     assert answer.status_code == 500
     assert "line 1" in answer.text
+
+
+def test_small_answers_are_sent_without_delay() -> None:
+    with (
+        listen("127.0.0.1", 0) as listening,
+        socket.create_connection(listening.getsockname()),
+        listening.accept()[0] as accepted,
+    ):
+        assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
