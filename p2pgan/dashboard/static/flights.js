@@ -81,7 +81,7 @@ export class Flights {
       this._light();
     } else {
       this.flights = this.flights.filter(({ start }) => now - start < FLIGHT_MS);
-      this._move(now);
+      if (this.flights.length) this._move(now);
     }
     this._drawRings(now);
     if (this.flights.length || this.lit.length || this.rings.length) this.go();
@@ -98,17 +98,21 @@ export class Flights {
       const piece = Math.floor(gone * flight.way.length);
       const [curve, head] = [map.zoomed(flight.way[piece]), gone * flight.way.length - piece];
       if (!kinds.has(kind)) kinds.set(kind, []);
-      kinds.get(kind).push([...along(curve, head), ...along(curve, Math.max(0, head - 0.12))]);
+      kinds.get(kind).push({ curve, head });
     }
-    const size = Math.min(5, Math.max(2.5, 0.5 * map.scene?.radius));
+    const size = Math.min(5, Math.max(2.5, 0.5 * map.scene.radius));
     const isCrowd = this.flights.length > TAILS_MAX;
-    for (const [kind, places] of kinds) {
+    for (const [kind, flying] of kinds) {
       const look = NETS[kind] ?? NETS.GD;
       context.fillStyle = context.strokeStyle = color(look.color);
       if (isCrowd && kind !== "lost") {
-        for (const [x, y] of places) context.fillRect(x - 1.5, y - 1.5, 3, 3);
+        for (const { curve, head } of flying) {
+          const [x, y] = along(curve, head);
+          context.fillRect(x - 1.5, y - 1.5, 3, 3);
+        }
         continue;
       }
+      const places = flying.map(({ curve, head }) => [...along(curve, head), ...along(curve, Math.max(0, head - 0.12))]);
       if (kind !== "lost") {
         context.globalAlpha = 0.4;
         context.lineWidth = size / 2;

@@ -1,17 +1,15 @@
 /**
- * The overlay. Cytoscape.js has the view and its gestures: drag, wheel, pinch and tap. What is seen
- * is drawn on three canvases above it, each when it changes: edges with the view, nodes with the
- * run, and what flies between them with every picture of the screen. Cytoscape.js itself would take
- * seconds for thousands of edges, and for a thousand nodes half of the time until the page is ready.
+ * The overlay, on three canvases. Each is drawn when it changes: edges with the view, nodes with the
+ * run, and what flies between them with every picture of the screen.
  */
 
-import cytoscape from "./vendor/cytoscape.esm.min.mjs";
 import { calm, element, isStill } from "./dom.js";
 import { Faces } from "./faces.js";
 import { Flights } from "./flights.js";
 import { LABEL_PX, placeLabels, shortened } from "./labels.js";
 import { CORNERS, color, fit, ink, onTheme, tone, trace, traceCurve } from "./paint.js";
 import { Scene } from "./scene.js";
+import { Viewport } from "./viewport.js";
 import { number, stateOf } from "./words.js";
 
 const REACH = 6; // pixels beside a node that still mean it
@@ -32,16 +30,13 @@ export class OverlayMap {
     this.run = null;
     [this.width, this.height] = [0, 0];
     this.by = "status";
-    this.view = { zoom: 1, x: 0, y: 0 };
     this.chosen = -1;
     this.hovered = -1;
     this.font = getComputedStyle(document.body).fontFamily;
-    this.cy = cytoscape({
-      container: host,
-      style: [{ selector: "core", style: { "active-bg-opacity": 0 } }],
-      minZoom: 1,
-      maxZoom: 30,
-      boxSelectionEnabled: false,
+    this.view = new Viewport(host, {
+      move: () => this.paint({ edges: true }),
+      tap: (point) => choose(this.nearest(point)),
+      hover: (point) => this.hover(this.nearest(point)),
     });
     const [edges, flights, nodes] = [0, 1, 2].map(() => element("canvas", { class: "above" }));
     this.tip = element("div", { class: "tip", hidden: true });
@@ -50,40 +45,12 @@ export class OverlayMap {
     this.faces = new Faces(() => this.paint());
     this.canvases = { edges, nodes };
     this.flights = new Flights(flights, this);
-    this.cy.on("tap", (event) => choose(this.nearest(event.renderedPosition)));
-    this.cy.on("mousemove", (event) => this.hover(this.nearest(event.renderedPosition)));
     host.addEventListener("pointerleave", () => this.hover(-1));
-    // Cytoscape.js keeps the host's place, which changes when a card above it grows.
-    for (const kind of ["pointerenter", "pointerdown"]) {
-      host.addEventListener(kind, () => this.cy.renderer().invalidateContainerClientCoordsCache());
-    }
-    this.cy.on("viewport", () => {
-      this.view = { zoom: this.cy.zoom(), ...this.cy.pan() };
-      this.paint({ edges: true });
-    });
-    this._leavePageItsScrolling();
     new ResizeObserver(() => this.resize()).observe(host);
     const [often, seldom] = [1, 5].map((times) => calm(() => this.paint(), times * NODES_MS));
     this.refresh = () => (this.run.count > CROWD ? seldom() : often());
     onTheme(() => this.paint({ edges: true }));
     isStill.addEventListener("change", () => this.flights.clear());
-  }
-
-  /** One finger and the plain wheel scroll the page, as long as the whole overlay is seen. */
-  _leavePageItsScrolling() {
-    const isWhole = () => this.cy.zoom() <= 1;
-    this.host.addEventListener("touchmove", (event) => {
-      if (event.touches.length === 1 && isWhole()) event.stopPropagation();
-    });
-    // A finger that has scrolled the page has not tapped on a node.
-    this.host.addEventListener("touchend", (event) => {
-      if (event.cancelable) return;
-      event.stopPropagation();
-      window.dispatchEvent(new Event("touchcancel"));
-    });
-    const above = this.host.parentElement;
-    const options = { capture: true, passive: true };
-    above.addEventListener("wheel", (e) => e.ctrlKey || e.metaKey || e.stopPropagation(), options);
   }
 
   /** Show another state. */
@@ -94,16 +61,22 @@ export class OverlayMap {
     this.place();
   }
 
-  /** Positions in pixels of the map as it is when nothing is zoomed. */
+  /** Nodes, edges or the map's size have changed. */
   place() {
     this.hasFaces = this.run.count <= FACES_MAX;
-    this.scene = new Scene(this.run, this.width, this.height, this.hasFaces);
+    this._scene = null;
     this.paint({ edges: true });
   }
 
+  /** Positions in pixels of the map as it is when nothing is zoomed. */
+  get scene() {
+    return (this._scene ??= new Scene(this.run, this.width, this.height, this.hasFaces));
+  }
+
   resize() {
-    this.cy.resize();
-    [this.width, this.height] = [this.host.clientWidth, this.host.clientHeight];
+    const { clientWidth: width, clientHeight: height } = this.host;
+    if (width === this.width && height === this.height) return;
+    Object.assign(this, { width, height });
     this.edges = fit(this.canvases.edges, this.width, this.height);
     this.context = fit(this.canvases.nodes, this.width, this.height);
     this.flights.resize(this.width, this.height);
@@ -112,13 +85,15 @@ export class OverlayMap {
   }
 
   whole() {
-    this.cy.viewport({ zoom: 1, pan: { x: 0, y: 0 } });
+    this.view.whole();
   }
 
   zoom(times) {
-    const middle = { x: this.width / 2, y: this.height / 2 };
-    if (this.cy.zoom() * times <= 1) this.whole();
-    else this.cy.zoom({ level: this.cy.zoom() * times, renderedPosition: middle });
+    this.view.move(times, this.middle);
+  }
+
+  get middle() {
+    return { x: this.width / 2, y: this.height / 2 };
   }
 
   /** Index of the node at a point of the map; -1 if there is none. */
@@ -145,7 +120,7 @@ export class OverlayMap {
     if (index >= 0) {
       const [x, y] = this.at(index);
       const isSeen = x > 0 && y > 0 && x < this.width && y < this.height;
-      if (!isSeen) this.cy.panBy({ x: this.width / 2 - x, y: this.height / 2 - y });
+      if (!isSeen) this.view.move(1, { x, y }, this.middle);
     }
     this.paint();
   }
@@ -158,7 +133,7 @@ export class OverlayMap {
   /** Points of the scene, x and y in turn, as they are seen. */
   zoomed(points) {
     const { zoom, x, y } = this.view;
-    return points.map((value, i) => value * zoom + (i % 2 ? y : x));
+    return zoom === 1 ? points : points.map((value, i) => value * zoom + (i % 2 ? y : x));
   }
 
   /** The room of a node, which its samples fill. */
@@ -172,6 +147,7 @@ export class OverlayMap {
   paint({ edges = false } = {}) {
     this.areEdgesOld ||= edges;
     this.painting ??= requestAnimationFrame(() => {
+      this.resize(); // the observer would tell only after this picture, and have it drawn twice
       this.painting = null;
       if (!this.run || !this.context) return;
       if (this.areEdgesOld) this._drawEdges();
