@@ -33,7 +33,7 @@ import typer
 from PIL import Image
 from playwright.sync_api import Page, sync_playwright
 
-from p2pgan.dashboard.timeline import thinned
+from p2pgan.dashboard.rows import thinned
 from p2pgan.inspect.report.page import report
 from p2pgan.overlay import files
 from p2pgan.overlay.generate import families, generate

@@ -8,7 +8,8 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.dashboard.timeline import Timeline, thinned
+from p2pgan.dashboard.rows import thinned
+from p2pgan.dashboard.timeline import Timeline
 from p2pgan.inspect.traffic import COUNTED
 from p2pgan.types import COORDINATOR
 

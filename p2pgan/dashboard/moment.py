@@ -10,6 +10,7 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.dashboard.rows import thinned
 from p2pgan.dashboard.timeline import (
     DISCARDED,
     DROPPED,
@@ -19,7 +20,6 @@ from p2pgan.dashboard.timeline import (
     RECEIVED,
     SENT,
     Timeline,
-    thinned,
 )
 from p2pgan.inspect.standing import STATUSES
 

@@ -6,7 +6,8 @@ import numpy as np
 
 from p2pgan.dashboard.messages import by_pair, by_peer
 from p2pgan.dashboard.moment import TOTALS, counted
-from p2pgan.dashboard.timeline import DROPPED, MIXED, RECEIVED, SENT, UNKNOWN, Timeline, thinned
+from p2pgan.dashboard.rows import thinned
+from p2pgan.dashboard.timeline import DROPPED, MIXED, RECEIVED, SENT, UNKNOWN, Timeline
 from p2pgan.dashboard.watched import WatchedRun
 from p2pgan.inspect.exchanges import What
 

@@ -7,7 +7,7 @@ some 40 bytes here and 300 in the log.
 import math
 from array import array
 from bisect import bisect_right
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -17,6 +17,7 @@ import numpy.typing as npt
 
 from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
 from p2pgan.dashboard.news import UNTOLD, Chronicle
+from p2pgan.dashboard.rows import BEFORE, Rows
 from p2pgan.inspect.accounts import Accounts, Drop
 from p2pgan.inspect.latest_scores import KINDS as OF_SCORES
 from p2pgan.inspect.latest_scores import LatestScores
@@ -45,70 +46,6 @@ from p2pgan.record.schema import (
 )
 from p2pgan.types import COORDINATOR
 
-# --------------------------------------------------------------------------------------------------
-# A table that only grows: plain numbers in columns, a few bytes a row.
-
-_AT_FIRST = 1024
-
-
-class Rows:
-    """Rows of numbers, in the order of the records that they are of.
-
-    What `between` gives are views: good until the next `between` after more was added.
-
-    Args:
-        columns: name and numpy type of each; `record`, the number of its record in the log, comes
-            first by itself.
-    """
-
-    def __init__(self, **columns: str) -> None:
-        self._table = np.empty(_AT_FIRST, [("record", "i8"), *columns.items()])
-        self._count = 0
-        self._new: list[tuple[Any, ...]] = []
-        self.add = self._new.append
-        """Takes one row, as a tuple."""
-
-    def between(self, first: int, end: int) -> npt.NDArray[Any]:
-        """The rows of the records from number `first` on, and before `end`."""
-        self.settle()
-        numbers = self._table["record"][: self._count]
-        low, high = np.searchsorted(numbers, (first, end))
-        return self._table[low:high]
-
-    def latest(self, end: int, nodes: int) -> npt.NDArray[Any]:
-        """The last row of each `node` before record `end`; without one NaN or 0, of `BEFORE`."""
-        rows = self.between(0, end)
-        found = np.zeros(nodes, rows.dtype)
-        for name in rows.dtype.names or ():
-            if found[name].dtype.kind == "f":
-                found[name] = np.nan
-        found["record"] = BEFORE
-        last = np.full(nodes, -1)
-        last[rows["node"]] = np.arange(len(rows))
-        found[last >= 0] = rows[last[last >= 0]]
-        return found
-
-    def settle(self) -> None:
-        """Moves new rows into the table; one by one would cost ten times as much."""
-        if not self._new:
-            return
-        count = self._count + len(self._new)
-        if count > len(self._table):
-            larger = np.empty(max(count, 2 * len(self._table)), self._table.dtype)
-            larger[: self._count] = self._table[: self._count]
-            self._table = larger
-        self._table[self._count : count] = self._new
-        self._count = count
-        self._new.clear()
-
-
-def thinned(count: int, most: int) -> Sequence[int]:
-    """So many places of `count` at most, evenly apart."""
-    if count <= most:
-        return range(count)
-    return [index * count // most for index in range(most)]
-
-
 STEPS: Final = ("sent", "received", "mixed", "judged", "dropped", "discarded", "found")
 """What happens to a vector, in the order of their numbers, as `inspect.exchanges.Edge` has it. One
 is `found` that was `dropped`, since its sender gave it up, and has come all the same."""
@@ -117,9 +54,6 @@ SENT, RECEIVED, MIXED, JUDGED, DROPPED, DISCARDED, FOUND = range(len(STEPS))
 
 NETS: Final = ("", "G", "D", "GD")
 """Networks that a vector carries, by number: 1 for the generator, 2 for the discriminator."""
-
-BEFORE: Final = -1
-"""Number for what was there before the first record."""
 
 TICK_S: Final = 1e-9
 """Between two records that were written at once."""

@@ -15,7 +15,8 @@ import numpy.typing as npt
 from p2pgan.dashboard import messages
 from p2pgan.dashboard.moment import FIGURES, Moment, curves, flights, plain, points
 from p2pgan.dashboard.news import News
-from p2pgan.dashboard.timeline import BEFORE, Timeline, thinned
+from p2pgan.dashboard.rows import BEFORE, thinned
+from p2pgan.dashboard.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
 from p2pgan.overlay.bends import NODE_SHARE, Form, bends
 from p2pgan.overlay.files import read

@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from p2pgan.dashboard.moment import FLIGHTS_MAX, Moment, curves, flights, points
-from p2pgan.dashboard.standing import STATUSES
 from p2pgan.dashboard.timeline import Timeline
+from p2pgan.inspect.standing import STATUSES
 from p2pgan.record.schema import (
     Body,
     Consensus,

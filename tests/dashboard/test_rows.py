@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pgan.dashboard.timeline import Rows, thinned
+from p2pgan.dashboard.rows import Rows, thinned
 
 
 def test_rows_are_found_by_their_records() -> None:

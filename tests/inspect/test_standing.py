@@ -1,10 +1,10 @@
 """Whether a node is there, by what it writes and what its peers say."""
 
-from collections.abc import Callable
+from datetime import UTC, datetime
 
 import pytest
 
-from p2pgan.dashboard.standing import Standing, Status
+from p2pgan.inspect.standing import Standing, Status
 from p2pgan.record.schema import (
     Body,
     FaultInjected,
@@ -18,12 +18,18 @@ from p2pgan.record.schema import (
     PeerSuspected,
     Record,
     Traffic,
+    kind_of,
 )
 
 Line = tuple[str, Body]
 
 UP: Line = ("x", NodeStarted())
 WRITES: Line = ("x", Traffic(round=1, sent={}, received={}))
+
+
+def say(node: str, body: Body) -> Record:
+    when = {"seq": 0, "wall": datetime.fromtimestamp(0, UTC), "time_s": 0.0, "clock": 0}
+    return Record(schema="1.0", kind=kind_of(type(body)), run="r", node=node, body=body, **when)
 
 
 def by(peer: str, body: type[Body], **fields: object) -> Line:
@@ -69,9 +75,7 @@ GIVEN_UP = by("a", PeerLost, reason="silent")
         ([UP, ("x", FaultInjected(fault="freeze", detail="begins"))], "up"),
     ],
 )
-def test_a_node_stands_as_it_and_its_peers_say(
-    say: Callable[..., Record], lines: list[Line], status: Status
-) -> None:
+def test_a_node_stands_as_it_and_its_peers_say(lines: list[Line], status: Status) -> None:
     standing = Standing()
     shown: Status = "waiting"
     for node, body in lines:
