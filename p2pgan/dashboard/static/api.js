@@ -12,9 +12,19 @@ function gone() {
   throw new Trouble("gone");
 }
 
+const prefetched = new Map();
+
+/** Send a request now; the next `ask` for its path takes the answer. */
+export function prefetch(path) {
+  prefetched.set(path, fetch(path));
+  prefetched.get(path).catch(() => prefetched.delete(path));
+}
+
 /** JSON at an address below the page's own. */
 export async function ask(path, options = {}) {
-  const answer = await fetch(path, options).catch(gone);
+  const request = prefetched.get(path) ?? fetch(path, options);
+  prefetched.delete(path);
+  const answer = await request.catch(gone);
   if (answer.ok) return answer.json().catch(gone);
   if (answer.status === 401 || answer.status === 403) throw new Trouble("token");
   const isProxys = answer.status > 500 || !answer.headers.get("Content-Type")?.startsWith("text/plain");
