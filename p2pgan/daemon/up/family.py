@@ -45,6 +45,9 @@ ABORT_S: Final = 3.0
 ERROR_LINES: Final = 200
 """Of a failed node's stderr, the last lines are searched for its error."""
 
+EXIT_NO_FORK_SERVER: Final = 255
+"""What `multiprocessing` reports of a process whose fork server has ended."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class Progress:
@@ -89,6 +92,8 @@ class Child:
     """Iterations and time at the end of the first round since its start."""
     round_s: float = 0.0
     """Time at the end of its latest round."""
+    stderr_start: int = 0
+    """Bytes that its earlier processes have written to stderr."""
 
     def left_s(self, total: int) -> float | None:
         """Until it has made so many iterations, at its pace since its first round."""
@@ -191,6 +196,7 @@ class Family:
             self._guard = watching
         stderr = self._stderr(child.node)
         stderr.parent.mkdir(parents=True, exist_ok=True)
+        child.stderr_start = stderr.stat().st_size if stderr.exists() else 0
         plan = self._plan(child.node, resume=resume)
         code = sources_of(flat(to_tables(plan.config)))
         post = Post(plan=plan, stderr=stderr, lifeline=self._lifeline, code=code)
@@ -332,7 +338,10 @@ class Family:
             return f"still there {self._left_after_s:g} s after its coordinator had ended: killed"
         if code is not None and code < 0:
             return f"ended by signal {-code} ({signal.strsignal(-code) or 'unknown'})"
-        return error_line(self._stderr(child.node)) or f"ended with exit status {code}"
+        if code == EXIT_NO_FORK_SERVER:
+            return "its parent process, the fork server, has ended"
+        error = error_line(self._stderr(child.node), child.stderr_start) if code == 1 else ""
+        return error or f"ended with exit status {code}"
 
     def _progress(self) -> Progress:
         scores = [child.scores for child in self.children if child.scores is not None]
@@ -410,10 +419,10 @@ class Family:
         return config.coordinator.wait_s + grace_s(config.daemon.drain_s)
 
 
-def error_line(path: Path) -> str:
-    """The last error that a node has written, without our own prefix; empty if there is none."""
+def error_line(path: Path, start: int = 0) -> str:
+    """The last error of a node from byte `start` on, without our prefix; empty if there is none."""
     try:
-        lines = path.read_text(encoding="utf-8", errors="replace").splitlines()[-ERROR_LINES:]
+        lines = path.read_bytes()[start:].decode(errors="replace").splitlines()[-ERROR_LINES:]
     except OSError:
         return ""
     told = [line for line in lines if line.startswith("p2pgan: ")]

@@ -147,7 +147,7 @@ def test_without_the_fork_server_nobody_goes_on(session: Session, until: Until) 
     """And the supervisor says so."""
     os.kill(session.fork_server(), signal.SIGKILL)
     said, _ = session.supervisor.communicate(timeout=60)
-    assert said.count(b" died:") == 3
+    assert said.count(b" died: its parent process, the fork server, has ended") == 3
     until(lambda: not session.pids())
 
 

@@ -134,3 +134,16 @@ def test_who_is_started_while_all_are_asked_to_stop_hears_of_it(
     processes.on_start = lambda: ask(family)
     family._start_again(lambda line: None)
     assert asked == [(10**9, wish)]
+
+
+@pytest.mark.parametrize(
+    ("code", "last", "cause"),
+    [(1, "MemoryError", "MemoryError"), (7, "node 1 joined", "ended with exit status 7")],
+)
+def test_neither_news_nor_an_earlier_error_is_a_cause(family, code, last, cause):
+    (child,), stderr = family.children, family._stderr("0")
+    stderr.parent.mkdir(parents=True)
+    stderr.write_text("p2pgan: an earlier error\n")
+    family.start_child(child, resume=True)
+    stderr.write_text(stderr.read_text() + last)
+    assert family._cause(child, code) == cause
