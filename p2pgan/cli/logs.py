@@ -340,6 +340,13 @@ def track(
 
     targets, log = targets_of(to, "--to"), open_log(run)
     daemons = {file.parent.name for file in event_files(log) if file.parent.parent.name == "nodes"}
+    if node and not daemons:
+        raise ConfigError(
+            expected="a run of daemons, each with its own log",
+            got="one log for all nodes",
+            at="--node",
+            hint="leave it out to send the whole run",
+        )
     check_nodes([node] if node else [], daemons, "--node")
     source = Source(log, run if run.is_dir() else run.parent, node)
     try:

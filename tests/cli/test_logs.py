@@ -337,3 +337,8 @@ def test_report_writes_over_nothing_but_pages(run: RunDirectory, tmp_path: Path)
     result = invoke("report", run.path, "--out", run.events)
     assert result.exit_code == 2
     assert "ends in `.html`" in " ".join(result.output.split())
+
+
+def test_a_simulation_has_no_daemon_to_track(run):
+    result = invoke("track", run.path, "--to", "tensorboard", "--node", "n1")
+    assert "a run of daemons" in str(result.exception)

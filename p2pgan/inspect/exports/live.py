@@ -5,6 +5,7 @@ import heapq
 import json
 import os
 import queue
+import re
 import signal
 import sys
 import threading
@@ -36,8 +37,8 @@ PATIENCE_S: Final = 60.0
 
 POINTS_AT_ONCE: Final = 1000
 
-UNSENT: Final = frozenset({"data", "keys"})
-"""Settings that say where a site's images and secrets lie."""
+UNSENT: Final = frozenset({"data", "keys", "classes", "daemon.http", "daemon.readers"})
+"""Settings that tell of a site's images, secrets and access."""
 
 Say = Callable[[str], None]
 
@@ -127,7 +128,8 @@ class Feed:
         assert self._first is not None
         name = "-".join(filter(None, [self._first.run, self._source.node]))
         digest = hashlib.sha256(f"{name} {self._first.wall}".encode()).hexdigest()
-        config = {key: value for key, value in flat(self._config).items() if key not in UNSENT}
+        settings = flat(self._config).items()
+        config = {key: _without_folders(value) for key, value in settings if key not in UNSENT}
         return Tracked(digest[:16], name, config, self._source.folder)
 
     @contextmanager
@@ -138,6 +140,13 @@ class Feed:
             got = printable(" ".join(f"{type(error).__name__}: {error}".split())[:500])
             expected = "a tracker that takes the run"
             raise P2PGanError(expected=expected, got=got, at=self._target.name) from error
+
+
+def _without_folders(value: object) -> object:
+    """Of a path in a setting, the last name: `sites:/srv/study/scans` gives `sites:scans`."""
+    if not isinstance(value, str):
+        return value
+    return re.sub(r"(?s)^([a-z-]+:)?.*/", r"\1", value.rstrip("/"))
 
 
 def send(source: Source, targets: Sequence[Target], say: Say, *, follow: bool) -> None:

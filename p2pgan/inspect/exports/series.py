@@ -1,5 +1,6 @@
 """Scores, losses, consensus and samples of a log as points over iterations, while it grows."""
 
+import math
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -42,7 +43,8 @@ class Series:
         self._reached: dict[str, int] = {}
         """Iterations of each node."""
         self._waiting: defaultdict[tuple[int, str], array[float]] = defaultdict(lambda: array("d"))
-        """Wall times and values in turn, by step and name, until all nodes have passed the step."""
+        """Node number, wall time and value in turn, by step and name, until all have passed it."""
+        self._numbers: dict[str, int] = {}
         self._summed: dict[str, int] = {}
         """The last step of each name that was summed up."""
 
@@ -71,6 +73,10 @@ class Series:
                     group = "score" if body.after is None else f"score_after_{body.after}"
                     names = ("fid", "ms", "fid_all", "epsilon")
                     found = {f"{group}/{name}": getattr(body, name) for name in names}
+                    if body.fid is None:  # diverged: the mean of the rest would flatter the run
+                        found |= dict.fromkeys((f"{group}/fid", f"{group}/ms"), math.nan)
+                    if body.fid_all is None and body.nodes_all:
+                        found[f"{group}/fid_all"] = math.nan
                     yield from self._of_node(record, body.iterations, found)
                 case Consensus():
                     yield from self._consensus(body, record.wall.timestamp())
@@ -81,6 +87,8 @@ class Series:
     def over_nodes(self, *, is_last: bool) -> Iterator[Point]:
         """`OVER_NODES` at the steps that all living nodes, or their coordinator, have passed.
 
+        A node counts once, with its latest value; one NaN makes all three NaN.
+
         Args:
             is_last: whether no more records will come, so that no step waits.
         """
@@ -88,18 +96,22 @@ class Series:
         passed = min((self._reached[node] for node in leaders), default=0)
         for step, name in sorted(key for key in self._waiting if is_last or key[0] < passed):
             numbers, self._summed[name] = self._waiting.pop((step, name)), step
+            values = dict(zip(numbers[::3], numbers[2::3], strict=True)).values()
+            wall_s, has_nan = max(numbers[1::3]), any(map(math.isnan, values))
             for of, over in OVER_NODES.items():
-                yield Point(of, name, step, max(numbers[::2]), over(numbers[1::2]))
+                yield Point(of, name, step, wall_s, math.nan if has_nan else over(values))
 
     def _of_node(
         self, record: Record, step: int, found: Mapping[str, float | None]
     ) -> Iterator[Point]:
         of, wall_s = _of(record.node), record.wall.timestamp()
+        number = self._numbers.setdefault(record.node, len(self._numbers))
         for name, value in found.items():
             if value is not None:
                 if step > self._summed.get(name, -1):
-                    self._waiting[step, name].extend((wall_s, value))
-                yield Point(of, name, step, wall_s, value)
+                    self._waiting[step, name].extend((number, wall_s, value))
+                if not math.isnan(value):
+                    yield Point(of, name, step, wall_s, value)
 
     def _consensus(self, body: Consensus, wall_s: float) -> Iterator[Point]:
         step = body.iterations or max(self._reached.values(), default=0)

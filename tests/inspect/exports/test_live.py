@@ -53,3 +53,12 @@ def test_beside_a_run_it_warns_once_and_tries_again(source):
     live.keep_sending(source, target, said.append, over)
     assert [line.startswith("warning") for line in said] == [True, False]
     assert len(sent(target)) == 4
+
+
+def test_folders_and_names_of_classes_stay_here(tmp_path, write):
+    config = {"dataset": "sites:/srv/ward/scans/", "overlay": "/srv/a:b/x.json", "classes": ["flu"]}
+    first = RunStarted(config={**config, "partition": "dirichlet:0.3"}, versions={})
+    write(log := tmp_path / "events.jsonl", [("a", first), ("a", SCORES)])
+    live.send(live.Source(log, tmp_path), [target := Mock()], Mock(), follow=False)
+    told = {"dataset": "sites:scans", "overlay": "x.json", "partition": "dirichlet:0.3"}
+    assert target.open.call_args.args[0].config == told

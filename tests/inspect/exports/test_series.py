@@ -1,10 +1,12 @@
 """Means of a growing log."""
 
+from math import nan
+
 import pytest
 
 from p2pgan.inspect.exports.series import Series
 from p2pgan.record.reader import Follower
-from p2pgan.record.schema import FaultInjected, NodeStarted, RoundFinished
+from p2pgan.record.schema import FaultInjected, NodeStarted, RoundFinished, Scores
 
 
 def rounds(node, loss):
@@ -26,3 +28,16 @@ def test_a_mean_waits_for_a_slow_node_and_not_for_a_dead_one(tmp_path, write, la
     assert means([("a", NodeStarted()), ("b", NodeStarted()), *rounds("a", 1.0)]) == []
     assert means(later) == [(10, mean)]
     assert means([], is_last=True) == [(20, mean)]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "fids", "expected"),
+    [("ab", [2.0, None], [nan] * 3), ("abb", [2.0, 90.0, 4.0], [3, 2, 4])],
+)
+def test_a_diverged_node_counts_and_none_counts_twice(tmp_path, write, nodes, fids, expected):
+    series = Series(log := tmp_path / "events.jsonl")
+    scores = [Scores(round=1, iterations=10, fid=fid, samples=5) for fid in fids]
+    write(log, list(zip(nodes, scores, strict=True)))
+    list(series.points(Follower(log).poll()))
+    found = [one.value for one in series.over_nodes(is_last=True) if one.name == "score/fid"]
+    assert found == pytest.approx(expected, nan_ok=True)

@@ -47,8 +47,8 @@ def test_each_node_is_a_run_beside_those_of_all(run: RunDirectory, tmp_path: Pat
     assert runs == {"mean", "lowest", "highest", "nodes/a", "nodes/b", "nodes/c"}
     assert scalars(board / "nodes" / "b", "score/fid") == [(20, 20.0), (40, 10.0)]
     assert scalars(board / "nodes" / "c", "score/fid") == [(20, 30.0)], "then it diverged"
-    assert scalars(board / "mean", "score/fid") == [(20, 20.0), (40, 10.0)]
-    assert scalars(board / "highest", "score/fid") == [(20, 30.0), (40, 10.0)]
+    np.testing.assert_equal(scalars(board / "mean", "score/fid"), [(20, 20.0), (40, np.nan)])
+    np.testing.assert_equal(scalars(board / "highest", "score/fid"), [(20, 30.0), (40, np.nan)])
     assert scalars(board / "lowest", "loss/generator") == [(20, 1.0), (40, 0.5)]
     assert scalars(board / "mean", "consensus/discriminator") == [(20, 2.0), (40, 4.0)]
 
