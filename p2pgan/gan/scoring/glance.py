@@ -38,7 +38,9 @@ def generator_merit(scorer: Scorer, real_F: Tensor, images_KCHW: Tensor) -> floa
     return 1 / apart if apart > 0 else math.inf
 
 
-def discriminator_merit(model: Model, vector_P: Tensor, own_P: Tensor, images: Tensor) -> float:
+def discriminator_merit(
+    model: Model, vector_P: Tensor, own_P: Tensor, images: Tensor, *, projection: bool = False
+) -> float:
     """How far a discriminator agrees with the node's own: the correlation of their logits, or 0.
 
     How well it tells real images from generated ones would be no measure: one that was trained
@@ -49,11 +51,13 @@ def discriminator_merit(model: Model, vector_P: Tensor, own_P: Tensor, images: T
         vector_P: the discriminator.
         own_P: the node's own.
         images: real and generated ones, `(K, C, H, W)`.
+        projection: whether an image has a logit for each class; all of them count.
     """
     views = model.discriminator.views(torch.stack([vector_P, own_P]))
     with torch.no_grad():
         both = images.to(own_P).expand(2, *images.shape)
-        logits_2K = model.discriminator.apply(views, both, training=False)[:, :, 0].double()
+        y_2KO = model.discriminator.apply(views, both, training=False).double()
+    logits_2K = (y_2KO[..., :1] + y_2KO[..., 1:]).flatten(1) if projection else y_2KO[..., 0]
     agreement = float(torch.corrcoef(logits_2K)[0, 1])
     return agreement if agreement > 0 else 0.0  # neither is what is no number
 

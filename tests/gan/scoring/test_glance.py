@@ -7,6 +7,7 @@ import pytest
 import torch
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.training import TrainConfig
 from p2pgan.gan.scoring.glance import discriminator_merit, generator_merit, mean_features
 from p2pgan.mixing.rules import mix, mixing_rows
 from p2pgan.run.experiment import Experiment
@@ -61,3 +62,13 @@ def test_what_others_have_trained_is_worth_more_than_lies(experiment: Experiment
         tried = own[net], cohort.vectors[net][1], -own[net]
         mine, others, lies = (experiment.merit(net, vector_P, own, "0") for vector_P in tried)
         assert others > max(mine / 3, lies), net
+
+
+def test_with_projection_the_logits_of_classes_count(tmp_path):
+    train = TrainConfig(conditional=True, projection=True)
+    made = prepare(RunConfig(nodes=2, classes=tuple("0123456789"), train=train), tmp_path)
+    own_P = made.initial_rows(1)["D"][0]
+    other_P = torch.cat([own_P[:-10], 1e3 * torch.arange(10)])  # the biases of the classes
+    pair = made.model, other_P, own_P, made.real_images(20)
+    assert discriminator_merit(*pair) == pytest.approx(1)
+    assert discriminator_merit(*pair, projection=True) < 0.7
