@@ -11,6 +11,7 @@ from p2pgan.comparison.read import Comparison, Group, Row, read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.inspect.text import number_text
+from p2pgan.inspect.words import node_name
 from p2pgan.paper import publish
 from p2pgan.record.rundir import write_text_atomic
 from p2pgan.run.saved import Run
@@ -152,6 +153,6 @@ def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
     except P2PGanError as error:
         readable.leave_out(row, error)
         return []
-    of_node = f", node {node}" if cell.nodes > 1 else ""
+    of_node = f", {node_name(node)}" if cell.nodes > 1 else ""
     fid = f"FID {number_text(fids[node])}" if node in fids else "diverged"
     return [(f"{cell.name}{of_node}, {fid}", images)]

@@ -127,10 +127,20 @@ def _panel(axes: "Axes", name: str, curves: Collection[Curves], *, by_time: bool
         "diverged" if is_diverged else NOTHING,
     )
     finish(axes, "", x=unit, y=name, log=name == "FID", empty=empty)
+    if name == "FID" and is_diverged and axes.lines and len(curves) == 1:
+        first = next(p for curve in curves for p in curve.scores if math.isnan(p.fid.mean))
+        _mark_divergence(axes, x(first))
     if name != "FID":
         from_zero([axes])
     if name not in BETTER and axes.lines:
         key_above(axes, [stroke(INK), stroke(INK, "--")], ["generators", "discriminators"])
+
+
+def _mark_divergence(axes: "Axes", x: float | None) -> None:
+    """Without it, the curve would look like that of a short and healthy run."""
+    if x is not None:
+        key_above(axes, [axes.axvline(x, color=INK, linestyle=":")], ["diverged"])
+        axes.set_xlim(right=max(HEADROOM * x, axes.get_xlim()[1]))
 
 
 @styled()

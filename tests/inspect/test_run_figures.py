@@ -29,3 +29,13 @@ def test_virtual_time_is_a_choice_beside_iterations():
     for by_time, x in ((False, 40), (True, 2.5)):
         figure = scores_figure(Curves(scores=[point], consensus=[]), by_time=by_time)
         assert figure.axes[0].lines[0].get_xydata().tolist() == [[x, 3]]
+
+
+def test_a_curve_says_where_it_diverged():
+    points = [
+        ScorePoint(iterations=at, nodes=1, samples=9, fid=spread([fid]), ms=spread([fid]))
+        for at, fid in ((20, 9), (40, 5), (60, np.nan), (80, np.nan))
+    ]
+    axes = scores_figure(Curves(scores=points, consensus=[])).axes[0]
+    assert axes.get_legend().get_texts()[0].get_text() == "diverged"
+    assert axes.lines[-1].get_xdata()[0] == 60 < axes.get_xlim()[1]
