@@ -511,7 +511,7 @@ class _Collected:
 
     def _warnings_of_scores(self, last: Mapping[str, Score]) -> Iterable[str]:
         if diverged := [name for name, of in last.items() if of.fid is None or of.ms is None]:
-            yield f"diverged, with scores that are not finite: {names_text(diverged)}"
+            yield f"nodes that diverged (no finite score): {names_text(diverged)}"
         dead = self._troubles.gone | self._troubles.crashed
         if unscored := self._scores.last().keys() - last.keys() - dead:
             yield f"not scored since a restart, and in no mean: {names_text(unscored)}"

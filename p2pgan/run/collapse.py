@@ -48,7 +48,7 @@ def collapse_warnings(design: Design, directory: RunDirectory, iterations: int) 
         least = min(least, variety(untrained_KCHW) / 2)
     lines = []
     if diverged := [node for node, value in found.items() if not math.isfinite(value)]:
-        lines.append(f"diverged, with scores that are not finite: {names_text(diverged)}")
+        lines.append(f"nodes that diverged (no finite score): {names_text(diverged)}")
     if collapsed := [node for node, value in found.items() if value < least]:
         lines.append(f"collapsed, making nearly one image only: {names_text(collapsed)}")
     return [*lines, _remedy(design)] if lines else []

@@ -46,7 +46,7 @@ from p2pgan.run.shared_scores import (
     sums_of,
 )
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.types import NETS, SUMMANDS_MIN, Net
+from p2pgan.types import COORDINATOR, NETS, SUMMANDS_MIN, Net
 from p2pgan.user_code import identity, is_own
 
 JUDGED_IMAGES = 1000
@@ -402,7 +402,8 @@ class Experiment(Design):
         return spread_out(self._honest_generators, config.nodes) if config.images else ()
 
     def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
-        if node not in self.sampled_nodes:
+        # A coordinator holds the generator of all its workers.
+        if not (self.sampled_nodes if node == COORDINATOR else node in self.sampled_nodes):
             return None
         rng = sample_noise(self.config.seed)
         return self._generated(vector_P, self.config.samples.images, rng)
@@ -434,7 +435,9 @@ class Experiment(Design):
         chosen = _choose(self.dataset.images[self.shards[node]], merits.IMAGES, rng)
         if net == "D":
             tried = torch.cat([chosen, self._generated(own["G"], len(chosen), rng)])
-            return merits.discriminator_merit(self.model, vector_P, own["D"], tried)
+            return merits.discriminator_merit(
+                self.model, vector_P, own["D"], tried, projection=self.config.train.projection
+            )
         if node not in self._real_features:
             self._real_features[node] = merits.mean_features(self.scorer, chosen)
         images_KCHW = self._generated(vector_P, len(chosen), rng)

@@ -46,6 +46,7 @@ def first_record(
         names = list(known or map(str, range(data.classes)))
     is_worker = design.algorithm.has_coordinator and node != COORDINATOR
     is_scored = node is None or not (is_worker or design.config.scorer in SLOW_SCORERS)
+    is_scored = is_scored and not design.config.privacy.is_on  # ε would not cover it
     scored = () if design.algorithm.has_coordinator and time else nodes
     real_fid = _real_fid(design, scored) if is_scored and design.can_score else None
     return msgspec.structs.replace(record, shards=shards, class_names=names, real_fid=real_fid)

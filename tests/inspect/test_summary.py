@@ -170,7 +170,7 @@ def test_warnings_name_what_to_look_into(run: RunDirectory) -> None:
     assert summarise(run).warnings == [
         "died and did not come back: `c`",
         "`a` refused `z`: another run",
-        "diverged, with scores that are not finite: `c`",
+        "nodes that diverged (no finite score): `c`",
         "reached by no vector of others: `a`",
     ]
 

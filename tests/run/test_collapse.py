@@ -21,7 +21,7 @@ def test_collapsed_and_diverged_generators_are_named_and_untrained_ones_are_not(
         saved = Checkpoint(vectors=vectors, run="r", node=node, iterations=0)
         save(directory.checkpoint(node), saved, experiment.model)
     assert collapse_warnings(experiment, directory, 1)[:2] == [
-        "diverged, with scores that are not finite: `2`",
+        "nodes that diverged (no finite score): `2`",
         "collapsed, making nearly one image only: `1`",
     ]
 

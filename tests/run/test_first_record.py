@@ -38,6 +38,7 @@ def test_a_private_node_tells_what_peers_hear_unless_it_shares(experiment, table
         config = msgspec.structs.replace(experiment.config, **changed)
         return first_record(replace(experiment, config=config), node="1")
 
+    assert (record_of().real_fid is None) == ("privacy" in tables)
     kept = record_of()
     assert (kept.shards, kept.class_names) == ({"1": Shard(images=images, is_private=True)}, None)
     shared = record_of(site={"share_classes": True})

@@ -264,6 +264,7 @@ class Stage:
             self.watchers.append(self.checkers.watch)
         self._fid: float | None = None
         self._scores: dict[str, schema.Scores] = {}
+        self._latest: dict[str, schema.Scores] = {}
         self._is_scored = False
         """Whether `_scores` are complete, and wait for the next report."""
         self._made: dict[str, int] = {}
@@ -354,6 +355,8 @@ class Stage:
         if self.checkers is not None:
             self.checkers.finish()
         self._look_at_end()
+        if self._scores:  # nodes that ended early count too
+            self._scores = {n: self._latest[n] for n in self.survivors if n in self._latest}
         self._is_scored = True
         on_progress(replace(self.progress(), share=1.0, living=len(self.survivors)))
         self.busy_s = time.monotonic() - begun_s - self._looked_s
@@ -589,7 +592,7 @@ class Stage:
         if isinstance(body, schema.RoundFinished):
             self._made[node] = body.iterations
         elif isinstance(body, schema.Scores):
-            self._scores[node] = body
+            self._scores[node] = self._latest[node] = body
             if node == COORDINATOR:
                 self._is_scored = True
                 self.records.flush()

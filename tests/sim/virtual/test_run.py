@@ -492,3 +492,11 @@ def test_a_look_scores_the_running_mean_as_it_is_at_that_time(tmp_path):
 
     ((slow, fid),) = fids(60).items()
     assert fid == pytest.approx(fids(10)[slow], rel=1e-3)
+
+
+def test_the_last_report_has_the_scores_of_nodes_that_ended_early(tmp_path):
+    virtual = VirtualConfig(speeds="classes:0.5x1,0.5x3", score_every_s=10, iteration_s=1)
+    config = RunConfig(nodes=2, overlay="complete", iterations=15, virtual=virtual)
+    reports = []
+    simulate(config, tmp_path, tmp_path / "run", reports.append)
+    assert [one.iterations for one in reports[-1].scores] == [15, 15]
