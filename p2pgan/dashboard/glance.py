@@ -62,7 +62,7 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     total: int
     share: float
     spent_s: float
-    """Real seconds, as `left_s`."""
+    """Real seconds, as `left_s`; without the pauses of a run that was resumed."""
     left_s: float | None
     time: str
     """Both in words."""
@@ -83,6 +83,8 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     """The coordinator not counted."""
     troubles: dict[str, list[str]]
     """Nodes that are `dead`, `diverged`, `stuck` or `suspect`."""
+    finished: list[str] = []
+    """Nodes that have stopped at their end, not before."""
     warnings: list[str]
     """Of the summary, at the end."""
 
@@ -121,6 +123,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         is_shared=look.is_shared,
         nodes=int((look.ids != COORDINATOR).sum()),
         troubles=look.troubles,
+        finished=look.finished(),
         warnings=[str(line) for line in warnings] if isinstance(warnings, list) else [],
     )
 
@@ -200,7 +203,9 @@ class _Look:
             STUCK_ROUNDS * rounds["round_s"], 0 if timeline.is_virtual else STUCK_S
         )
         is_due = self._pacers & self._at_work & (rounds["iterations"] < self.total)
-        is_due &= rounds["record"] > self._statuses["record"]  # not one that has just come back
+        restarts = timeline.restarts.latest(self._end, len(rounds))
+        # A node that has just come back has no pace yet.
+        is_due &= rounds["record"] > np.maximum(self._statuses["record"], restarts["record"])
         is_late: Mask = is_due & (since_s > limit_s)
         return self._are("degraded") | is_late
 
@@ -213,6 +218,10 @@ class _Look:
             "suspect": self._are("suspect") & ~self._stuck & ~self._dead,
         }
         return {name: self.ids[mask].tolist() for name, mask in masks.items() if mask.any()}
+
+    def finished(self) -> list[str]:
+        is_whole = self._stops["is_finished"] | (self.standing == "finished")
+        return list(self.ids[self._are("stopped") & is_whole])
 
     # -- progress ----------------------------------------------------------------------------------
 
@@ -247,7 +256,8 @@ class _Look:
     @cached_property
     def spent_s(self) -> float:
         if not self._timeline.is_virtual:
-            return self._at_s + (self._silent_s if self.standing == "running" else 0)
+            paused_s = float(self._timeline.restarts.between(0, self._end)["paused_s"].sum())
+            return self._at_s - paused_s + (self._silent_s if self.standing == "running" else 0)
         return float(np.fmax.reduce(self._rounds["real_s"], initial=0))
 
     @cached_property

@@ -152,9 +152,13 @@ class Moment:
         return float(made_N[pacers_N].mean()) if pacers_N.any() else 0.0
 
     def point(self, name: str) -> list[float]:
-        """Mean, least and greatest of a figure over the nodes that are there and have it."""
-        values = self.figures[name]
-        values = values[~np.isnan(values) & (self.figures["status"] != STATUSES.index("dead"))]
+        """Mean, least and greatest of a figure over the nodes that are there and have it; of a
+        score, over the honest ones."""
+        values, run = self.figures[name], self._timeline
+        counts_N = ~np.isnan(values) & (self.figures["status"] != STATUSES.index("dead"))
+        if run.hostile and name in SPREAD:
+            counts_N &= ~np.isin(run.nodes[: self.known], [*run.hostile])
+        values = values[counts_N]
         if not len(values):
             return [np.nan] * 3
         return [float(values.mean()), float(values.min()), float(values.max())]

@@ -19,7 +19,7 @@ from p2pgan.comparison.read import Group, median_of, read
 from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
 from p2pgan.dashboard.glance import glance
 from p2pgan.dashboard.timeline import Timeline
-from p2pgan.dashboard.watched import WatchedRun, is_live
+from p2pgan.dashboard.watched import WatchedRun, is_live, is_summed_up
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.inspect.progress import mean_fid
 from p2pgan.record.rundir import Log, RunDirectory, event_files
@@ -102,7 +102,7 @@ class _Entry:
             row.state = "running" if is_live(log, time.time()) else "unread"
             if isinstance(log, RunDirectory):
                 self._take_settings(_as(_Settings, log.read_run_toml(), log.run_toml))
-                if row.state != "running" and log.summary.is_file():
+                if is_summed_up(log):
                     self._take_summary(_as(_Summary, log.read_summary(), log.summary))
         except (P2PGanError, OSError) as error:
             self._fail(error)
@@ -115,9 +115,9 @@ class _Entry:
             if any(time.monotonic() > until_s for _ in run.look()):
                 return
             self.scores, self.is_read = _scores_of(run.timeline), True
-            self.run = run if run.is_live else None
             if not self.has_summary:
                 self._take_log(run)
+            self.run = run if row.state == "running" else None
         except (P2PGanError, OSError) as error:
             self._fail(error)
 
@@ -141,6 +141,8 @@ class _Entry:
         if not isinstance(self.log, RunDirectory):
             self._take_settings(_as(_Settings, run.timeline.settings, self.log))
         row.state, row.iterations, row.fid = seen.standing, seen.iterations, seen.fid
+        if seen.trend == "diverged" and seen.standing != "running":
+            row.state = "diverged"
         notes = [f"{len(nodes)} {trouble}" for trouble, nodes in seen.troubles.items()]
         row.note = " · ".join([seen.time, *notes] if seen.left_s else notes)
 
@@ -219,12 +221,13 @@ def _read(entries: Iterable[_Entry]) -> bool:
 
 
 def _scores_of(timeline: Timeline) -> Scores:
-    """Without those after a last step, which repeat the iterations."""
+    """Of honest nodes, without those after a last step, which repeat the iterations."""
     keys = ("at_s", *SCORES)
     firsts: defaultdict[int, dict[int, list[float]]] = defaultdict(dict)
     rows = timeline.scores.between(0, timeline.count)[["scored", "node", "record", *SCORES]]
+    hostile = {*map(timeline.index, timeline.hostile)}
     for iterations, node, record, *values in rows.tolist():
-        if math.isfinite(iterations):
+        if math.isfinite(iterations) and node not in hostile:
             firsts[int(iterations)].setdefault(node, [timeline.at_s(record), *values])
     return {
         iterations: {

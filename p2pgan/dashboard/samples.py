@@ -13,8 +13,8 @@ from starlette.responses import Response
 from p2pgan.config.training import SAMPLED_MAX
 from p2pgan.dashboard.answers import Json, number
 from p2pgan.dashboard.timeline import Samples
-from p2pgan.dashboard.watched import WatchedRun
-from p2pgan.data.sheets import rearranged
+from p2pgan.dashboard.watched import WatchedRun, file_inside
+from p2pgan.data.sheets import PIXELS_MAX, rearranged
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.types import COORDINATOR
@@ -29,11 +29,12 @@ _GENERATING: Final = threading.Lock()
 async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
     """A node's pictures after `end` records, the earliest first; the coordinator's for a worker
     that saved none."""
-    if not _saved(run, node, end) and _saved(run, COORDINATOR, end):
+    saved = _saved(run, node, end)
+    if not saved and (saved := _saved(run, COORDINATOR, end)):
         node = COORDINATOR
     frames = [
         {"iterations": one.iterations, "count": one.count, "record": one.record + 1}
-        for one in _saved(run, node, end)
+        for one in saved
     ]
     made = None if frames else await _from_checkpoint(run, node, end)
     if made is not None:
@@ -45,15 +46,20 @@ async def sheet_of(run: WatchedRun, node: str, end: int, images: int, columns: i
     """The first images of a node's newest picture after `end` records, as a PNG file."""
     for one in reversed(run.timeline.samples_of(node, end)):
         if path := run.picture(node, one.iterations):
-            return rearranged(path.read_bytes(), one.count, one.columns, images, columns)
+            return await run_in_threadpool(_sheet_in, path, one, images, columns)
     made = await _from_checkpoint(run, node, end)
     return rearranged(made.png, made.count, made.count, images, columns) if made else None
 
 
+def _sheet_in(path: Path, saved: Samples, images: int, columns: int) -> bytes | None:
+    if path.stat().st_size > 4 * PIXELS_MAX:
+        return None
+    return rearranged(path.read_bytes(), saved.count, saved.columns, images, columns)
+
+
 def _saved(run: WatchedRun, node: str, end: int) -> list[Samples]:
     """A copy of a log names pictures that it does not have."""
-    saved = run.timeline.samples_of(node, end)
-    return saved if saved and run.picture(node, saved[-1].iterations) else []
+    return [one for one in run.timeline.samples_of(node, end) if run.picture(node, one.iterations)]
 
 
 async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "Made | None":
@@ -67,8 +73,8 @@ async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "Made | None
         last = run.log.checkpoint(node)
     except RecordError:  # a name that no folder can have
         return None
-    folder, kept = run.log.path.resolve(), (last, last.with_name("best.safetensors"))
-    paths = [path for path in kept if path.is_file() and path.resolve().is_relative_to(folder)]
+    kept = last, last.with_name("best.safetensors")
+    paths = [path for path in kept if file_inside(run.log, path)]
     iterations = math.inf if len(rows) == len(own) else int(rows["iterations"].max())
     return await run_in_threadpool(_make, run.log.run_toml, paths, iterations) if paths else None
 

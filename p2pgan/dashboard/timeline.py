@@ -67,6 +67,12 @@ WHOLE_MAX: Final = 2**31 - 1
 SETTLED_EVERY: Final = 8192
 """Records after which new rows are packed into their tables."""
 
+PAUSE_S: Final = 60.0
+"""A longer silence of all logs before a node starts again is a pause of the run."""
+
+_BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "fault_injected"})
+"""Kinds of records that a daemon may write before it is up."""
+
 _NAN: Final = float("nan")
 
 
@@ -119,6 +125,10 @@ class Timeline:
         self.scores = Rows(node="i4", fid="f8", ms="f8", scored="f8")
         """`scored`: after how many iterations."""
         self.divergences = Rows(node="i4", diverged="?")
+        self.restarts = Rows(node="i4", paused_s="f8")
+        """`paused_s`: how long the whole run was down before it."""
+        self.round_s = 0.0
+        """Real seconds a round of the node that finished one last; 0: not known."""
         self.stops = Rows(node="i4", is_finished="?")
         self.pictures = Rows(node="i4", pictured="i8", iterations="i4", sampled="?")
         """When a node has `sampled`, or has new networks to do so; `pictured` counts records."""
@@ -133,6 +143,7 @@ class Timeline:
         self._tables = [table for table in vars(self).values() if isinstance(table, Rows)]
         self._times = array("d")
         self._clock = _Clock()
+        self._worked_s = 0.0
         self._index = _Index(self._is_born)
         self._linked: set[tuple[int, int]] = set()
         self._standing = Standing()
@@ -213,6 +224,8 @@ class Timeline:
         kind = record.kind
         if (take := self._takers.get(kind)) is not None:
             take(record.node, record.body)
+        if kind not in _BEFORE_START:
+            self._worked_s = at_s
         if kind in OF_SCORES:
             self._scored(record)
         if kind not in UNTOLD:
@@ -343,6 +356,8 @@ class Timeline:
         round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
         times = at_s, (self.wall - self._first_wall).total_seconds(), at_s - first_s, round_s
         self.rounds.add((self.count, self._index[node], round_, done, first, *losses, *times))
+        if not self.is_virtual:
+            self.round_s = (body.train_s or 0.0) if math.isnan(round_s) else round_s
         if not all(map(math.isnan, losses)):
             self._had_losses.add(node)
         elif node in self._had_losses and node != COORDINATOR:
@@ -354,9 +369,17 @@ class Timeline:
             self.divergences.add((self.count, self._index[node], is_diverged))
 
     def _came(self, node: str, _: NodeStarted) -> None:
+        self._note_restart(node)
         self.started.add(node)
         self._first_rounds.pop(node, None)
         self._diverge(node, is_diverged=False)
+
+    def _note_restart(self, node: str) -> None:
+        """Only the clock of daemons goes on while a run is down."""
+        if node in self.started:
+            silent_s = self.end_s - self._worked_s
+            is_pause = silent_s > PAUSE_S and not (self.is_virtual or self.is_lockstep)
+            self.restarts.add((self.count, self._index[node], silent_s * is_pause))
 
     def _went(self, node: str, body: NodeStopped) -> None:
         if body.reason != "crash":

@@ -1,5 +1,6 @@
 """A run that is watched: its log, read as it grows, and what the page is told of it."""
 
+import os
 import time
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
@@ -113,6 +114,8 @@ AT_ONCE: Final = 1000
 QUIET_S: Final = 300.0
 """A run whose log has not grown for so long is over, though nobody has said so."""
 
+QUIET_ROUNDS: Final = 3
+"""And for so many of its rounds: a slow simulation writes nothing during one."""
 
 LAST_WORDS_S: Final = 10.0
 """Records may follow the summary for so long; later ones are of a run that was taken up again."""
@@ -141,7 +144,7 @@ class WatchedRun:
     @property
     def is_live(self) -> bool:
         """Whether more is to come."""
-        return is_live(self.log, self._clock())
+        return is_live(self.log, self._clock(), self.timeline.round_s)
 
     def look(self) -> Iterator[None]:
         """Takes what is new, some hundred records at a time: others have their turn in between.
@@ -279,20 +282,36 @@ class WatchedRun:
         Logs name their files, and a log may come from anybody.
         """
         saved = self.timeline.samples.get(node, {}).get(iterations)
-        if saved is None or not isinstance(self.log, RunDirectory) or "\0" in saved.path:
+        if saved is None or not isinstance(self.log, RunDirectory):
             return None
-        folder = self.log.path.resolve()
-        path = (folder / saved.path).resolve()
-        is_inside = path.is_relative_to(folder) and path.suffix == ".png"
-        return path if is_inside and path.is_file() else None
+        path = file_inside(self.log, self.log.path / saved.path)
+        return path if path and path.suffix == ".png" else None
 
 
-def is_live(log: Log, now_s: float) -> bool:
+def file_inside(run: RunDirectory, path: Path) -> Path | None:
+    """The file that a path leads to, if it lies in the run's folder and can be read."""
+    with suppress(OSError, RuntimeError, ValueError):  # too long, a loop of links, a null byte
+        found = path.resolve()
+        if found.is_relative_to(run.path.resolve()) and found.is_file():
+            return found if os.access(found, os.R_OK) else None
+    return None
+
+
+def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
     """Whether more is to come in a log, at a wall time in seconds since 1970."""
-    written_s = max(map(_written_s, event_files(log)), default=0.0)
-    if isinstance(log, RunDirectory) and log.summary.is_file():
-        return written_s > log.summary.stat().st_mtime + LAST_WORDS_S
-    return now_s - written_s < QUIET_S
+    is_quiet = now_s - _last_written_s(log) >= max(QUIET_S, QUIET_ROUNDS * round_s)
+    return not (is_quiet or is_summed_up(log))
+
+
+def is_summed_up(log: Log) -> bool:
+    """Whether a run has a summary, and has not been resumed since."""
+    if not isinstance(log, RunDirectory) or not log.summary.is_file():
+        return False
+    return _last_written_s(log) <= log.summary.stat().st_mtime + LAST_WORDS_S
+
+
+def _last_written_s(log: Log) -> float:
+    return max(map(_written_s, event_files(log)), default=0.0)
 
 
 def _written_s(log: Path) -> float:

@@ -102,6 +102,7 @@ def test_how_a_run_has_ended(daemons, nodes, reason, standing, dead):
     stop(daemons, nodes, 10, reason)
     told = look(daemons)
     assert (told.standing, told.troubles.get("dead"), told.left_s) == (standing, dead, None)
+    assert told.finished == (list(nodes) if reason == "finished" else [])
 
 
 def test_a_worker_that_is_not_selected_is_neither_late_nor_stuck(run):
@@ -130,3 +131,19 @@ def test_a_stand_in_has_no_losses_and_has_not_diverged(run):
 def test_an_older_log_has_the_real_score_in_its_summary(run):
     run.directory.summary.write_text('{"real": {"fid": 7.5}}')
     assert look(run).real_fid == 7.5
+
+
+def test_daemons_resumed_after_a_kill_are_not_stuck_and_the_pause_is_not_spent(daemons):
+    daemons.write("a", schema.RunStarted(config={"iterations": 100}, versions={}), 86_400)
+    daemons.write("a", schema.NodeStarted(), 86_400)
+    daemons.write("b", schema.NodeStarted(), 86_402)
+    told = look(daemons)
+    assert (told.troubles, told.spent_s) == ({}, pytest.approx(8))
+    assert look(daemons, 5).spent_s == 5
+
+
+def test_the_curve_leaves_out_hostile_nodes_as_the_strip_does(daemons):
+    daemons.write("b", schema.FaultInjected(fault="attack"), 7)
+    watched = WatchedRun("r", daemons.directory)
+    list(watched.look())
+    assert watched.state(None)["curves"]["fid"][-1][1] == look(daemons).fid == 100

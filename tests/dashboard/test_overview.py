@@ -1,12 +1,13 @@
 """Many runs in a line each, and comparisons on their way."""
 
 import math
+import os
 
 import pytest
 
 from p2pgan.dashboard.catalog import Catalog
 from p2pgan.dashboard.overview import Overview
-from p2pgan.record.schema import Scores
+from p2pgan.record.schema import FaultInjected, Scores
 
 
 @pytest.fixture(autouse=True)
@@ -68,3 +69,25 @@ def test_a_comparison_has_medians_of_whole_runs_and_curves_of_all(folder, monkey
     states = [one["run"] and one["run"].state for one in group["runs"]]
     assert states == ["finished", "finished", "running", None]
     assert overview.comparison("other") is None
+
+
+def test_a_run_that_was_trained_on_and_killed_is_told_by_its_log(folder):
+    run = folder.add("demo", 40.0)
+    run.write("a", Scores(round=3, iterations=30, fid=20.0, samples=5), 30)
+    os.utime(run.directory.summary, (1e5, 1e5))
+    os.utime(run.directory.events, (1e6, 1e6))
+    assert lines(Overview(Catalog([folder.path]))) == [("demo", "silent", 30.0)]
+
+
+def test_a_run_without_a_summary_may_have_diverged(folder):
+    os.utime(folder.add("demo", None, is_over=False).directory.events, (1e6, 1e6))
+    assert lines(Overview(Catalog([folder.path]))) == [("demo", "diverged", None)]
+
+
+def test_the_curves_of_a_comparison_leave_out_hostile_nodes(folder):
+    folder.plan("grid", 1)
+    run = folder.add("grid/runs/s0", 10.0, is_over=False)
+    run.write("c", FaultInjected(fault="attack"), 21)
+    run.write("c", Scores(round=2, iterations=20, fid=900.0, samples=5), 21)
+    [group] = Overview(Catalog([folder.path])).comparison("grid")["groups"]
+    assert group["curves"]["fid"][-1][1] == 10

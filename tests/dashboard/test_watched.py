@@ -11,7 +11,7 @@ import pytest
 from p2pgan.dashboard.watched import LAST_WORDS_S, QUIET_S, WatchedRun
 from p2pgan.errors import RecordError
 from p2pgan.record.parts import old_part
-from p2pgan.record.schema import NodeStarted, PeerJoined, SamplesSaved, encode
+from p2pgan.record.schema import NodeStarted, PeerJoined, RoundFinished, SamplesSaved, encode
 
 
 def watched(run: Any) -> WatchedRun:
@@ -116,6 +116,17 @@ def test_a_run_is_live_until_it_says_or_shows_that_it_is_over(run: Any) -> None:
     run.finish()
     assert not is_live(summary, 1e6 - LAST_WORDS_S / 2)
     assert is_live(summary, 1e6 - 2 * LAST_WORDS_S), "it was taken up again"
+    assert is_live(summary, 1e5)
+    assert not is_live(log, 1e6 - QUIET_S - 1), "and then killed"
+
+
+def test_a_run_with_slow_rounds_is_live_between_them(run: Any) -> None:
+    run.write("a", RoundFinished(round=1, iterations=1), 600)
+    run.write("a", RoundFinished(round=2, iterations=2), 1200)
+    found = watched(run)
+    for silent_s, is_live in ((700, True), (2000, False)):
+        os.utime(run.directory.events, (1e6 - silent_s,) * 2)
+        assert found.is_live == is_live
 
 
 def test_a_log_that_goes_on_in_a_new_part_is_live(run: Any) -> None:
