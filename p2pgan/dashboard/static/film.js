@@ -15,6 +15,7 @@ export class Film {
     this.frames = element("div", { class: "frames" });
     host.append(element("div", { class: "head" }, this.title, this.note), this.frames);
     this.ask = followFilm((film) => {
+      this.isAsked = false;
       this.film = film && { ...film, run: this.run };
       this._draw();
     });
@@ -26,7 +27,7 @@ export class Film {
     const median = ranked[(ranked.length - 1) >> 1];
     // The film stays with its node while ranks change.
     if (run.run !== this.run?.run || !ranked.includes(this.usual)) this.usual = median;
-    if (run.run !== this.run?.run) this.film = null;
+    if (run.run !== this.run?.run) [this.film, this.isAsked] = [null, run.count > 0];
     this.run = run;
     this.median = ranked.length > 2 && run.nodes.fid[median] !== null ? run.nodes.ids[median] : null;
     if (run.count) this.ask(run, index >= 0 ? index : (this.usual ?? 0));
@@ -38,7 +39,7 @@ export class Film {
     const median = node === this.median ? ", median by FID" : "";
     this.title.textContent = frames.length ? `Samples of ${called(node)}${median}` : "Samples";
     const how = is_from_checkpoint ? "made from its checkpoint" : "from the same noise, by iteration";
-    this.note.textContent = frames.length ? how : this.film ? noSamples(this.run) : "";
+    this.note.textContent = frames.length ? how : this.film ? noSamples(this.run) : this.isAsked ? "Loading…" : "";
     const shown = spread(frames, Math.max(2, Math.floor(this.frames.clientWidth / FRAME_PX)));
     const figures = shown.map(({ iterations, record }) => {
       const src = sheetOf(run, node, { record, ...LAYOUT });

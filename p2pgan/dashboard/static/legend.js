@@ -35,7 +35,7 @@ export class Legend {
     const [states, span] = [run.states(), this.map.span()];
     const kinds = [...Object.keys(run.messages ?? {}), ...(CARRIED[run.settings.algorithm] ?? ["G", "D", "GD"]), "lost"];
     this.range.replaceChildren(...scale(span));
-    const shown = JSON.stringify([[...states], this.map.by, kinds]);
+    const shown = JSON.stringify([[...states], run.finished?.size, this.map.by, kinds]);
     if (shown === this.shown) return;
     this.shown = shown;
     const nets = kinds.map((kind) => NETS[kind]).map((net) => entry(net.shape, color(net.color), net.name));
@@ -52,7 +52,9 @@ export class Legend {
       .filter(([status]) => states.has(status))
       .map(([status, { shape, name, color: own }]) => {
         const number = element("b", {}, count(states.get(status)));
-        return entry(shape, color(isState ? own : "--text"), number, ` ${name}`);
+        const finished = status === "stopped" && this.run.finished?.size;
+        const said = !finished ? name : finished < states.get(status) ? "finished or stopped" : "finished";
+        return entry(shape, color(isState ? own : "--text"), number, ` ${said}`);
       });
     return isState ? entries : [...entries, this.range];
   }

@@ -9,7 +9,7 @@ const COLUMNS = [
   { key: "status", name: "State" },
   { key: "round", name: "Round" },
   { key: "fid", name: "FID" },
-  { key: "received", name: "Received" },
+  { key: "received", name: "Networks in" },
 ];
 
 export class Nodes {

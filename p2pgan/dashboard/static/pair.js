@@ -12,6 +12,11 @@ import { offer } from "./save.js";
 import { reporter } from "./trouble.js";
 
 const CALM_MS = 700;
+/** Settings that set the scale of FID and MS. */
+const SCALE = ["dataset", "score.scorer", "score.samples"];
+
+const caution = element("p", { class: "warnings" });
+byId("pair-curves").after(caution);
 
 let [halves, curves] = [null, null];
 
@@ -87,14 +92,17 @@ class Half {
 
 function showBoth() {
   const runs = halves.map(({ run }) => run);
-  const [one, other] = halves.map(({ settings }) => settings);
+  const [one, other] = halves.map(({ settings, run }) => settings && { ...settings, "score.scorer": run.settings.scorer });
   byId("pair-curves").parentElement.hidden = runs.includes(null);
   if (!runs.includes(null)) curves.compare(runs);
   const card = byId("differences");
   card.hidden = !one || !other;
+  caution.textContent = "";
   if (card.hidden) return;
   const said = (value) => (typeof value === "string" ? value : JSON.stringify(value ?? undefined) ?? "–");
   const keys = Object.keys({ ...one, ...other }).filter((key) => said(one[key]) !== said(other[key]));
+  const unlike = SCALE.filter((key) => keys.includes(key) && key in one && key in other).join(" and ");
+  if (unlike) caution.textContent = `The scores are not comparable: the runs differ in ${unlike}.`;
   const heads = ["Setting", ...runs.map(({ run }) => run)].map((name) => element("th", { scope: "col" }, name));
   card.querySelector("h2").textContent = keys.length ? "Settings that differ" : "The settings are the same";
   card.querySelector("table").hidden = !keys.length;

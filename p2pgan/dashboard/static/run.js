@@ -44,10 +44,10 @@ export class Run extends EventTarget {
   }
 
   /** Take in what only the strip's answer says; the event `noted` follows if it is new. */
-  note({ troubles: { stuck = [], dead = [] }, real_fid }) {
-    const key = JSON.stringify([stuck, dead, real_fid]);
+  note({ troubles: { stuck = [], dead = [] }, finished = [], real_fid }) {
+    const key = JSON.stringify([stuck, dead, finished, real_fid]);
     if (key === this.noted) return;
-    Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), real_fid });
+    Object.assign(this, { noted: key, stuck: new Set(stuck), dead: new Set(dead), finished: new Set(finished), real_fid });
     this.dispatchEvent(new Event("noted"));
   }
 
@@ -56,6 +56,7 @@ export class Run extends EventTarget {
     const { ids, status, diverged } = this.nodes;
     if (status[index] === "dead" || this.dead?.has(ids[index])) return "dead";
     if (diverged?.[index]) return "diverged";
+    if (status[index] === "stopped" && this.finished?.has(ids[index])) return "finished";
     return this.stuck?.has(ids[index]) ? "stuck" : stateOf(status[index]).name;
   }
 

@@ -86,6 +86,7 @@ function showState(state) {
   run = new Run(state);
   run.addEventListener("noted", () => {
     nodes.show(run);
+    legend.show(run);
     panel.show();
     showCurves();
     map.refresh();

@@ -54,8 +54,8 @@ export class Strip {
   }
 
   _ranks() {
-    const { best, worst, is_shared, fid, trend } = this.glance;
-    const name = "Worst node";
+    const { best, worst, is_shared, fid, trend, troubles } = this.glance;
+    const name = troubles.dead ? "Worst living node" : "Worst node";
     if (!worst) {
       const unscored = trend === "diverged" ? "no node has a finite score" : "no scores to compare";
       const why = is_shared ? "all share the coordinator's generator" : fid === null ? unscored : "only one has a score";
@@ -72,7 +72,7 @@ export class Strip {
     const { troubles, nodes } = this.glance;
     const name = "Dead, stuck or diverged";
     const [first, ...rest] = Object.entries(troubles).map(([what, ids]) => this._trouble(what, ids));
-    const all = `of ${many(nodes, "node")}${this.mix?.is_uneven ? " with uneven shards" : ""}`;
+    const all = `of ${many(nodes, "node")}${this.mix?.is_uneven ? ". The shards are uneven." : ""}`;
     if (!first) return { name, big: ["None"], note: [all] };
     const note = rest.length ? rest.flatMap((parts) => [" · ", ...parts]).slice(1) : [all];
     return { name, big: first, note, tone: troubles.dead || troubles.diverged ? "bad" : "warn" };
@@ -92,7 +92,7 @@ function learning({ verdict, trend, fid, first_fid, lowest_fid, real_fid }) {
   const turn = trend === "worse" && lowest_fid < first_fid ? lowest_fid : null;
   const way = [first_fid, turn, fid].filter((value) => value !== null).map(number).join(" → ");
   const none = trend === "diverged" ? "FID is not finite" : "no score";
-  const real = real_fid === null ? "" : ` · real images ${number(real_fid)}`;
+  const real = real_fid === null ? "" : ` · real images score ${number(real_fid)}`;
   const note = [element("b", {}, way ? `FID ${way}` : none), real];
   return { name: "Learning (lower FID is better)", big: [verdict], note, tone: TONES[trend] };
 }

@@ -76,3 +76,14 @@ def test_a_run_that_is_made_anew_takes_the_place_of_the_old(site, show, folder):
     shutil.move(run.directory.path, folder.path.parent / "gone")
     folder.add("demo", 77.0)
     expect(page.get_by_test_id("strip")).to_contain_text("300 → 77")
+
+
+def test_scores_on_different_scales_are_not_compared_in_silence(site, show, folder):
+    for name, samples in (("few", 50), ("many", 500), ("same", 50)):
+        folder.add(name, score={"samples": samples})
+    page = show(f"{site}#few?beside=many", is_ready=False)
+    caution = page.get_by_text("not comparable: the runs differ in score.samples")
+    expect(caution).to_be_visible()
+    page.locator("#beside").select_option("same")
+    expect(page.get_by_text("The settings are the same")).to_be_visible()
+    expect(caution).to_be_hidden()
