@@ -1,17 +1,12 @@
 /** The page: its head, and the view that the address names. */
 
-import { ask, poll } from "./api.js";
-import { comparison } from "./comparison.js";
+import { address, ask, poll, prefetch } from "./api.js";
 import { byId, entitle } from "./dom.js";
-import { pair } from "./pair.js";
 import { go, here, keep } from "./place.js";
-import { list } from "./runs.js";
-import { single } from "./single.js";
 import { reporter } from "./trouble.js";
 
 /** By the id of their element; each has `open(place)` and `close()`. */
-const VIEWS = { single, pair, comparison, list };
-
+let views = null;
 let names = null; // of all runs, the newest first
 let shown = null;
 
@@ -21,9 +16,11 @@ function viewOf(place) {
   return place.runs === undefined ? null : list;
 }
 
+const onlyRun = () => (names?.length === 1 && !names[0].includes(":") ? names[0] : undefined);
+
 /** Without a place in the address: the only comparison, the only run, or else all runs. */
 async function home() {
-  if (names.length === 1 && !names[0].includes(":")) return { run: names[0] };
+  if (onlyRun()) return { run: onlyRun() };
   const { comparisons: [only, other] = [] } = await ask("api/overview").catch(() => ({}));
   const isAll = only && !other && names.every((name) => name.startsWith(`${only}:`));
   return isAll ? { comparison: only } : { runs: "" };
@@ -38,7 +35,7 @@ async function route() {
   if (view !== shown) {
     shown?.close();
     const hasFocus = byId("main").contains(document.activeElement);
-    for (const [id, one] of Object.entries(VIEWS)) byId(id).hidden = one !== view;
+    for (const [id, one] of Object.entries(views)) byId(id).hidden = one !== view;
     if (hasFocus) byId("main").focus({ preventScroll: true });
     if (view !== list) scrollTo(0, 0);
     byId("time").hidden = byId("facts").hidden = view !== single;
@@ -68,8 +65,14 @@ function offer(select, known, chosen) {
   select.title = chosen;
 }
 
+/** The server reads the run while the browser still loads the views. */
+function prefetchState({ run, at }) {
+  if (run) prefetch(address([run, "state"], at === undefined ? {} : { at_s: at }));
+}
+
 function takeRuns(runs) {
   names = runs.map(({ name }) => name);
+  if (!views) return location.hash || prefetchState({ run: onlyRun() });
   if (!shown) return route();
   showHead();
   for (const player of shown.players ?? []) {
@@ -80,10 +83,14 @@ function takeRuns(runs) {
 for (const id of ["runs", "beside"]) {
   byId(id).addEventListener("change", () => go({ run: byId("runs").value, beside: byId("beside").value || undefined }));
 }
-addEventListener("hashchange", route);
 addEventListener("keydown", (event) => {
   const isTaken = event.defaultPrevented || (event.target.type === "search" && event.target.value);
   if (event.key === "Escape" && !isTaken && !document.querySelector(":popover-open")) shown?.escape?.();
 });
-route();
+prefetchState(here());
 poll("api/runs", takeRuns, reporter());
+const modules = await Promise.all([import("./single.js"), import("./pair.js"), import("./comparison.js"), import("./runs.js")]);
+const [{ single }, { pair }, { comparison }, { list }] = modules;
+views = { single, pair, comparison, list };
+addEventListener("hashchange", route);
+route();
