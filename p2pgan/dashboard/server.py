@@ -336,8 +336,9 @@ async def _broken(_: Request, error: Exception) -> Response:
 # --------------------------------------------------------------------------------------------------
 # Runs the server until it is told to end.
 
-READERS_MAX = 100
-"""Connections side by side; more are turned away."""
+READERS_MAX = 400
+"""Connections side by side; more are turned away. A proxy with HTTP/2 opens one for each of the
+page's files at once."""
 
 
 def serve(
