@@ -1,7 +1,8 @@
 """Modules of earlier releases under the names that programs import them by.
 
 `import p2pgan.runs` gives a module whose names are those of `p2pgan.run.summary`, with a warning
-that says so. Nothing in the package itself uses it.
+that says so. A module that still exists answers to the names that have left it. Nothing in the
+package itself uses an old name, and the type checker knows none.
 """
 
 import importlib
@@ -9,7 +10,7 @@ import sys
 import warnings
 from collections.abc import Callable, Sequence
 from importlib.abc import Loader, MetaPathFinder
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any, Final
 
@@ -242,39 +243,52 @@ RENAMED: Final = {
     "gan.random_features.FEATURES": "RANDOM_FEATURES",
     "mixing.tours.T": "Neighbor",
 }
-"""Names that changed where modules were joined."""
+"""Old names, each behind its old module, and what they are called now."""
+
+FOLDERS: Final = {name.rpartition(".")[0] for name in MOVED}
 
 
 def names_of(module: str) -> Callable[[str], Any]:
-    """The `__getattr__` of an old module, or of a package that has its name now.
-
-    Args:
-        module: its full name.
-    """
+    """The `__getattr__` of the module with this full name."""
     old = module.removeprefix(f"{PACKAGE}.")
 
     def find(name: str) -> Any:
         if not name.startswith("__"):
             wanted = RENAMED.get(f"{old}.{name}", name)
+            if wanted in (own := vars(sys.modules[module])):
+                return own[wanted]
             for place in MOVED[old].split():
-                new = importlib.import_module(f"{PACKAGE}.{place}")
-                if hasattr(new, wanted):
-                    return getattr(new, wanted)
+                names = vars(importlib.import_module(f"{PACKAGE}.{place}"))
+                if wanted in names:
+                    return names[wanted]
         raise AttributeError(f"module `{module}` has no attribute `{name}`", name=name, obj=old)
 
     return find
 
 
+class WithOldNames(SourceFileLoader):
+    """Loads a module that names have left."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        super().exec_module(module)
+        vars(module).setdefault("__getattr__", names_of(module.__name__))
+
+
 class OldModules(MetaPathFinder, Loader):
-    """Finds modules that are gone, after all others have looked."""
+    """Finds the modules of `MOVED`, and stands in for those that are gone."""
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         old = fullname.removeprefix(f"{PACKAGE}.")
-        is_package = any(name.startswith(f"{old}.") for name in MOVED)
-        is_old = fullname != old and (old in MOVED or is_package)
-        return ModuleSpec(fullname, self, is_package=is_package) if is_old else None
+        if fullname == old or not (old in MOVED or old in FOLDERS):
+            return None
+        spec = PathFinder.find_spec(fullname, path)
+        if spec is None or spec.origin is None:
+            return ModuleSpec(fullname, self, is_package=old in FOLDERS)
+        if old in MOVED and isinstance(spec.loader, SourceFileLoader):
+            spec.loader = WithOldNames(fullname, spec.origin)
+        return spec
 
     def exec_module(self, module: ModuleType) -> None:
         name = module.__name__
@@ -289,4 +303,4 @@ class OldModules(MetaPathFinder, Loader):
 def install() -> None:
     """Lets programs import old modules; once is enough."""
     if not any(isinstance(finder, OldModules) for finder in sys.meta_path):
-        sys.meta_path.append(OldModules())
+        sys.meta_path.insert(0, OldModules())

@@ -8,7 +8,6 @@ import typer
 
 from p2pgan.cli.start import start
 from p2pgan.errors import ConfigError, ProtocolError, TransportError
-from p2pgan.moved import names_of
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
@@ -17,8 +16,6 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True, help="Run one daemon, or talk to running ones.")
 app.command()(start)
 
-
-__getattr__ = names_of(__name__)  # of what starts a node, which was here before
 
 RunOption = Annotated[
     Path | None, typer.Option("--run", help="Run directory: ask every node in its logs.")

@@ -1,5 +1,1 @@
 """What a user can set, a file per family of tables."""
-
-from p2pgan.moved import names_of
-
-__getattr__ = names_of(__name__)  # of the module that was here before

@@ -38,7 +38,6 @@ from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import ConfigError, P2PGanError, RecordError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, remove_parts, unwatched
 from p2pgan.inspect.words import Teller
-from p2pgan.moved import names_of
 from p2pgan.node.attacker import speaker
 from p2pgan.node.host import Ended
 from p2pgan.node.members import Company
@@ -513,6 +512,3 @@ def _status(ended: Ended, plan: NodePlan, say: Say) -> int:
             expected="a run that goes on", got=ended.failure, at=at, hint=ended.hint
         )
     return EXIT_INTERRUPTED if ended.reason == ABORTED else EXIT_DONE
-
-
-__getattr__ = names_of(__name__)  # of the run directory, which was here before

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from p2pgan.moved import names_of
 from p2pgan.protocol.instructions import Instruction, Record
 from p2pgan.protocol.links.links import Identity
 from p2pgan.protocol.settings import MAX_CLOCK_JUMP, NodeSettings, View
@@ -51,6 +50,3 @@ class Core:
         """The instructions of this event; the next one begins with none."""
         taken, self._instructions = self._instructions, []
         return taken
-
-
-__getattr__ = names_of(__name__)  # of what a machine is told, which was here before

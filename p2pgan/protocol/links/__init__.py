@@ -1,5 +1,1 @@
 """One neighbor, all neighbors, and who they are now."""
-
-from p2pgan.moved import names_of
-
-__getattr__ = names_of(__name__)  # of the module that was here before
