@@ -24,7 +24,7 @@ from p2pgan.config.training import EngineConfig
 from p2pgan.pixels import to_float
 from p2pgan.run.admission import admit
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.parallel.workers import Crew, trainees
+from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from tools.bench_plain import PlainNode
 
 NODES = 10
@@ -94,7 +94,7 @@ def measure(name: str, folder: Path, threads: int, rounds: int) -> str:
     try:
         rates = [[NODES * iterations / seconds(side) for side in sides] for _ in range(1 + rounds)]
     finally:
-        if isinstance(ours, Crew):
+        if isinstance(ours, WorkerPool):
             ours.close()
     ratios = [one / other for one, other in rates[1:]]  # the first round makes Adam's moments
     one, other = map(median, zip(*rates[1:], strict=True))

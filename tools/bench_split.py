@@ -19,7 +19,7 @@ import typer
 from torch import Tensor
 
 from p2pgan.config.training import TrainConfig
-from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Game, Judged
+from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Game, Logits
 from p2pgan.gan.cohort import Cohort, Inputs, mean_losses
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import loss
@@ -158,7 +158,7 @@ def split_worker(workload: Workload) -> Train:
 
     def train() -> None:
         steps: list[DiscriminatorStep] = []
-        seen: list[Judged] = []
+        seen: list[Logits] = []
         with torch.inference_mode():
             for _ in range(ROUND):
                 result = criticise(critics, real, learnt, judged, iter(()))

@@ -17,7 +17,7 @@ import typer
 from p2pgan.config.run import RunConfig
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.virtual.run import Stage, physics_of
+from p2pgan.sim.virtual.run import VirtualRun, physics_of
 from p2pgan.sim.virtual.standin import stand_in
 
 
@@ -37,7 +37,7 @@ def play(
     design = stand_in(config)
     with tempfile.TemporaryDirectory() as folder:
         physics = physics_of(design, design.overlay)
-        stage = Stage(
+        stage = VirtualRun(
             design, design.overlay, physics, RunDirectory(Path(folder)), "bench", replay=""
         )
         begun_s = time.perf_counter()

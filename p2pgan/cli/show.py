@@ -18,7 +18,7 @@ from p2pgan.library.progress import RoundBar as RoundBar
 from p2pgan.library.progress import print_line, split_line
 from p2pgan.library.progress import round_progress as round_progress
 from p2pgan.record.rundir import RunDirectory, to_json
-from p2pgan.run.design import DISTANCE
+from p2pgan.run.plan import DISTANCE
 from p2pgan.run.saved import Run
 
 QUALITY_TITLES = {

@@ -40,9 +40,9 @@ from p2pgan.files import Reached, remove_parts, unwatched
 from p2pgan.inspect.words import Teller
 from p2pgan.node.attacker import speaker
 from p2pgan.node.host import Ended
-from p2pgan.node.members import Company
+from p2pgan.node.members import KnownMembers
 from p2pgan.node.roles import neighbors_of, part_of
-from p2pgan.node.saving import Keys, Resumption, Seat, write_checkpoint
+from p2pgan.node.saving import Keys, NodePlace, Resumption, write_checkpoint
 from p2pgan.node.tape import Birth, Tape
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
@@ -310,15 +310,15 @@ def _close(trainer: Trainer, transport: Transport, ended: Ended | None) -> None:
         transport.close()
 
 
-def _company(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> Company:
+def _company(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> KnownMembers:
     """Whom the node knows of when it starts."""
     shared = told_settings(experiment.config)
     address = plan.advertised or _new_address(plan, overlay)
     new = plan.newcomer
     anchors = neighbors_of(experiment, overlay, plan.node)
     if new is None:
-        return Company(base=overlay, config=shared, address=address, anchors=anchors)
-    return Company(
+        return KnownMembers(base=overlay, config=shared, address=address, anchors=anchors)
+    return KnownMembers(
         base=new.base,
         config=shared,
         members=new.charter.members,
@@ -337,7 +337,7 @@ def _contacts(plan: NodePlan, new: Newcomer) -> list[str]:
     return [row.node for row in asked or sorted(alive, key=lambda row: row.since)[:CONTACTS]]
 
 
-def _seat(plan: NodePlan, experiment: Experiment, directory: RunDirectory, say: Say) -> Seat:
+def _seat(plan: NodePlan, experiment: Experiment, directory: RunDirectory, say: Say) -> NodePlace:
     checkpoint = directory.checkpoint(plan.node)
     resumption = None
     if _goes_on(plan, experiment):
@@ -347,7 +347,7 @@ def _seat(plan: NodePlan, experiment: Experiment, directory: RunDirectory, say: 
         elif resumption.passed_over:
             say(f"warning: goes on from {resumption.path}: {resumption.passed_over}")
     remove_parts(checkpoint.parent)
-    return Seat(
+    return NodePlace(
         node=plan.node,
         run=plan.run,
         checkpoint=checkpoint,

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import msgspec
 import numpy as np
 
-from p2pgan.dashboard.parts import SOME, Part, Rows, pixels_of
+from p2pgan.dashboard.parts import SOME, CardPart, Rows, pixels_of
 from p2pgan.inspect.pictures import stroke
 from p2pgan.inspect.text import number_text
 from p2pgan.paper import AMOUNTS, COLUMN_INCHES, INK, PAGE_INCHES, SCORES, color_bar, ramp, short
@@ -56,7 +56,7 @@ class Node(msgspec.Struct, frozen=True):
         return {"marker": shape, "fillstyle": "none" if self.hollow else "full"}
 
 
-class Map(Part, frozen=True):
+class Map(CardPart, frozen=True):
     """The visible part of the overlay, with a key to states and colors."""
 
     width: Length

@@ -66,7 +66,7 @@ POINTS_MAX: Final = 200
 """Points of a curve."""
 
 
-class Moment:
+class Frame:
     """The figures of all nodes after the first `record` records of a run.
 
     Args:
@@ -126,14 +126,14 @@ class Moment:
                 more = np.full(count - len(values), FIGURES[name])
                 self.figures[name] = np.concatenate([values, more])
 
-    def copy(self) -> "Moment":
+    def copy(self) -> "Frame":
         """The same moment, to go on from by itself."""
-        other = Moment(self._timeline)
+        other = Frame(self._timeline)
         other.record, other.totals = self.record, dict(self.totals)
         other.figures = {name: values.copy() for name, values in self.figures.items()}
         return other
 
-    def changes(self, before: "Moment") -> dict[int, dict[str, Any]]:
+    def changes(self, before: "Frame") -> dict[int, dict[str, Any]]:
         """The figures that are others than before, by index of the node."""
         changed: dict[int, dict[str, Any]] = {}
         before._grow(self.known)
@@ -183,7 +183,7 @@ def plain(name: str, value: Any) -> Any:
     return STATUSES[value] if name == "status" else value
 
 
-def points(timeline: Timeline, moment: Moment, first: int) -> dict[str, list[float]]:
+def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[float]]:
     """The points that the records from `first` on, up to a moment, add to the run's curves."""
     added: dict[str, list[float]] = {}
     scores = timeline.scores.between(first, moment.record)
@@ -211,7 +211,7 @@ def curves(timeline: Timeline, end: int) -> dict[str, list[list[float]]]:
     found: dict[str, list[list[float]]] = {
         name: [] for name in (*SPREAD, *MEANS, *AXES, "consensus_g", "consensus_d")
     }
-    moment = Moment(timeline)
+    moment = Frame(timeline)
     end_s = timeline.at_s(end - 1) if end else 0.0
     for step in range(1, POINTS_MAX + 1):
         first = moment.record

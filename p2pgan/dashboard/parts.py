@@ -50,7 +50,7 @@ _NUMBERED_MAX: Final = 12
 """Nodes of a matrix whose cells have room for numbers."""
 
 
-class Part(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=str.lower):
+class CardPart(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=str.lower):
     """A piece of a card."""
 
     def inches_wide(self) -> float:
@@ -83,7 +83,7 @@ def _check_shape(rows: list[list[Any]], height: int, width: int) -> None:
         raise ValueError(f"expected {height} rows of {width} values")
 
 
-class Table(Part, frozen=True):
+class Table(CardPart, frozen=True):
     """Text and numbers; without a head, names and their values."""
 
     rows: list[list[Cell]]
@@ -160,7 +160,7 @@ class Series(msgspec.Struct, frozen=True):
     """Place on the x-axis, mean, least and greatest."""
 
 
-class Chart(Part, frozen=True):
+class Chart(CardPart, frozen=True):
     """Curves with their bands, and named levels."""
 
     x: str
@@ -206,7 +206,7 @@ class Sheet(msgspec.Struct, frozen=True):
     """Of the picture, below that of the page."""
 
 
-class Samples(Part, frozen=True):
+class Samples(CardPart, frozen=True):
     """Sheets of generated images, side by side."""
 
     sheets: Annotated[list[Sheet], SOME]
@@ -229,7 +229,7 @@ class Samples(Part, frozen=True):
         draw_sheets(figure, *self._grid())
 
 
-class Classes(Part, frozen=True):
+class Classes(CardPart, frozen=True):
     """How many images of each class each node holds."""
 
     nodes: Annotated[list[str], SOME]
@@ -251,7 +251,7 @@ class Classes(Part, frozen=True):
         class_bars(figure.add_subplot(), self.nodes, self.classes, np.array(self.counts))
 
 
-class Matrix(Part, frozen=True):
+class Matrix(CardPart, frozen=True):
     """A value for each sender (row) and receiver (column)."""
 
     what: str

@@ -14,7 +14,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.dashboard import messages
-from p2pgan.dashboard.moment import FIGURES, Moment, curves, flights, plain, points
+from p2pgan.dashboard.moment import FIGURES, Frame, curves, flights, plain, points
 from p2pgan.dashboard.news import News
 from p2pgan.dashboard.rows import BEFORE, thinned
 from p2pgan.dashboard.timeline import Timeline
@@ -178,7 +178,7 @@ class WatchedRun:
         """All that the page shows of a moment; `None`: the latest."""
         run = self.timeline
         record = run.count if at_s is None else run.number_at(at_s)
-        moment = Moment(run, record)
+        moment = Frame(run, record)
         if (hub := run.index(COORDINATOR)) is not None:
             self.places.surround(hub, len(run.nodes))
         x_N, y_N = self.places.upto(moment.known).round(4).T
@@ -237,7 +237,7 @@ class WatchedRun:
         links = self.timeline.links.between(BEFORE, record)
         return np.column_stack([links["one"], links["other"]])
 
-    def _network(self, moment: Moment) -> dict[str, Any]:
+    def _network(self, moment: Frame) -> dict[str, Any]:
         edges = self.edges(moment.record)
         left_out = {"left_out": len(self._pairs(moment.record)) - len(edges)}
         return {"edges": edges, "drawing": self.places.drawing(moment.known, edges) | left_out}
@@ -248,7 +248,7 @@ class WatchedRun:
         low, high = (bisect_left(told, number, key=lambda news: news.id) for number in (first, end))
         return told[max(low, high - NEWS_MAX) : high]
 
-    def frame(self, before: Moment, after: Moment) -> dict[str, Any]:
+    def frame(self, before: Frame, after: Frame) -> dict[str, Any]:
         """What differs between two moments, and what flew between them."""
         run, first, end = self.timeline, before.record, after.record
         shown, flown = flights(run, first, end)
@@ -356,7 +356,7 @@ class Player:
 
     def __init__(self, run: WatchedRun, record: int, speed: float, now_s: float) -> None:
         self._run, self._speed = run, speed
-        self._moment = Moment(run.timeline, min(record, run.timeline.count))
+        self._moment = Frame(run.timeline, min(record, run.timeline.count))
         self._from_s, self._begun_s = self._moment.at_s, now_s
         self._is_past = record < run.timeline.count
 

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import torch
 from torch import Tensor
 
-from p2pgan.gan.blocks import Block, DiscriminatorStep, Feed, Game, Judged
+from p2pgan.gan.blocks import Block, DiscriminatorStep, Feed, Game, Logits
 from p2pgan.gan.judges import LOGIT, Rule
 from p2pgan.gan.players import Player
 
@@ -48,7 +48,7 @@ class AskingBlock(Block):
         super().__init__(game, generator, discriminator)
         self._asking = asking
 
-    def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Judged]:
+    def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Logits]:
         """An answer of every discriminator to all who ask it, its `L` steps, and a generator step.
 
         Answers come first, so that one message has the images and nobody waits for a step. All
@@ -75,13 +75,13 @@ class AskingBlock(Block):
 
     def _answers(
         self, turns: Turns, askers_TN: Tensor, generated: Tensor, labels_NB: Tensor
-    ) -> tuple[Judged, Tensor]:
+    ) -> tuple[Logits, Tensor]:
         """What each node's own discriminator says, and the gradient of the joint loss in the
         images, `(N, B, C, H, W)`."""
         judged, gradients = [], []
         for judges_N, askers_N in zip(turns.judges_TN, askers_TN, strict=True):
             seen, gradient = self.critics.feedback(generated[askers_N], labels_NB[askers_N], LOGIT)
-            judged.append(Judged(seen.logits[judges_N], labels_NB))
+            judged.append(Logits(seen.logits[judges_N], labels_NB))
             gradients.append(gradient[judges_N])
         logits_TNB = torch.stack([seen.logits[..., 0] for seen in judged])
         fooling = self._game.loss.fooling

@@ -49,7 +49,7 @@ class Feed:
 
 
 @dataclass(frozen=True)
-class Judged:
+class Logits:
     """The discriminator's outputs `(N, B, O)` for images that ask for `labels_NB`.
 
     Steps can be stacked: all that is computed here takes further dimensions in front.
@@ -90,9 +90,9 @@ class Judged:
 class DiscriminatorStep:
     """What a discriminator step saw, for its loss."""
 
-    real: Judged | None
+    real: Logits | None
     """`None`: private images, of which the loss would tell without noise."""
-    fake: Judged
+    fake: Logits
     penalty_N: Tensor | None = None
 
 
@@ -150,7 +150,7 @@ class Critics:
         of_real, of_fake = self._project(of_real, real.labels_NB), self._project(of_fake, labels_NB)
         if self.game.loss.is_paired:
             of_real, of_fake = _less(of_real, of_fake), _less(of_fake, of_real)
-        judged = Judged(of_real, real.labels_NB), Judged(of_fake, labels_NB)
+        judged = Logits(of_real, real.labels_NB), Logits(of_fake, labels_NB)
         gradients = self._gradients(*judged)
         gradients = [torch.cat(gradients, 1)] if is_joint else gradients
         tapes = [tape for _, tape in passes]
@@ -168,10 +168,10 @@ class Critics:
         own, others = torch.split(
             self._project(y, all_NB), [real.images.shape[1], fake.shape[1]], 1
         )
-        judged = Judged(others, labels_NB)
+        judged = Logits(others, labels_NB)
         slopes = torch.cat(
             [
-                Judged(own, real.labels_NB).slopes(loss.real, conditional=conditional),
+                Logits(own, real.labels_NB).slopes(loss.real, conditional=conditional),
                 judged.slopes(loss.fake, conditional=conditional),
             ],
             1,
@@ -188,7 +188,7 @@ class Critics:
         labels_NB: Tensor,
         asked: Curve | None = None,
         real: Tensor | None = None,
-    ) -> tuple[Judged, Tensor]:
+    ) -> tuple[Logits, Tensor]:
         """What the generator's loss gains with every value of its images, `(N, B, C, H, W)`.
 
         It is the gradient of the batch's mean loss, so it carries `1 / B`. Thesis, section 5.2.2:
@@ -205,7 +205,7 @@ class Critics:
         if self.game.loss.is_paired:
             assert real is not None, "a paired loss without partners"
             y = _less(y, self.player(real)[0])
-        judged = Judged(y, labels_NB)
+        judged = Logits(y, labels_NB)
         curve = asked or self.game.loss.fooling
         gradient = judged.gradient(curve, conditional=self.game.conditional)
         return judged, self.player.pull(tape, self._spread(gradient, labels_NB))
@@ -224,7 +224,7 @@ class Critics:
         classes = gradient.new_zeros(*labels_NB.shape, outputs - 1)
         return torch.cat([gradient, classes.scatter_(-1, labels_NB.unsqueeze(-1), gradient)], -1)
 
-    def _gradients(self, real: Judged, fake: Judged) -> list[Tensor]:
+    def _gradients(self, real: Logits, fake: Logits) -> list[Tensor]:
         loss, conditional = self.game.loss, self.game.conditional
         return [
             self._spread(real.gradient(loss.real, conditional=conditional), real.labels_NB),
@@ -297,7 +297,7 @@ class Block:
             if net in nets:
                 player.forget(places)
 
-    def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Judged]:
+    def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Logits]:
         """`L` discriminator steps and a generator step.
 
         Both networks are always in training mode: the generator's batch-norm statistics follow its
@@ -323,7 +323,7 @@ class Block:
             self.augmenter.adapt(step.real.logits[..., 0])
         return step
 
-    def _generator_step(self, feed: Feed, real: Tensor) -> Judged:
+    def _generator_step(self, feed: Feed, real: Tensor) -> Logits:
         latents = next(feed.latents)
         generated, tape = self.generator(latents.z_NBZ)
         distortion = self.augmenter and self.augmenter.draw(generated, feed.proportions)

@@ -22,7 +22,7 @@ from torch import Tensor
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.asking import Asking, AskingBlock
 from p2pgan.gan.augmentation import Augmenter
-from p2pgan.gan.blocks import Batch, Block, DiscriminatorStep, Feed, Game, Judged
+from p2pgan.gan.blocks import Batch, Block, DiscriminatorStep, Feed, Game, Logits
 from p2pgan.gan.checkpoint import Memory, Sampler, to_bytes, to_tensor
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
@@ -388,7 +388,7 @@ class Cohort:
         )
 
 
-def mean_losses(game: Game, steps: Sequence[DiscriminatorStep], judged: Sequence[Judged]) -> Losses:
+def mean_losses(game: Game, steps: Sequence[DiscriminatorStep], judged: Sequence[Logits]) -> Losses:
     """Means over all discriminator steps, and over what the generator's steps had judged.
 
     They are computed in one go: step by step takes as long as a layer. Of private images there is
@@ -419,8 +419,8 @@ def calls_on(threads: int) -> Iterator[None]:
         torch.set_num_threads(before)
 
 
-def _stacked(judged: Sequence[Judged]) -> Judged:
-    return Judged(
+def _stacked(judged: Sequence[Logits]) -> Logits:
+    return Logits(
         torch.stack([one.logits for one in judged]),
         torch.stack([one.labels_NB for one in judged]),
     )

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 import torch
 from torch import Tensor
 
-from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Judged
+from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Logits
 from p2pgan.gan.judges import LOGIT, Opinion
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.players import Player, Reading, Rule, Staleness, Tape
@@ -34,7 +34,7 @@ class Criticism:
 
     steps: Sequence[DiscriminatorStep]
     """Their own."""
-    judged: Judged
+    judged: Logits
     """The images that they judged."""
     opinions: Sequence[Opinion]
     """What each of the N says of its batch."""

@@ -140,12 +140,12 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
 # Layer by layer.
 
 
-class Part(NamedTuple):
+class TorchLayer(NamedTuple):
     """A layer of PyTorch: `nn.KIND(*arguments)`."""
 
     kind: str
     arguments: tuple[float | tuple[int, ...], ...] = ()
-    branch: "tuple[Part, ...]" = ()
+    branch: "tuple[TorchLayer, ...]" = ()
     """If there is one, the layer is a `Skip` around it."""
 
     def __str__(self) -> str:
@@ -162,13 +162,13 @@ class Part(NamedTuple):
 
 
 ACTIVATIONS: Final = {
-    "leaky-relu": Part("LeakyReLU", (LEAKY_SLOPE,)),
-    "relu": Part("ReLU"),
-    "tanh": Part("Tanh"),
+    "leaky-relu": TorchLayer("LeakyReLU", (LEAKY_SLOPE,)),
+    "relu": TorchLayer("ReLU"),
+    "tanh": TorchLayer("Tanh"),
 }
 
 
-def translated(network: Network) -> list[Part]:
+def translated(network: Network) -> list[TorchLayer]:
     """PyTorch's layers for those of a network, which takes latents."""
     parts, is_image = [], False
     for layer in network.layers:
@@ -178,30 +178,34 @@ def translated(network: Network) -> list[Part]:
     return parts
 
 
-def _translated(layer: Layer, *, is_image: bool) -> Part:
+def _translated(layer: Layer, *, is_image: bool) -> TorchLayer:
     match layer:
         case Linear():
-            return Part("Linear", (layer.inputs, layer.outputs))
+            return TorchLayer("Linear", (layer.inputs, layer.outputs))
         case Conv():
             kernel = (layer.kernel, layer.stride, layer.padding)
-            return Part("Conv2d", (layer.inputs, layer.outputs, *kernel))
+            return TorchLayer("Conv2d", (layer.inputs, layer.outputs, *kernel))
         case Deconv():
             kernel = (layer.kernel, layer.stride, layer.padding)
             sizes = (layer.inputs, layer.outputs, *kernel, layer.output_padding)
-            return Part("ConvTranspose2d", sizes)
+            return TorchLayer("ConvTranspose2d", sizes)
         case BatchNorm():  # whose constants are PyTorch's defaults
-            return Part("BatchNorm2d" if is_image else "BatchNorm1d", (layer.channels,))
+            return TorchLayer("BatchNorm2d" if is_image else "BatchNorm1d", (layer.channels,))
         case Reshape():
-            return Part("Unflatten", (1, layer.shape)) if len(layer.shape) > 1 else Part("Flatten")
+            return (
+                TorchLayer("Unflatten", (1, layer.shape))
+                if len(layer.shape) > 1
+                else TorchLayer("Flatten")
+            )
         case Residual():
             branch = tuple(_translated(inner, is_image=is_image) for inner in layer.branch)
-            return Part(Skip.__name__, branch=branch)
+            return TorchLayer(Skip.__name__, branch=branch)
         case Activation():
             return ACTIVATIONS[layer.name]
     raise NotImplementedError(f"{layer} in plain PyTorch")
 
 
-def with_weights(network: Network, parts: Sequence[Part], vector_P: Tensor) -> nn.Sequential:
+def with_weights(network: Network, parts: Sequence[TorchLayer], vector_P: Tensor) -> nn.Sequential:
     """The layers that `parts` describe, with the weights of a vector, ready to make images."""
     views = network.views(vector_P.detach().cpu().unsqueeze(0))
     layers = nn.Sequential(*(part.build() for part in parts)).eval().requires_grad_(False)
@@ -215,5 +219,5 @@ def with_weights(network: Network, parts: Sequence[Part], vector_P: Tensor) -> n
     return layers
 
 
-def _code(parts: Sequence[Part]) -> str:
+def _code(parts: Sequence[TorchLayer]) -> str:
     return "\n    ".join(["nn.Sequential(", *(f"{part}," for part in parts)]) + "\n)"

@@ -14,7 +14,7 @@ square root of the steps, which is how far a random walk gets.
 
 A receiver that is new, slow or started again has not followed that growth, and its first gradients
 may be ten thousand times smaller than later ones. So the usual counts as no less than what honest
-training explains at the age of the vector (`Part.drift`, `Part.trained`).
+training explains at the age of the vector (`Segment.drift`, `Segment.trained`).
 """
 
 import math
@@ -32,7 +32,7 @@ YOUNG_ROUNDS: Final = 3
 FLOAT32_MAX: Final = float(np.finfo(np.float32).max)
 
 
-class Part(NamedTuple):
+class Segment(NamedTuple):
     """A piece of a vector that has one norm."""
 
     values: int
@@ -59,7 +59,7 @@ class UsualNorms:
         factor: how many times the usual is let through.
     """
 
-    def __init__(self, parts: Sequence[Part], factor: float) -> None:
+    def __init__(self, parts: Sequence[Segment], factor: float) -> None:
         self._parts = tuple(parts)
         self._factor_K = np.array([factor**2 if part.varies else factor for part in parts])
         self._least_K = np.array([part.norm for part in parts], dtype=np.float64)
@@ -114,7 +114,7 @@ class UsualNorms:
         self._usual_K = np.maximum(near_K, self._least_K)
 
 
-def norms(values_V: np.ndarray, parts: Sequence[Part]) -> np.ndarray:
+def norms(values_V: np.ndarray, parts: Sequence[Segment]) -> np.ndarray:
     """The norm of each part of a vector, float64 `(K,)`; infinity where float32 does not hold it.
 
     Args:

@@ -12,7 +12,7 @@ from p2pgan.mixing.attacks import AIMED, Crowd, forged
 from p2pgan.node.receiving import part, read, written
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.run.design import Design
+from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 from p2pgan.types import Net
 
@@ -25,7 +25,7 @@ class Speaker:
         node: the member.
     """
 
-    def __init__(self, design: Design, node: str) -> None:
+    def __init__(self, design: RunPlan, node: str) -> None:
         self._design, self._attack = design, design.config.attack
         self._rng = stream(design.config.seed, node, "attack")
         self._known: dict[Net, dict[str, torch.Tensor]] = {net: {} for net in self._attack.poisoned}
@@ -65,7 +65,7 @@ class Speaker:
         return forged(self._attack, own_E, self._rng, known.get(receiver), crowd)
 
 
-def speaker(design: Design, node: str) -> Speaker | None:
+def speaker(design: RunPlan, node: str) -> Speaker | None:
     """What speaks for a node, if it is a hostile one. Those that have a coordinator lie to it in
     their work, which knows what is a network and what is feedback."""
     is_peer = not design.algorithm.has_coordinator

@@ -34,7 +34,7 @@ Recorder = Callable[[do.Record], None]
 """Where the machine's records go."""
 
 
-class Network(Protocol):
+class Wire(Protocol):
     """What carries messages to and from one node; a `Transport` is one."""
 
     @property
@@ -78,7 +78,7 @@ class Worker(Protocol):
 class Surroundings:
     """What a host has around it."""
 
-    network: Network
+    network: Wire
     worker: Worker
     timers: MutableMapping[str, float]
     """Names and times of the timers that are set; who fires one takes it out."""
@@ -128,7 +128,7 @@ class Machinery(Protocol):
         """As `Machine.handle`."""
 
 
-def carry(event: ev.Event, network: Network) -> None:
+def carry(event: ev.Event, network: Wire) -> None:
     """Does what an event means to whoever carries vectors, before any machine hears of it."""
     match event:
         case ev.Received(message=Chunk(asks=True) as chunk):

@@ -8,7 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from p2pgan.config.daemon import MembershipConfig
-from p2pgan.node.saving import Seat
+from p2pgan.node.saving import NodePlace
 from p2pgan.overlay import nodelink
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
 from p2pgan.overlay.graph import Overlay
@@ -17,7 +17,7 @@ from p2pgan.protocol.coordinator.settings import Arrivals
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
 from p2pgan.protocol.settings import PRESETS, Around, MembershipSettings, Timing, View
-from p2pgan.run.design import Design
+from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 
 GAP_NODES_MAX: Final = 200
@@ -28,7 +28,7 @@ VIEWS_KEPT: Final = 64
 
 
 @dataclass(frozen=True, kw_only=True)
-class Company:
+class KnownMembers:
     """What a node knows of the members when it starts."""
 
     base: Overlay
@@ -97,7 +97,9 @@ def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) ->
     return replace(PRESETS[preset], **changes)
 
 
-def around_of(design: Design, seat: Seat, company: Company, timing: Timing, views: Views) -> Around:
+def around_of(
+    design: RunPlan, seat: NodePlace, company: KnownMembers, timing: Timing, views: Views
+) -> Around:
     """What the machine of a node is told.
 
     Args:
@@ -130,7 +132,7 @@ def around_of(design: Design, seat: Seat, company: Company, timing: Timing, view
     )
 
 
-def arrivals_of(design: Design, seat: Seat, company: Company | None) -> Arrivals | str:
+def arrivals_of(design: RunPlan, seat: NodePlace, company: KnownMembers | None) -> Arrivals | str:
     """What a coordinator is told of those who may come; or why nobody may.
 
     Args:
@@ -154,7 +156,7 @@ def arrivals_of(design: Design, seat: Seat, company: Company | None) -> Arrivals
     )
 
 
-def _charter_of(seat: Seat, company: Company) -> Callable[[Sequence[Member]], bytes]:
+def _charter_of(seat: NodePlace, company: KnownMembers) -> Callable[[Sequence[Member]], bytes]:
     """What is told of the run, given all its members."""
 
     @lru_cache(maxsize=1)  # it is asked for in many parts
@@ -167,12 +169,12 @@ def _charter_of(seat: Seat, company: Company) -> Callable[[Sequence[Member]], by
     return lambda members: charter_of(tuple(members))
 
 
-def _known_to(seat: Seat) -> Callable[[str], bool]:
+def _known_to(seat: NodePlace) -> Callable[[str], bool]:
     """Whether a node may come, by its key, where nodes have keys."""
     return lambda node: seat.keys is None or seat.keys.public_of(node) is not None
 
 
-def _rows(seat: Seat, company: Company) -> tuple[Member, ...]:
+def _rows(seat: NodePlace, company: KnownMembers) -> tuple[Member, ...]:
     """Everybody who is known, ourselves included."""
     rows = {
         node: Member(node=node, address=company.base.address(node) or "")

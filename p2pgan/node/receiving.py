@@ -13,16 +13,16 @@ from p2pgan.compression.codec import Codec
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
-from p2pgan.mixing.norms import Part, UsualNorms
-from p2pgan.node.saving import Seat
+from p2pgan.mixing.norms import Segment, UsualNorms
+from p2pgan.node.saving import NodePlace
 from p2pgan.node.sending import Tallies
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import Arrival, decode
 from p2pgan.protocol.messages import NET_WORD_BYTES, OPAQUE
 from p2pgan.protocol.settings import Inspection
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import WORD_BYTES, Parties, Payloads
+from p2pgan.run.plan import RunPlan
 from p2pgan.types import NETS, Net
 
 Frames = Sequence[bytes | memoryview]
@@ -85,7 +85,7 @@ class Writer:
         design: what is run.
     """
 
-    def __init__(self, design: Design) -> None:
+    def __init__(self, design: RunPlan) -> None:
         self._senders = {net: design.sender(net) for net in NETS}
 
     def __call__(self, net: Net, data: bytes) -> bytes:
@@ -106,7 +106,7 @@ def read(codec: Codec, data: bytes | memoryview) -> Tensor:
     return codec.decode(_row(data, "u1"))[0]
 
 
-def part(design: Design, arrival: Arrival, net: Net) -> Tensor:
+def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
     """The part of an arrival that is this network, with whatever is exchanged with it, `(E,)`."""
     codecs = design.codecs
     begin = sum(codecs[other].bytes for other in arrival.nets[: arrival.nets.index(net)])
@@ -133,7 +133,7 @@ MOMENTS_NORM: Final = 1.0
 FEEDBACK_NORM: Final = 0.1
 """What gradients count as at least; honest ones of up to 12 and 1 were seen (decision 15)."""
 
-Piece = tuple[Hashable, Sequence[Part]]
+Piece = tuple[Hashable, Sequence[Segment]]
 """Something that a vector consists of: what is known of it by other vectors, and its parts."""
 
 
@@ -174,7 +174,7 @@ def inspection(
 
 
 def _gate(
-    design: Design,
+    design: RunPlan,
     pieces_of: Callable[[Arrival], Sequence[Piece]],
     read: Callable[[Arrival], np.ndarray] | None = None,
 ) -> Inspection:
@@ -189,7 +189,7 @@ def _gate(
     return inspection(design.config.gate.norm, alike, read)
 
 
-def _stride(design: Design, net: Net) -> float:
+def _stride(design: RunPlan, net: Net) -> float:
     """How far a round moves a value of a network: a random walk of Adam's steps, which are about
     as long as the learning rate, and further where FL-GAN's coordinator goes beyond the mean."""
     train, fl = design.config.train, design.config.fl
@@ -198,7 +198,7 @@ def _stride(design: Design, net: Net) -> float:
     return gain * adam_of(train, design.model, net).learning_rate * math.sqrt(steps)
 
 
-def of_networks(design: Design, seat: Seat) -> Inspection:
+def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
     """For whoever takes the networks of others: peers, and both sides of FL-GAN. Of a network the
     same is usual whatever it travels with, and what for."""
     own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
@@ -211,7 +211,7 @@ def of_networks(design: Design, seat: Seat) -> Inspection:
     return _of_written(design, lambda arrival: [(net, parts[net]) for net in arrival.nets])
 
 
-def of_updates(experiment: Experiment, seat: Seat) -> Inspection:
+def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
     """For FL-GAN's coordinator. What a round has changed has no usual size before the first that
     come."""
     if experiment.config.fl.send == "weights":
@@ -220,16 +220,16 @@ def of_updates(experiment: Experiment, seat: Seat) -> Inspection:
     return _of_written(experiment, lambda arrival: pieces)
 
 
-def _change_parts(design: Design, net: Net) -> list[Part]:
+def _change_parts(design: RunPlan, net: Net) -> list[Segment]:
     """What a round changes in a network, and in what is exchanged behind it."""
     size, values = design.model.networks[net].size, design.exchanged_size(net)
     if design.config.revision == 1:
-        return [Part(values)]
-    behind = [Part(values - size, varies=True, trained=MOMENTS_NORM)] if values > size else []
-    return [Part(size, trained=_stride(design, net) * math.sqrt(size)), *behind]
+        return [Segment(values)]
+    behind = [Segment(values - size, varies=True, trained=MOMENTS_NORM)] if values > size else []
+    return [Segment(size, trained=_stride(design, net) * math.sqrt(size)), *behind]
 
 
-def _of_written(design: Design, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
+def _of_written(design: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
     """Of networks as the run writes them."""
 
     def read(arrival: Arrival) -> np.ndarray:
@@ -244,14 +244,14 @@ def of_feedback(parties: Parties) -> Inspection:
     payloads = Payloads.of(parties)
     told = payloads.logit_values
     values = payloads.feedback_bytes // WORD_BYTES - told
-    parts = [Part(values, varies=True, trained=FEEDBACK_NORM)]
+    parts = [Segment(values, varies=True, trained=FEEDBACK_NORM)]
     if payloads.share < 1:  # positions follow
         parts = [
-            Part(values // 2, varies=True, trained=FEEDBACK_NORM),
-            Part(values // 2, payloads.values * math.sqrt(values // 2)),
+            Segment(values // 2, varies=True, trained=FEEDBACK_NORM),
+            Segment(values // 2, payloads.values * math.sqrt(values // 2)),
         ]
     if told:
-        parts.insert(0, Part(told, varies=True, trained=math.sqrt(told)))
+        parts.insert(0, Segment(told, varies=True, trained=math.sqrt(told)))
     config = parties.config
     age_max = config.iterations if config.revision > 1 else 0
     inspect = inspection(config.gate.norm, lambda arrival: [("feedback", parts)], age_max=age_max)
@@ -263,7 +263,7 @@ def of_discriminators(parties: Parties) -> Inspection:
     [-1, 1]."""
 
     @cache
-    def discriminator(slot: int, values: int) -> Sequence[Part]:
+    def discriminator(slot: int, values: int) -> Sequence[Segment]:
         network, row_1E = parties.network(slot), parties.discriminator_row(slot)
         return network_parts(
             network, row_1E[0, : network.size], values, _stride(parties.experiment, "D")
@@ -273,7 +273,7 @@ def of_discriminators(parties: Parties) -> Inspection:
         values = len(arrival.data) // WORD_BYTES
         if arrival.purpose == "move":
             return [(arrival.slot, discriminator(arrival.slot, values))]
-        return [("images", [Part(values, math.sqrt(values))])]
+        return [("images", [Segment(values, math.sqrt(values))])]
 
     return _gate(parties.experiment, pieces_of)
 
@@ -284,7 +284,7 @@ COUNT_MAX: Final = 2**24
 
 def network_parts(
     network: Network, vector_P: Tensor, values: int, stride: float = 0.0
-) -> list[Part]:
+) -> list[Segment]:
     """Every tensor of a network, with what it measures in a vector; and Adam's moments, if they are
     exchanged.
 
@@ -307,13 +307,13 @@ def network_parts(
         if slot.role == "integer":
             least *= COUNT_MAX
         drift = stride * (least / usual if slot.is_buffer and usual else math.sqrt(slot.size))
-        parts.append(Part(slot.size, max(norm, least), is_squared, drift=drift))
+        parts.append(Segment(slot.size, max(norm, least), is_squared, drift=drift))
     behind = values // network.size - 1
     if behind >= 2:
         parts += [
-            Part(network.size, varies=True, trained=MOMENTS_NORM),
-            Part(network.size, is_squared=True, varies=True, trained=MOMENTS_NORM),
+            Segment(network.size, varies=True, trained=MOMENTS_NORM),
+            Segment(network.size, is_squared=True, varies=True, trained=MOMENTS_NORM),
         ]
     if behind % 2:
-        parts.append(Part(network.size, trained=stride * math.sqrt(network.size)))
+        parts.append(Segment(network.size, trained=stride * math.sqrt(network.size)))
     return parts

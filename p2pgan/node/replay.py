@@ -22,9 +22,9 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import images_min
 from p2pgan.inspect.text import natural
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.node.members import Company
+from p2pgan.node.members import KnownMembers
 from p2pgan.node.roles import told
-from p2pgan.node.saving import Kept, Resumption, Sealed, Seat
+from p2pgan.node.saving import Kept, NodePlace, Resumption, Sealed
 from p2pgan.node.tape import (
     LENGTH_BYTES,
     VERSION,
@@ -48,9 +48,9 @@ from p2pgan.overlay.parts import assemble
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.machine import Machine
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.design import model_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import without_images
+from p2pgan.run.plan import model_of
 from p2pgan.run.summary import versions
 from p2pgan.types import COORDINATOR
 
@@ -261,7 +261,7 @@ def machine(birth: Birth, ask: Ask) -> Machine:
     """
     overlay = _overlay(birth.overlay)
     experiment = _experiment(birth, overlay)
-    seat = Seat(
+    seat = NodePlace(
         node=birth.node,
         run=birth.run,
         checkpoint=Path(),
@@ -299,11 +299,11 @@ def _resumption(birth: Birth, experiment: Experiment) -> Resumption | None:
     )
 
 
-def _company(birth: Birth) -> Company | None:
+def _company(birth: Birth) -> KnownMembers | None:
     known = birth.known
     if known is None:
         return None
-    return Company(
+    return KnownMembers(
         base=_overlay(known.base),
         config=known.config,
         members=known.members,

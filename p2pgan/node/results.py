@@ -15,15 +15,15 @@ from p2pgan.mixing.rules import consensus_distance
 from p2pgan.node.saving import ledger_beside, read
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Agreed, Scores, VectorSent
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
+from p2pgan.run.plan import RunPlan
 from p2pgan.run.summary import LastStep, Outcome, Standing, summary
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
 def sum_up(
-    design: Design,
+    design: RunPlan,
     directory: RunDirectory,
     *,
     wall_s: float,
@@ -89,14 +89,14 @@ def sum_up(
     }
 
 
-def epsilon_of(design: Design, directory: RunDirectory) -> float | None:
+def epsilon_of(design: RunPlan, directory: RunDirectory) -> float | None:
     """ε of the node that has paid most, by the ledgers of all; `None`: nobody keeps one."""
     found = [read(ledger_beside(directory.checkpoint(node))) for node in design.nodes]
     delta = design.config.privacy.delta
     return max((epsilon(spent, delta) for spent in found if spent), default=None)
 
 
-def last_step(design: Design, directory: RunDirectory, rounds: int) -> LastStep | None:
+def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep | None:
     """What came of the last step; `None` if no node has taken it to its end.
 
     Args:
@@ -132,7 +132,7 @@ def last_step(design: Design, directory: RunDirectory, rounds: int) -> LastStep 
 
 
 def consensus(
-    design: Design, directory: RunDirectory, counted: Collection[str] | None = None
+    design: RunPlan, directory: RunDirectory, counted: Collection[str] | None = None
 ) -> dict[Net, float]:
     """Consensus distance of the saved networks; empty unless every node that counts has saved.
 
@@ -159,7 +159,7 @@ def consensus(
     return {net: consensus_distance(torch.stack([v[net] for v in saved])) for net in nets}
 
 
-def quality(design: Design, directory: RunDirectory) -> dict[str, Quality]:
+def quality(design: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
     """Quality of the nodes that are to be measured and have saved; empty if nobody is."""
     if not design.config.score.final_samples:
         return {}

@@ -18,9 +18,9 @@ from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.secure_sum import least_of, most_bytes
 from p2pgan.mixing.weights import weighting
 from p2pgan.node.jobs import NodeWork
-from p2pgan.node.members import Company, Views, around_of, arrivals_of, timing_of
+from p2pgan.node.members import KnownMembers, Views, around_of, arrivals_of, timing_of
 from p2pgan.node.receiving import Writer, of_discriminators, of_feedback, of_networks, of_updates
-from p2pgan.node.saving import Sealed, Seat, positions, set_positions
+from p2pgan.node.saving import NodePlace, Sealed, positions, set_positions
 from p2pgan.node.work.fl_gan import MaskedModelWork, MaskedUpdateWork, ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork, alone
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
@@ -49,9 +49,9 @@ from p2pgan.protocol.settings import (
 from p2pgan.protocol.timers import DeadlineSettings
 from p2pgan.run import compatibility
 from p2pgan.run.checks import check_own_draw
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
+from p2pgan.run.plan import RunPlan
 from p2pgan.run.refusals import refuse
 from p2pgan.run.shared_scores import most_nodes
 from p2pgan.seeds import EVERYONE, stream
@@ -59,7 +59,7 @@ from p2pgan.types import COORDINATOR, NETS, Net
 
 
 @dataclass(frozen=True, kw_only=True)
-class Part:
+class NodeParts:
     """What a node does in a run."""
 
     machine: Machine
@@ -75,21 +75,21 @@ class Part:
     """Writes its networks for others."""
 
 
-class Told(NamedTuple):
+class MachineInputs(NamedTuple):
     """What the machine of a node is told at its birth."""
 
     settings: NodeSettings
     seal: Callable[[bytes], bytes] = lambda state: state
-    """As in `Part`."""
+    """As in `NodeParts`."""
 
 
 def part_of(
     experiment: Experiment,
     overlay: Overlay,
-    seat: Seat,
-    company: Company | None = None,
+    seat: NodePlace,
+    company: KnownMembers | None = None,
     listen: Callable[[NodeSettings], NodeSettings] = lambda settings: settings,
-) -> Part:
+) -> NodeParts:
     """The part that a node takes.
 
     Args:
@@ -98,7 +98,7 @@ def part_of(
     """
     settings, seal = told(experiment, overlay, seat, company)
     make_work, snapshot = _work_of(experiment, seat)
-    return Part(
+    return NodeParts(
         machine=machine_of(listen(settings)),
         neighbors=settings.neighbors,
         make_work=make_work,
@@ -109,8 +109,8 @@ def part_of(
 
 
 def told(
-    experiment: Experiment, overlay: Overlay, seat: Seat, company: Company | None = None
-) -> Told:
+    experiment: Experiment, overlay: Overlay, seat: NodePlace, company: KnownMembers | None = None
+) -> MachineInputs:
     """What decides the answers of a node's machine, beside what happens to it. No image is looked
     at.
 
@@ -125,11 +125,11 @@ def told(
         return _peer(experiment, overlay, seat, company)
     if seat.node == COORDINATOR:
         return _coordinator(experiment, seat, company)
-    return Told(_worker(experiment, seat, company))
+    return MachineInputs(_worker(experiment, seat, company))
 
 
 def _work_of(
-    experiment: Experiment, seat: Seat
+    experiment: Experiment, seat: NodePlace
 ) -> tuple[Callable[[], NodeWork], Mapping[Net, bytes]]:
     """What builds a node's networks, and those that it may send before any work is done."""
     algorithm, is_secure = experiment.algorithm, experiment.config.fl.secure
@@ -146,7 +146,7 @@ def _work_of(
     return work.in_this_thread, work.snapshot()  # workers get it before anything is averaged
 
 
-def neighbors_of(design: Design, overlay: Overlay, node: str) -> tuple[str, ...]:
+def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
     """Whom a node connects to, in the run's order.
 
     Those are its neighbors in the overlay. With a coordinator it is the star around that; MD-GAN's
@@ -189,7 +189,7 @@ def check_algorithm(experiment: Experiment) -> None:
         )
 
 
-def whole_overlay(design: Design) -> Overlay:
+def whole_overlay(design: RunPlan) -> Overlay:
     """The overlay with everybody in it: where there is a coordinator, the star around it, with what
     the overlay's file says of the coordinator, such as its address and its key."""
     if not design.algorithm.has_coordinator:
@@ -200,7 +200,7 @@ def whole_overlay(design: Design) -> Overlay:
     return design.overlay.with_hub(COORDINATOR, about)
 
 
-def _identity(design: Design, seat: Seat) -> Identity:
+def _identity(design: RunPlan, seat: NodePlace) -> Identity:
     return Identity(
         node=seat.node,
         run=seat.run,
@@ -216,7 +216,9 @@ def _identity(design: Design, seat: Seat) -> Identity:
 # -- gossip ----------------------------------------------------------------------------------------
 
 
-def _peer(experiment: Experiment, overlay: Overlay, seat: Seat, company: Company | None) -> Told:
+def _peer(
+    experiment: Experiment, overlay: Overlay, seat: NodePlace, company: KnownMembers | None
+) -> MachineInputs:
     draws = peer_draws(experiment, seat)
     settings = peer_settings(experiment, overlay, seat, draws)
     timing = timing_of(experiment.config.membership, "lan")
@@ -226,7 +228,7 @@ def _peer(experiment: Experiment, overlay: Overlay, seat: Seat, company: Company
         now = views.of(around.membership.members).neighbors[seat.node]
         neighbors = tuple(node for node in overlay.nodes if node in now)
         settings = replace(settings, around=around, neighbors=neighbors)
-    return Told(settings, draws.seal)
+    return MachineInputs(settings, draws.seal)
 
 
 EXCHANGES: Final = {one.merging: one.traits.trade for one in ALGORITHMS.values() if not one.swapped}
@@ -244,7 +246,7 @@ class PeerDraws(NamedTuple):
         return Sealed(machine=state, draws=positions(self)).encode()
 
 
-def peer_draws(design: Design, seat: Seat) -> PeerDraws:
+def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
     """A node's draws, where it goes on with them."""
     seed, node = design.config.seed, seat.node
     draws = PeerDraws(stream(seed, node, "draws"), stream(seed, node, "judges"))
@@ -253,7 +255,7 @@ def peer_draws(design: Design, seat: Seat) -> PeerDraws:
     return draws
 
 
-def peer_settings(design: Design, overlay: Overlay, seat: Seat, draws: PeerDraws) -> Settings:
+def peer_settings(design: RunPlan, overlay: Overlay, seat: NodePlace, draws: PeerDraws) -> Settings:
     """What the machine of a node of a gossip run is told."""
     config, exchange = design.config, design.config.exchange
     rng, resumption = draws.targets, seat.resumption
@@ -291,7 +293,7 @@ def peer_settings(design: Design, overlay: Overlay, seat: Seat, draws: PeerDraws
     )
 
 
-def _own(design: Design, node: str) -> OwnSettings | None:
+def _own(design: RunPlan, node: str) -> OwnSettings | None:
     """What the machine is told of a user's algorithm."""
     chosen = design.algorithm
     if chosen.own is None:
@@ -300,7 +302,7 @@ def _own(design: Design, node: str) -> OwnSettings | None:
     return OwnSettings(overlay=design.own_exchange.first, draw=draw, mixes=chosen.has_own_mixer)
 
 
-def _common(design: Design, seat: Seat) -> SumSettings | None:
+def _common(design: RunPlan, seat: NodePlace) -> SumSettings | None:
     """How statistics of test images are added up, where nodes share them. With a coordinator, all
     hear of each other through that."""
     if not design.sums_bytes:
@@ -316,7 +318,7 @@ def _common(design: Design, seat: Seat) -> SumSettings | None:
     )
 
 
-def _swap(design: Design, rng: np.random.Generator) -> SwapSettings:
+def _swap(design: RunPlan, rng: np.random.Generator) -> SwapSettings:
     """What the machine is told of networks that change places."""
     swap = design.config.swap
     is_random = swap.draw == "random"
@@ -330,7 +332,7 @@ def _swap(design: Design, rng: np.random.Generator) -> SwapSettings:
 
 
 def _last_step(
-    design: Design, overlay: Overlay, node: str, rng: np.random.Generator
+    design: RunPlan, overlay: Overlay, node: str, rng: np.random.Generator
 ) -> LastStepSettings | None:
     """The last step of a node that has anybody to take it with."""
     config = design.config
@@ -387,7 +389,9 @@ def _system(experiment: Experiment) -> Federated | Split:
     )
 
 
-def _worker(experiment: Experiment, seat: Seat, company: Company | None) -> WorkerSettings:
+def _worker(
+    experiment: Experiment, seat: NodePlace, company: KnownMembers | None
+) -> WorkerSettings:
     config = experiment.config
     neighbors = neighbors_of(experiment, experiment.overlay, seat.node)
     since = company.since if company is not None else 0
@@ -412,7 +416,9 @@ def _worker(experiment: Experiment, seat: Seat, company: Company | None) -> Work
     )
 
 
-def _coordinator(experiment: Experiment, seat: Seat, company: Company | None) -> Told:
+def _coordinator(
+    experiment: Experiment, seat: NodePlace, company: KnownMembers | None
+) -> MachineInputs:
     config = experiment.config
     rule, rng = (_placing if experiment.algorithm.is_split else _selection)(experiment)
     sealed = seat.resumption.sealed if seat.resumption is not None else None
@@ -451,7 +457,7 @@ def _coordinator(experiment: Experiment, seat: Seat, company: Company | None) ->
     def seal(state: bytes) -> bytes:
         return Sealed(machine=state, draws=positions([rng])).encode()
 
-    return Told(settings, seal)
+    return MachineInputs(settings, seal)
 
 
 def _selection(experiment: Experiment) -> tuple[Selection, np.random.Generator]:

@@ -18,8 +18,8 @@ from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.record.schema import SamplesSaved
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import go_to, position
 
 # --------------------------------------------------------------------------------------------------
@@ -154,7 +154,7 @@ COLUMNS: Final = 8
 
 
 def save_samples(
-    design: Design, node: str, vector_P: Tensor, folder: Path, iterations: int
+    design: RunPlan, node: str, vector_P: Tensor, folder: Path, iterations: int
 ) -> SamplesSaved | None:
     """Writes what a node's generator makes of the noise that is always the same.
 
@@ -256,7 +256,7 @@ class Ledger:
         return self._price.spending(self._shard, iterations)
 
 
-def ledger_of(design: Design, node: str, checkpoint: Path) -> Ledger | None:
+def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
     """A node's ledger; `None`: nothing is private, or nobody has images.
 
     Raises:
@@ -305,7 +305,7 @@ class Keys:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Seat:
+class NodePlace:
     """Who a node is, and where it keeps what it has learned."""
 
     node: str
@@ -333,7 +333,7 @@ class Seat:
         return self.checkpoint
 
     def save_samples(
-        self, design: Design, vector_P: Tensor, iterations: int
+        self, design: RunPlan, vector_P: Tensor, iterations: int
     ) -> SamplesSaved | None:
         """Saves images of the node's generator (`node.samples.save_samples`)."""
         return save_samples(design, self.node, vector_P, self.checkpoint.parent, iterations)

@@ -23,8 +23,8 @@ import msgspec
 from p2pgan.config.toml import without_places
 from p2pgan.errors import P2PGanError
 from p2pgan.node.host import Machinery
-from p2pgan.node.members import Company
-from p2pgan.node.saving import Seat
+from p2pgan.node.members import KnownMembers
+from p2pgan.node.saving import NodePlace
 from p2pgan.overlay import nodelink
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import events as ev
@@ -199,7 +199,7 @@ class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="bir
 
     @classmethod
     def of(
-        cls, experiment: Experiment, overlay: Overlay, seat: Seat, company: Company | None
+        cls, experiment: Experiment, overlay: Overlay, seat: NodePlace, company: KnownMembers | None
     ) -> "Birth":
         """That of a node; as `node.roles.told`."""
         text = nodelink.render(overlay).decode()

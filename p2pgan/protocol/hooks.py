@@ -9,7 +9,7 @@ from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.vectors.exchanges import Outgoing
 
 
-class Moments:
+class Hooks:
     """Moments at which a machine may have something to do of its own; by default it has not."""
 
     __slots__ = ()

@@ -21,7 +21,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival, VectorError
-from p2pgan.protocol.hooks import Moments
+from p2pgan.protocol.hooks import Hooks
 from p2pgan.protocol.links.attachment import Attachment
 from p2pgan.protocol.links.links import Link, Outward
 from p2pgan.protocol.links.neighborhood import GREET_TIMER, Neighborhood
@@ -62,7 +62,7 @@ STORY_EVENTS: Final = 16
 """Events that an error of our own shell is told with."""
 
 
-class Machine(Moments, ABC):
+class Machine(Hooks, ABC):
     """One node of a run, without any I/O.
 
     Invariants (`validate` asserts them after every event):

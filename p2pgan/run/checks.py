@@ -25,7 +25,7 @@ from p2pgan.mixing.mixers import rows_min
 from p2pgan.mixing.robust import aggregator, check_rows
 from p2pgan.overlay.graph import Overlay
 from p2pgan.run import compatibility
-from p2pgan.run.design import Design, for_classes
+from p2pgan.run.plan import RunPlan, for_classes
 from p2pgan.run.refusals import refuse
 from p2pgan.types import NETS, Net
 
@@ -352,7 +352,7 @@ def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> No
         )
 
 
-def check_own_draw(design: Design) -> None:
+def check_own_draw(design: RunPlan) -> None:
     """Tries a user's draw on the first rounds, for all nodes.
 
     Raises:

@@ -8,8 +8,8 @@ from torch import Tensor
 from p2pgan.gan.checkpoint import load
 from p2pgan.inspect.text import names_text
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import EVERYONE
 from p2pgan.types import COORDINATOR
 
@@ -29,7 +29,7 @@ def variety(images_KCHW: Tensor) -> float:
     return float(images_KCHW.var(0, correction=0).mean().sqrt())
 
 
-def collapse_warnings(design: Design, directory: RunDirectory, iterations: int) -> list[str]:
+def collapse_warnings(design: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
     """A line for saved generators that have diverged, and one for those that have collapsed.
 
     Pixels decide, so that it needs neither classes nor a scorer.
@@ -54,7 +54,7 @@ def collapse_warnings(design: Design, directory: RunDirectory, iterations: int) 
     return [*lines, _remedy(design)] if lines else []
 
 
-def _remedy(design: Design) -> str:
+def _remedy(design: RunPlan) -> str:
     fl = design.config.fl
     if design.algorithm.is_federated and fl.step_size + fl.momentum > 1:
         return f"the coordinator steps beyond the mean: try `fl.step_size={1 - fl.momentum:g}`"

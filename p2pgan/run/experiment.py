@@ -35,12 +35,12 @@ from p2pgan.gan.scoring.scores import Reference, Scores, reference, score
 from p2pgan.gan.scoring.sums import bytes_of, images_min
 from p2pgan.gan.stores import Rule, Store, Stores, origin_of
 from p2pgan.run.batches import RealBatches, ShardBatches
-from p2pgan.run.design import Design
+from p2pgan.run.plan import RunPlan
 from p2pgan.run.private_data import Price, PrivateBatches
 from p2pgan.run.shared_scores import (
     MOST_IMAGES,
-    Everybody,
     Guard,
+    SharedReference,
     everybody,
     most_nodes,
     sums_of,
@@ -62,7 +62,7 @@ TRAINING_AT_ONCE = 5_000
 
 
 @dataclass(frozen=True)
-class Experiment(Design):
+class Experiment(RunPlan):
     """A prepared run.
 
     `shards` maps each node to the positions of its training images; for pooled algorithms the one
@@ -361,7 +361,7 @@ class Experiment(Design):
         return len(self.tests.get(node, ())) >= images_min(self.scorer.features)
 
     def sums(self, node: str) -> bytes:
-        """As `Design.sums`. Where there is privacy, a test image pays for this alone, and as much
+        """As `RunPlan.sums`. Where there is privacy, a test image pays for this alone, and as much
         as the training costs an image of the shard in the end."""
         rng = stream(self.config.seed, node, "test-images")
         chosen = rng.permutation(self.tests[node])[:MOST_IMAGES]
@@ -371,11 +371,11 @@ class Experiment(Design):
         secret = self.config.seed if self.secret is None else self.secret
         return sums_of(self.scorer, parts, guard, stream(secret, node, "privacy-sums"))
 
-    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> Everybody | None:
+    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
         return everybody(totals)
 
     @cached_property
-    def simulated_everybody(self) -> Everybody | None:
+    def simulated_everybody(self) -> SharedReference | None:
         """The same where one process has the images of all nodes; `None`: it has not, or they are
         too few."""
         if self.dataset.name != SITES or not self.config.score.shared:
@@ -430,7 +430,7 @@ class Experiment(Design):
         return score(self.scorer, real, images_KCHW).fid
 
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """As `Design.merit`. Images and latents are the same every time."""
+        """As `RunPlan.merit`. Images and latents are the same every time."""
         rng = stream(self.config.seed, node, "merits")
         chosen = _choose(self.dataset.images[self.shards[node]], merits.IMAGES, rng)
         if net == "D":

@@ -11,8 +11,8 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, merge, nested, read_settings, value_of
 from p2pgan.errors import ConfigError
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
 
 KEYS: Final = ("iterations", "replay.alone", "privacy.budget")
 """What changes in `run.toml`."""
@@ -34,7 +34,7 @@ def extended(config: RunConfig, total: int) -> RunConfig:
     return replace(config, iterations=total, replay=replay)
 
 
-def check_budget(design: Design, directory: RunDirectory, node: str | None = None) -> None:
+def check_budget(design: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
     """More iterations at the same noise cost more privacy, which the user has to grant.
 
     Raises:
@@ -56,7 +56,7 @@ def check_budget(design: Design, directory: RunDirectory, node: str | None = Non
         )
 
 
-def extend_daemons(design: Design, directory: RunDirectory, node: str | None = None) -> None:
+def extend_daemons(design: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
     """Writes a new total into the `run.toml` of daemons that resume.
 
     Raises:

@@ -11,8 +11,8 @@ from p2pgan.data.catalog import LABELS
 from p2pgan.data.datasets import OWN
 from p2pgan.mixing.weights import power_of_two
 from p2pgan.record.schema import RunStarted, Shard
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
 from p2pgan.run.summary import run_started
 from p2pgan.types import COORDINATOR
 
@@ -21,7 +21,7 @@ SLOW_SCORERS: Final = ("inception", "resnet18")
 
 
 def first_record(
-    design: Design,
+    design: RunPlan,
     time: Literal["virtual"] | None = None,
     *,
     node: str | None = None,

@@ -10,14 +10,14 @@ from p2pgan.errors import CheckpointError
 from p2pgan.files import made_whole
 from p2pgan.gan.checkpoint import About, Checkpoint, Rating, about_of, encode
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
 from p2pgan.types import COORDINATOR
 
 BEST: Final = "best.safetensors"
 
 
-def keep_if_best(design: Design, last: Path, networks: Checkpoint, fid: float | None) -> None:
+def keep_if_best(design: RunPlan, last: Path, networks: Checkpoint, fid: float | None) -> None:
     """Saves networks that score better than those that are kept.
 
     The file holds its own score, so the rule outlasts a restart. It is not flushed to the disk,
@@ -43,7 +43,7 @@ def keep_if_best(design: Design, last: Path, networks: Checkpoint, fid: float | 
         part.write_bytes(data)
 
 
-def best_summary(design: Design, directory: RunDirectory) -> dict[str, Any] | None:
+def best_summary(design: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
     """`best` of the summary: the best kept networks of all honest nodes; `None`: there are none."""
     paths = {n: directory.checkpoint(n).with_name(BEST) for n in (COORDINATOR, *design.honest)}
     kept = {node: found for node, path in paths.items() if (found := _kept(design, path))}
@@ -55,7 +55,7 @@ def best_summary(design: Design, directory: RunDirectory) -> dict[str, Any] | No
     return {"node": node, "fid": fid, "iterations": about.iterations, "path": path}
 
 
-def _kept(design: Design, path: Path) -> tuple[float, About] | None:
+def _kept(design: RunPlan, path: Path) -> tuple[float, About] | None:
     """FID and header of a file, if it was scored as the run scores now."""
     about = about_of(path)
     if about is None or not isinstance(rating := about.rating, Rating):

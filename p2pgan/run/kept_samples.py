@@ -10,8 +10,8 @@ from p2pgan.data.picture import png_sheet
 from p2pgan.errors import P2PGanError
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.latents import images
-from p2pgan.run.design import model_of
 from p2pgan.run.experiment import sample_noise
+from p2pgan.run.plan import model_of
 
 
 @dataclass(frozen=True)

@@ -26,8 +26,8 @@ from p2pgan.gan.players import Player
 from p2pgan.mixing.md_gan import batch_count, batches_of, first_places
 from p2pgan.mixing.robust import aggregate, rule_for
 from p2pgan.run.batches import RealBatches
-from p2pgan.run.design import for_classes
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import for_classes
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR
 

@@ -21,7 +21,7 @@ from p2pgan.gan.networks import Network
 from p2pgan.inspect.traffic import Prediction
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.families import Family
-from p2pgan.run.design import model_of
+from p2pgan.run.plan import model_of
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 

@@ -38,7 +38,6 @@ from p2pgan.run.checks import (
     check_training,
     check_weighting,
 )
-from p2pgan.run.design import classes_of, model_of, overlay_of
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
     RunImages,
@@ -54,6 +53,7 @@ from p2pgan.run.images import (
     unheard,
     without_images,
 )
+from p2pgan.run.plan import classes_of, model_of, overlay_of
 from p2pgan.run.private_data import with_noise
 from p2pgan.run.shared_scores import most_nodes
 from p2pgan.seeds import EVERYONE, stream

@@ -31,9 +31,9 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.design import model_of
 from p2pgan.run.experiment import Experiment, spread_out
 from p2pgan.run.images import Say, unheard
+from p2pgan.run.plan import model_of
 from p2pgan.run.prepare import prepare
 from p2pgan.run.summary import quality_summary
 from p2pgan.types import COORDINATOR

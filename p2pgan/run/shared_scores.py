@@ -32,7 +32,7 @@ LONGER: Final = 1.5
 one in twenty or fewer (digits, MNIST, CIFAR-10)."""
 
 
-class Everybody(NamedTuple):
+class SharedReference(NamedTuple):
     """The test images of all nodes that share statistics."""
 
     nodes: int
@@ -51,7 +51,7 @@ def most_nodes(sums_bytes: int) -> int:
     return min(SUMMANDS_MAX, SUMS_BYTES_MAX // sums_bytes)
 
 
-def everybody(totals: Iterable[tuple[int, bytes]]) -> Everybody | None:
+def everybody(totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
     """What totals say together; `None`: there are none.
 
     Args:
@@ -63,7 +63,7 @@ def everybody(totals: Iterable[tuple[int, bytes]]) -> Everybody | None:
     whole = known[0][1]
     for _, sums in known[1:]:
         whole += sums
-    return Everybody(sum(nodes for nodes, _ in known), whole.reference)
+    return SharedReference(sum(nodes for nodes, _ in known), whole.reference)
 
 
 def sums_of(

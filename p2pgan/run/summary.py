@@ -30,13 +30,13 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.run.collapse import collapse_warnings
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.keeping import best_summary
+from p2pgan.run.plan import RunPlan
 from p2pgan.types import Net
 
 
-def begin(design: Design, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
+def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
     """A new run directory with its configuration and overlay.
 
     Args:
@@ -67,7 +67,7 @@ def begin(design: Design, out: Path | None, overlay: Overlay, **about: Any) -> R
     return directory
 
 
-def start_of(design: Design) -> Checkpoint | None:
+def start_of(design: RunPlan) -> Checkpoint | None:
     """The networks of `start_from`, of which a run keeps a copy; `None`: it names none.
 
     Raises:
@@ -209,7 +209,7 @@ class Outcome:
     it, since its batches and feedback are no networks."""
 
 
-def summary(directory: RunDirectory, design: Design, outcome: Outcome) -> dict[str, Any]:
+def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
     """The content of `summary.json`, as the contract names it.
 
     Beyond the contract: `data_note`, what a reader should know of the data's files, `overlay`,
@@ -227,7 +227,7 @@ def summary(directory: RunDirectory, design: Design, outcome: Outcome) -> dict[s
     `best` names the kept networks with the lowest FID, or is `null`.
     """
     config = design.config
-    real, everybody = design.score_real(), Together.of(design, directory)
+    real, everybody = design.score_real(), Ensemble.of(design, directory)
     samples = config.score.samples
     after = outcome.standing.to_dict(samples)
     speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
@@ -267,7 +267,7 @@ def summary(directory: RunDirectory, design: Design, outcome: Outcome) -> dict[s
     }
 
 
-def _unheld(design: Design) -> list[int]:
+def _unheld(design: RunPlan) -> list[int]:
     if not isinstance(design, Experiment):
         return []
     data = design.dataset
@@ -275,7 +275,7 @@ def _unheld(design: Design) -> list[int]:
 
 
 @dataclass(frozen=True)
-class Together:
+class Ensemble:
     """All nodes' generators as one: an equal share of the images from each.
 
     Where every node knows a part of the data, they may be far better together than any of them; a
@@ -287,7 +287,7 @@ class Together:
     """Their networks, by node."""
 
     @classmethod
-    def of(cls, design: Design, directory: RunDirectory) -> "Together | None":
+    def of(cls, design: RunPlan, directory: RunDirectory) -> "Ensemble | None":
         """Those who have saved; `None`: there are no generators, or one alone."""
         paths = {node: directory.checkpoint(node) for node in design.honest}
         saved = {node: path for node, path in paths.items() if path.is_file()}
@@ -315,7 +315,7 @@ class Together:
         return torch.cat(parts)
 
 
-def _privacy(design: Design, outcome: Outcome) -> dict[str, float] | None:
+def _privacy(design: RunPlan, outcome: Outcome) -> dict[str, float] | None:
     if outcome.epsilon is None:
         return None
     privacy = design.config.privacy
@@ -327,7 +327,7 @@ def _privacy(design: Design, outcome: Outcome) -> dict[str, float] | None:
     }
 
 
-def _traffic(design: Design, outcome: Outcome) -> dict[str, Any]:
+def _traffic(design: RunPlan, outcome: Outcome) -> dict[str, Any]:
     messages, bytes_total = outcome.messages, outcome.bytes_total
     if design.algorithm.is_split:
         sent = vectors_of(outcome.kinds)
@@ -363,7 +363,7 @@ def consensus_record(
 
 
 def quality_summary(
-    design: Design, measured: Mapping[str, Quality], everybody: Together | None = None
+    design: RunPlan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
 ) -> dict[str, Any] | None:
     """Spread of each figure over the measured nodes; `real`, those of real images in place of
     generated ones; and `together`, if all are given. `None` if nobody was measured.

@@ -98,13 +98,13 @@ def test_nodes_can_be_sampled_and_scored(app: typer.Typer, tmp_path: Path) -> No
 def test_an_interrupted_run_is_shown_and_is_status_130(
     app: typer.Typer, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    def interrupt(stage: sim.Stage) -> sim.Progress:
+    def interrupt(stage: sim.VirtualRun) -> sim.Progress:
         os.kill(os.getpid(), signal.SIGINT)
         monkeypatch.undo()
         return stage.progress()
 
     monkeypatch.setattr(sim, "PROGRESS_EVERY_S", 0.0)
-    monkeypatch.setattr(sim.Stage, "progress", interrupt)
+    monkeypatch.setattr(sim.VirtualRun, "progress", interrupt)
     out = str(tmp_path / "here")
     result = CliRunner().invoke(app, [*MADE_UP, "--out", out])
     assert result.exit_code == 130

@@ -6,7 +6,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from p2pgan.dashboard.moment import FLIGHTS_MAX, Moment, curves, flights, points
+from p2pgan.dashboard.moment import FLIGHTS_MAX, Frame, curves, flights, points
 from p2pgan.dashboard.timeline import Timeline
 from p2pgan.inspect.standing import STATUSES
 from p2pgan.record.schema import (
@@ -53,12 +53,12 @@ def run(say: Say) -> Timeline:
     return timeline
 
 
-def plain(moment: Moment) -> dict[str, list[Any]]:
+def plain(moment: Frame) -> dict[str, list[Any]]:
     return {name: values.tolist() for name, values in moment.figures.items()}
 
 
 def test_a_moment_has_the_last_word_of_each_node(run: Timeline) -> None:
-    moment = Moment(run, run.number_at(1.2))
+    moment = Frame(run, run.number_at(1.2))
     assert moment.figures["fid"].tolist() == [10, 30]
     assert moment.figures["round"].tolist() == [1, 0]
     assert moment.totals == {
@@ -69,7 +69,7 @@ def test_a_moment_has_the_last_word_of_each_node(run: Timeline) -> None:
         "dropped": 0,
         "bytes": 40,
     }
-    end = Moment(run, run.count)
+    end = Frame(run, run.count)
     assert end.figures["distance"].tolist() == [0.25, 0.75]
     assert end.figures["dropped"].tolist() == [0, 1]
     assert end.totals["bytes"] == 120
@@ -96,24 +96,24 @@ def test_a_vector_is_of_no_use_once_at_most(say: Say) -> None:
                     run.add(say("a", VectorDropped(peer="b", reason=step, **fields)))
                 case _:
                     run.add(say("b", VectorDropped(peer="a", reason=step, **fields)))
-    moment = Moment(run, run.count)
+    moment = Frame(run, run.count)
     counts = {"sent": 3, "received": 2, "mixed": 1, "discarded": 1, "dropped": 1}
     assert moment.totals == {**counts, "bytes": 3}
     assert moment.figures["dropped"].tolist() == moment.figures["discarded"].tolist() == [0, 1]
 
 
 def test_step_by_step_or_at_once_is_the_same(run: Timeline) -> None:
-    stepped = Moment(run)
+    stepped = Frame(run)
     for end in range(run.count + 1):
         stepped.advance(end)
-        at_once = Moment(run, end)
+        at_once = Frame(run, end)
         np.testing.assert_equal(plain(stepped), plain(at_once))
         assert stepped.totals == at_once.totals
 
 
 def test_the_differences_lead_from_one_moment_to_the_other(run: Timeline) -> None:
     for first in range(run.count + 1):
-        before, after = Moment(run, first), Moment(run, run.count)
+        before, after = Frame(run, first), Frame(run, run.count)
         shown = plain(before)
         for column in shown.values():
             column += [None] * (after.known - len(column))
@@ -140,7 +140,7 @@ def test_curves_leave_out_who_is_gone(run: Timeline) -> None:
 
 def test_a_frame_adds_the_point_that_the_curve_has_there(run: Timeline) -> None:
     first = run.number_at(1.7)
-    added = points(run, Moment(run, run.count), first)
+    added = points(run, Frame(run, run.count), first)
     whole = curves(run, run.count)
     assert added["fid"] == whole["fid"][-1]
     assert added["consensus_g"] == whole["consensus_g"][-1]
@@ -179,8 +179,8 @@ def test_what_became_of_vectors_adds_up_as_in_the_summary(say: Say) -> None:
         ("a", VectorDropped(peer="b", exchange="a.1.2", reason="superseded", **fields)),
     ):
         timeline.add(say(node, body))
-    assert Moment(timeline, 2).totals["dropped"] == 1
-    totals = Moment(timeline, timeline.count).totals
+    assert Frame(timeline, 2).totals["dropped"] == 1
+    totals = Frame(timeline, timeline.count).totals
     assert totals == {
         "sent": 2,
         "received": 2,

@@ -12,7 +12,7 @@ import torch
 from torch import Tensor
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from p2pgan.gan.blocks import Batch, Block, Feed, Game, Judged
+from p2pgan.gan.blocks import Batch, Block, Feed, Game, Logits
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.losses import LOSSES, Curve, loss
 from p2pgan.gan.models import Model, model
@@ -21,10 +21,10 @@ from p2pgan.gan.players import Adam, Player
 NODES, BATCH = 2, 4
 
 
-def some(outputs: int) -> Judged:
+def some(outputs: int) -> Logits:
     rng = np.random.default_rng(0)
     logits = torch.from_numpy(rng.normal(size=(NODES, BATCH, outputs)))
-    return Judged(logits, torch.from_numpy(rng.integers(max(outputs - 1, 1), size=(NODES, BATCH))))
+    return Logits(logits, torch.from_numpy(rng.integers(max(outputs - 1, 1), size=(NODES, BATCH))))
 
 
 @pytest.mark.parametrize("name", LOSSES)
@@ -36,7 +36,7 @@ def test_gradients_are_those_of_the_value(
     """In every logit, the class outputs among them: 0 there unless training is conditional."""
     curve: Curve = getattr(loss(name), part)
     seen = some(outputs)
-    leaf = Judged(seen.logits.clone().requires_grad_(), seen.labels_NB)
+    leaf = Logits(seen.logits.clone().requires_grad_(), seen.labels_NB)
     value_N = leaf.value(curve, conditional=conditional)
     assert value_N.shape == (NODES,)
     (wanted,) = torch.autograd.grad(value_N.sum(), leaf.logits)
@@ -48,7 +48,7 @@ def test_gradients_are_those_of_the_value(
 def test_values_of_many_steps_are_those_of_each() -> None:
     """Losses are computed once for a whole round."""
     steps = [some(4), some(4)]
-    stacked = Judged(
+    stacked = Logits(
         torch.stack([s.logits for s in steps]), torch.stack([s.labels_NB for s in steps])
     )
     curve = loss("hinge").real

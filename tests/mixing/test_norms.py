@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from p2pgan.mixing.norms import Part, UsualNorms, norms
+from p2pgan.mixing.norms import Segment, UsualNorms, norms
 
 
 def vector(*norms: float) -> np.ndarray:
@@ -16,13 +16,13 @@ def vector(*norms: float) -> np.ndarray:
 
 
 def usual(*norms: float, factor: float = 10.0) -> UsualNorms:
-    return UsualNorms([Part(2, norm) for norm in norms], factor)
+    return UsualNorms([Segment(2, norm) for norm in norms], factor)
 
 
 def test_every_part_has_its_norm() -> None:
     rng = np.random.default_rng(0)
     values = rng.normal(size=1000).astype(np.float32)
-    found = norms(values, [Part(1), Part(899), Part(100, is_squared=True)])
+    found = norms(values, [Segment(1), Segment(899), Segment(100, is_squared=True)])
     exact = values.astype(np.float64)
     expected = [
         abs(exact[0]),
@@ -33,8 +33,8 @@ def test_every_part_has_its_norm() -> None:
 
 
 def test_what_float32_cannot_square_is_infinite() -> None:
-    assert norms(np.full(4, 1e30, np.float32), [Part(4)]).tolist() == [math.inf]
-    assert norms(np.full(4, 3e38, np.float32), [Part(4, is_squared=True)]).tolist() == [math.inf]
+    assert norms(np.full(4, 1e30, np.float32), [Segment(4)]).tolist() == [math.inf]
+    assert norms(np.full(4, 3e38, np.float32), [Segment(4, is_squared=True)]).tolist() == [math.inf]
 
 
 @pytest.mark.parametrize("factor", [100, 1000, 1e30])
@@ -56,7 +56,7 @@ def test_what_nobody_knows_is_told_by_the_first_round() -> None:
 
 
 def test_gradients_may_differ_by_the_square_of_the_factor() -> None:
-    own = UsualNorms([Part(2, 1.0), Part(2, 1.0, varies=True)], 10.0)
+    own = UsualNorms([Segment(2, 1.0), Segment(2, 1.0, varies=True)], 10.0)
     assert own.admit("A", vector(9.0, 99.0), 1)
     assert not own.admit("A", vector(9.0, 101.0), 1)
     assert not own.admit("A", vector(11.0, 99.0), 1)

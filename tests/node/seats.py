@@ -8,15 +8,17 @@ import msgspec
 from torch import Tensor
 
 from p2pgan.gan.models import Model
-from p2pgan.node.saving import Resumption, Sealed, Seat
+from p2pgan.node.saving import NodePlace, Resumption, Sealed
 
 SEALED: Final = Sealed(machine=b"", draws=()).encode()
 """The state of a machine that remembers nothing."""
 
 
-def seat_of(node: str, path: Path, resumption: Resumption | None = None) -> Seat:
+def seat_of(node: str, path: Path, resumption: Resumption | None = None) -> NodePlace:
     """A node of run `run`, which saves to `path`."""
-    return Seat(node=node, run="run", checkpoint=path, boot=f"{node}-boot", resumption=resumption)
+    return NodePlace(
+        node=node, run="run", checkpoint=path, boot=f"{node}-boot", resumption=resumption
+    )
 
 
 def contents(path: Path, model: Model) -> dict[str, str]:

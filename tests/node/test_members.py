@@ -14,7 +14,7 @@ from p2pgan.config.daemon import MembershipConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import JudgesConfig
 from p2pgan.node import members as around
-from p2pgan.node.members import Company, Views, timing_of
+from p2pgan.node.members import KnownMembers, Views, timing_of
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.mending import overlay_now
 from p2pgan.protocol.coordinator.settings import Arrivals
@@ -65,13 +65,13 @@ def test_presets_and_what_is_set_beside_them() -> None:
     assert timing == dataclasses.replace(PRESETS["wan"], probe_s=9.0)
 
 
-def company(**changes: Any) -> Company:
+def company(**changes: Any) -> KnownMembers:
     star = RING.with_hub("coordinator")
     star = star.with_addresses({node: f"tcp://{node}.test:5550" for node in star.nodes})
-    return Company(**{"base": star, "config": "seed = 1", **changes})
+    return KnownMembers(**{"base": star, "config": "seed = 1", **changes})
 
 
-def arrivals(tmp_path: Path, known: Company | None, **settings: Any) -> Arrivals | str:
+def arrivals(tmp_path: Path, known: KnownMembers | None, **settings: Any) -> Arrivals | str:
     usual: dict[str, Any] = {"algorithm": "fl-gan", "nodes": 6, "device": "cpu"}
     experiment = prepare(RunConfig(**usual | settings), tmp_path)
     return around.arrivals_of(experiment, seat_of("coordinator", tmp_path), known)

@@ -43,7 +43,7 @@ def taped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Taped]:
     """Runs a coordinator and its workers in virtual time, each with a tape as daemons have one."""
     tapes: list[Tape] = []
 
-    def part_of(experiment: Any, overlay: Any, seat: Any) -> roles.Part:
+    def part_of(experiment: Any, overlay: Any, seat: Any) -> roles.NodeParts:
         def birth() -> Birth:
             return Birth.of(experiment, overlay, seat, None)
 

@@ -17,7 +17,7 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.mixing.md_gan import first_places, moved
 from p2pgan.mixing.weights import Averaging, SumWeights
 from p2pgan.node.roles import (
-    Part,
+    NodeParts,
     check_algorithm,
     neighbors_of,
     part_of,
@@ -25,7 +25,7 @@ from p2pgan.node.roles import (
     peer_settings,
     whole_overlay,
 )
-from p2pgan.node.saving import Kept, Resumption, Sealed, Seat
+from p2pgan.node.saving import Kept, NodePlace, Resumption, Sealed
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
@@ -48,7 +48,7 @@ def experiment_of(tmp_path: Path, algorithm: str, **changes: Any) -> Experiment:
     return prepare(RunConfig(algorithm=algorithm, nodes=4, device="cpu", **changes), tmp_path)
 
 
-def part(experiment: Experiment, node: str, resumption: Resumption | None = None) -> Part:
+def part(experiment: Experiment, node: str, resumption: Resumption | None = None) -> NodeParts:
     overlay = experiment.overlay
     if experiment.algorithm.has_coordinator:
         overlay = overlay.with_hub("coordinator")
@@ -56,7 +56,7 @@ def part(experiment: Experiment, node: str, resumption: Resumption | None = None
     return part_of(experiment, overlay, seat_of(node, path, resumption))
 
 
-def settings_of(experiment: Experiment, seat: Seat) -> Settings:
+def settings_of(experiment: Experiment, seat: NodePlace) -> Settings:
     return peer_settings(experiment, experiment.overlay, seat, peer_draws(experiment, seat))
 
 
@@ -138,7 +138,7 @@ def test_the_first_model_is_there_before_any_work(tmp_path: Path) -> None:
     }
 
 
-def rule_of(made: Part) -> Any:
+def rule_of(made: NodeParts) -> Any:
     machine = made.machine
     assert isinstance(machine, CoordinatorMachine)
     return machine._settings.rule

@@ -7,7 +7,7 @@ import torch
 
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, encode, load
-from p2pgan.node.saving import Seat, previous_of, write_checkpoint
+from p2pgan.node.saving import NodePlace, previous_of, write_checkpoint
 from p2pgan.sim.virtual.standin import stand_in_model
 from tests.node.seats import seat_of
 
@@ -36,7 +36,7 @@ def test_what_is_saved_can_be_loaded(tmp_path: Path) -> None:
 def test_whoever_writes_gets_the_bytes() -> None:
     written: dict[Path, bytes] = {}
     path = Path("somewhere")
-    seat = Seat(node="a", run="run", checkpoint=path, boot="b", write=written.__setitem__)
+    seat = NodePlace(node="a", run="run", checkpoint=path, boot="b", write=written.__setitem__)
     seat.save(checkpoint(1.0), MODEL)
     assert written == {path: encode(checkpoint(1.0), MODEL)}
 

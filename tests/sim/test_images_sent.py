@@ -21,7 +21,7 @@ from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorMixed, VectorSent
 from p2pgan.run.predictions import Made, predict
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.parallel.workers import Crew
+from p2pgan.sim.parallel.workers import WorkerPool
 from p2pgan.sim.run import Finished
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
@@ -83,7 +83,7 @@ def test_daemons_do_what_simulated_nodes_do(algorithm: str, tmp_path: Path) -> N
         algorithm=algorithm, nodes=2, iterations=12, exchange_every=4, device="cpu", replay=replay
     )
     experiment = prepare(config, tmp_path)
-    crew = Crew(experiment, experiment.nodes, 2)
+    crew = WorkerPool(experiment, experiment.nodes, 2)
     works = [
         CohortWork(experiment, seat_of(node, tmp_path / node), alone(experiment, node))
         for node in experiment.nodes

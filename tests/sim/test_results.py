@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import p2pgan
-from p2pgan.dashboard.moment import Moment
+from p2pgan.dashboard.moment import Frame
 from p2pgan.dashboard.timeline import Timeline
 from p2pgan.inspect.summary import summarise
 from p2pgan.node import roles
@@ -55,7 +55,7 @@ def test_final_scores_after_crashes_are_those_of_the_saved_generators(play, algo
     timeline = Timeline(None)
     for record in records_of(directory):
         timeline.add(record)
-    assert Moment(timeline, timeline.count).point("fid")[0] == mean
+    assert Frame(timeline, timeline.count).point("fid")[0] == mean
 
 
 @pytest.mark.parametrize("refusals", [1, 1000], ids=["once", "always"])

@@ -21,14 +21,14 @@ from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
 from p2pgan.mixing.secure_sum import Identity, Masker, Terms, Unmasker, least_of
 from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.receiving import Writer, of_updates, part
-from p2pgan.node.saving import Kept, Keys, Seat
+from p2pgan.node.saving import Kept, Keys, NodePlace
 from p2pgan.node.work.gossip import CohortWork, alone, without_negative_moments
 from p2pgan.node.work.scoring import scores_of
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import words
-from p2pgan.run.shared_scores import Everybody
+from p2pgan.run.shared_scores import SharedReference
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
@@ -40,7 +40,7 @@ class UpdateWork(CohortWork):
         seat: one of its workers.
     """
 
-    def __init__(self, experiment: Experiment, seat: Seat) -> None:
+    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat, alone(experiment, seat.node))
         self._shard = len(experiment.shards[seat.node])
         self._sends_deltas = experiment.config.fl.send == "deltas"
@@ -78,12 +78,12 @@ class ModelWork(NodeWork):
         seat: the coordinator's.
     """
 
-    def __init__(self, experiment: Experiment, seat: Seat) -> None:
+    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         self._experiment, self._seat = experiment, seat
         rows = experiment.initial_rows(1)
         exchanged = Parts.of(experiment.model, experiment.config.train, rows).exchanged
         self._networks = experiment.model.networks
-        self._everybody: Everybody | None = None
+        self._everybody: SharedReference | None = None
         """The workers' test images, once statistics of them are known."""
         self._rounds = 0
         velocity: Mapping[str, torch.Tensor] = {}
@@ -258,7 +258,7 @@ class MaskedUpdateWork(UpdateWork):
         seat: one of its workers.
     """
 
-    def __init__(self, experiment: Experiment, seat: Seat) -> None:
+    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
         self._seat, self._circle = seat, Circle(experiment, seat.run)
         self._terms = self._circle.terms(0, b"")
@@ -313,7 +313,7 @@ class MaskedModelWork(ModelWork):
         seat: the coordinator's.
     """
 
-    def __init__(self, experiment: Experiment, seat: Seat) -> None:
+    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
         self._circle = Circle(experiment, seat.run)
         self._unmasker = Unmasker(self._circle.terms(0, b""))

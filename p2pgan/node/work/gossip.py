@@ -20,16 +20,16 @@ from p2pgan.mixing.mixers import mixer
 from p2pgan.mixing.rules import Incoming
 from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.receiving import part
-from p2pgan.node.saving import Kept, Seat, ledger_of
+from p2pgan.node.saving import Kept, NodePlace, ledger_of
 from p2pgan.node.work.own_mixer import OwnMixer
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.record.schema import Recognition
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.keeping import keep_if_best
 from p2pgan.run.md_gan import words
-from p2pgan.run.shared_scores import Everybody
+from p2pgan.run.plan import RunPlan
+from p2pgan.run.shared_scores import SharedReference
 from p2pgan.types import NETS, Net
 
 STORE: Final = "store"
@@ -52,7 +52,7 @@ class CohortWork(NodeWork):
         row: that node in a cohort.
     """
 
-    def __init__(self, experiment: Design, seat: Seat, row: Row) -> None:
+    def __init__(self, experiment: RunPlan, seat: NodePlace, row: Row) -> None:
         self._experiment, self._seat, self._node = experiment, seat, seat.node
         self.row = row
         self._cohort, self._index = self.row
@@ -71,7 +71,7 @@ class CohortWork(NodeWork):
             net: Tracking(self._cohort.exchanged[net][own].detach(), corrections[own].detach())
             for net, corrections in self._cohort.corrections.items()
         }
-        self._everybody: Everybody | None = None
+        self._everybody: SharedReference | None = None
         """Everybody's test images, once statistics of them are known."""
         self._is_published = False
         """Whether the generator is the one that is judged, for the last step."""
@@ -370,7 +370,7 @@ def alone(experiment: Experiment, node: str) -> Row:
     return Row(experiment.cohort([node], threads=threads), 0)
 
 
-class Part(NamedTuple):
+class MixedArrival(NamedTuple):
     """One arrival of a mixture."""
 
     exchange: str
@@ -379,7 +379,7 @@ class Part(NamedTuple):
     base: Arrival | None
 
 
-def parts_of(order: do.Mix) -> list[Part]:
+def parts_of(order: do.Mix) -> list[MixedArrival]:
     """The arrivals of a mixture with all that belongs to them, in order."""
     weights = order.weights or (1.0,) * len(order.arrivals)
     found = []
@@ -387,12 +387,12 @@ def parts_of(order: do.Mix) -> list[Part]:
         came = arrival if arrival.data else replace(arrival, data=order.kept[arrival.exchange])
         base = order.bases.get(arrival.exchange)
         sent = None if base is None else replace(arrival, data=order.kept[base])
-        found.append(Part(arrival.exchange, came, weight, sent))
+        found.append(MixedArrival(arrival.exchange, came, weight, sent))
     return found
 
 
 def recognition_of(
-    design: Design, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
+    design: RunPlan, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
 ) -> Recognition | None:
     """What a node's discriminator knows of each class, for the log.
 

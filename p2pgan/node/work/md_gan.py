@@ -18,13 +18,13 @@ from p2pgan.gan.cohort import mean_losses
 from p2pgan.gan.machine import products_in
 from p2pgan.gan.md_gan import Batches, criticise
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
-from p2pgan.node.saving import Kept, Seat, ledger_of, positions, previous_of, set_positions
+from p2pgan.node.saving import Kept, NodePlace, ledger_of, positions, previous_of, set_positions
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import scores_of
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.md_gan import Parties, Payloads, numbers, words
-from p2pgan.run.shared_scores import Everybody
+from p2pgan.run.shared_scores import SharedReference
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50
@@ -39,7 +39,7 @@ class GeneratorWork(NodeWork):
         seat: the coordinator's.
     """
 
-    def __init__(self, parties: Parties, seat: Seat) -> None:
+    def __init__(self, parties: Parties, seat: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
         self._parties, self._seat = parties, seat
         resumption = seat.resumption
@@ -55,7 +55,7 @@ class GeneratorWork(NodeWork):
         if resumption is not None:
             self._row_1E[0].copy_(_saved_row(resumption.checkpoint))
         self._source = parties.source(self._row_1E)
-        self._everybody: Everybody | None = None
+        self._everybody: SharedReference | None = None
         """The workers' test images, once statistics of them are known."""
         self._waiting: dict[int, Batches] = {}
         """What each discriminator has been sent."""
@@ -156,7 +156,7 @@ class CriticWork(NodeWork):
         seat: one of its workers.
     """
 
-    def __init__(self, parties: Parties, seat: Seat) -> None:
+    def __init__(self, parties: Parties, seat: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
         self._parties, self._seat, self._node = parties, seat, seat.node
         self._payloads = Payloads.of(parties)

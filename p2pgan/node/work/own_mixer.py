@@ -9,14 +9,14 @@ from p2pgan.mixing.own import Arrival
 from p2pgan.mixing.own_calls import Adjacency
 from p2pgan.mixing.rules import Incoming, shares
 from p2pgan.protocol.instructions import OwnMix
-from p2pgan.run.design import Design
+from p2pgan.run.plan import RunPlan
 from p2pgan.types import NETS, Net
 
 
 class OwnMixer:
     """Carries out `OwnMix` for one node of a run."""
 
-    def __init__(self, design: Design, node: str) -> None:
+    def __init__(self, design: RunPlan, node: str) -> None:
         self._design, self._node = design, node
         self._overlay: Adjacency | None = None
         self._memory: dict[Net, dict[str, Tensor]] = {net: {} for net in NETS}

@@ -4,19 +4,19 @@ from torch import Tensor
 
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.node.jobs import NodeScores
-from p2pgan.node.saving import Seat
+from p2pgan.node.saving import NodePlace
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.keeping import keep_if_best
-from p2pgan.run.shared_scores import Everybody
+from p2pgan.run.shared_scores import SharedReference
 from p2pgan.types import Net
 
 
 def scores_of(
     experiment: Experiment,
-    seat: Seat,
+    seat: NodePlace,
     vector_P: Tensor,
     iterations: int,
-    everybody: Everybody | None = None,
+    everybody: SharedReference | None = None,
     discriminator_P: Tensor | None = None,
 ) -> NodeScores:
     """Scores where there are test images, or statistics of the workers'; images of the generator

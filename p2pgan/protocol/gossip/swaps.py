@@ -54,7 +54,7 @@ TOGETHER: Final = 1
 
 
 @dataclass(frozen=True, slots=True)
-class Network:
+class Travelling:
     """What is known of a network that changes places."""
 
     origin: str
@@ -71,7 +71,7 @@ class Bond:
     boot: str
     exchange: str
     """Of what we have sent."""
-    former: Network | None = None
+    former: Travelling | None = None
     """What that was, if we have the other's already; `None`: we wait for it."""
 
 
@@ -97,7 +97,7 @@ class Swaps(Trade):
         self._swap: SwapSettings = settings.swap
         self._push = Push(core, settings, neighborhood, exchanges)
         self._doubts = Doubts(core, neighborhood, exchanges)
-        self._held = Network(exchanges.life, (mark(core.us.node),))
+        self._held = Travelling(exchanges.life, (mark(core.us.node),))
         self._round = 0
         self._waits = False
         self._is_alone = False
@@ -315,7 +315,7 @@ class Swaps(Trade):
             self._send_held(arrival.peer, answers=arrival.exchange)
         here = mark(self.core.us.node)
         trail = (*(place for place in arrival.trail if place != here), here)[-MAX_TRAIL:]
-        self._next, self._held = arrival, Network(arrival.origin, trail)
+        self._next, self._held = arrival, Travelling(arrival.origin, trail)
         self._is_alone = False
         if self._waits:
             self._end()

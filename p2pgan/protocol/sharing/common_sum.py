@@ -60,7 +60,7 @@ class Known(msgspec.Struct, frozen=True, kw_only=True):
     """By the number of the roster."""
 
 
-class Part(NamedTuple):
+class MaskedSums(NamedTuple):
     """A node's masked sums."""
 
     roster: int
@@ -122,7 +122,7 @@ class CommonSum:
         """Number of the roster that we are about to mask our sums for."""
         self._rosters: dict[int, Mapping[str, bytes]] = {}
         """Those that we have masked our sums for."""
-        self._parts: dict[int, Part] = {}
+        self._parts: dict[int, MaskedSums] = {}
         """By their numbers."""
         self.totals: dict[int, Total] = {}
         """By the number of the roster."""
@@ -377,7 +377,7 @@ class CommonSum:
         number = part_of(ours.roster, ours.node)
         if number in needed and number not in self._parts and ours.roster in self._rosters:
             data = self._settings.masks.mask(self._sums, self._rosters[ours.roster])
-            self._parts[number] = Part(ours.roster, ours.node, data)
+            self._parts[number] = MaskedSums(ours.roster, ours.node, data)
 
     def _has_all(self, number: int, rows: Mapping[str, Summand]) -> bool:
         """Whether we have the masked sums of a whole roster."""
@@ -443,7 +443,7 @@ class CommonSum:
         if not roster or self._is_over:
             return
         if node:
-            self._parts[arrival.number] = Part(roster, node, arrival.data)
+            self._parts[arrival.number] = MaskedSums(roster, node, arrival.data)
             self._tell([peer for peer in self._sharing() if peer != arrival.peer], ())
         else:
             self._add(roster, self._made()[roster], self._settings.masks.learn(arrival.data))

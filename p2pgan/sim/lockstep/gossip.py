@@ -34,8 +34,8 @@ from p2pgan.sim.lockstep.fl_gan import Federation, Weights
 from p2pgan.sim.lockstep.hostile import Liars, OneByOne
 from p2pgan.sim.lockstep.last_step import Election
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.parallel.shares import Telling
-from p2pgan.sim.parallel.workers import Crew, trainees
+from p2pgan.sim.parallel.shares import LossyExchange
+from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS, Net
 
 
@@ -98,7 +98,7 @@ class Lockstep(Simulation):
             Tracking(self.cohort.exchanged[net], corrections_OP)
             for net, corrections_OP in self.cohort.corrections.items()
         ]
-        self._liars, self._telling = Liars(experiment), Telling(experiment, self.shares)
+        self._liars, self._telling = Liars(experiment), LossyExchange(experiment, self.shares)
         is_plain = experiment.config.robust.is_trusting and not experiment.algorithm.has_own_mixer
         self._one_by_one = (
             OneByOne(experiment, self.cohort.exchanged)
@@ -203,7 +203,7 @@ class Lockstep(Simulation):
 
     def close(self) -> None:
         """Ends the processes that train, if there are any."""
-        if isinstance(self.cohort, Crew):
+        if isinstance(self.cohort, WorkerPool):
             self.cohort.close()
 
     def _epsilon(self, node: str) -> float | None:

@@ -15,7 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Judged
+from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Logits
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.cohort import Losses, calls_on, mean_losses
 from p2pgan.gan.judges import Opinion, Reminder
@@ -47,13 +47,13 @@ from p2pgan.types import COORDINATOR, Net
 
 
 @dataclass
-class Part:
+class PanelBlock:
     """Some discriminators of a panel that are computed together, and what they did lately."""
 
     rows: slice
     critics: Critics
     steps: list[DiscriminatorStep] = field(default_factory=list)
-    judged: list[Judged] = field(default_factory=list)
+    judged: list[Logits] = field(default_factory=list)
 
     def of(self, fakes: Fakes) -> Fakes:
         """Their part of what all get."""
@@ -179,7 +179,7 @@ class Panel:
             own = slice(rows.start, rows.stop)
             critics = self._parties.critics(self._network, rows_NE[own])
             critics.player.steps = steps
-            self._parts.append(Part(own, critics))
+            self._parts.append(PanelBlock(own, critics))
 
 
 @dataclass(frozen=True)

@@ -78,8 +78,8 @@ class Shares:
             return
         needs = [_rows_of(w, share) for share in self.ranges]
         mine = needs[self._link.rank]
-        given = {rank: Part.of(need.w_MN, self.own) for rank, need in enumerate(needs)}
-        taken = {rank: Part.of(mine.w_MN, share) for rank, share in enumerate(self.ranges)}
+        given = {rank: PartialSums.of(need.w_MN, self.own) for rank, need in enumerate(needs)}
+        taken = {rank: PartialSums.of(mine.w_MN, share) for rank, share in enumerate(self.ranges)}
         given.pop(self._link.rank)
         most = max(len(share) for share in self.ranges)
         for columns_OC in torch.split(vectors_OP, max(1, VALUES_AT_ONCE // most), dim=1):
@@ -87,7 +87,7 @@ class Shares:
             columns_OC.copy_(mixed_UC[mine.row_of_N])
 
     def _mixed(
-        self, given: dict[int, "Part"], taken: dict[int, "Part"], vectors_OC: Tensor
+        self, given: dict[int, "PartialSums"], taken: dict[int, "PartialSums"], vectors_OC: Tensor
     ) -> Tensor:
         """The distinct rows of this rank, `(U, C)`: what it is given and what it has."""
         width = vectors_OC.shape[1]
@@ -211,7 +211,7 @@ def _rows_of(w: rules.Rows, share: range) -> rules.Rows:
 
 
 @dataclass(frozen=True)
-class Part:
+class PartialSums:
     """The weighted sums of one rank's vectors that go into the rows of another, or its own."""
 
     total: int
@@ -222,7 +222,7 @@ class Part:
     """The weights of its vectors in these, equal ones once."""
 
     @classmethod
-    def of(cls, w_UN: csr_array, share: range) -> "Part":
+    def of(cls, w_UN: csr_array, share: range) -> "PartialSums":
         """What of some rows of `W` is due to the nodes of one rank."""
         w_UO = w_UN[:, share.start : share.stop]
         rows = np.flatnonzero(np.diff(w_UO.indptr))
@@ -244,7 +244,7 @@ class Part:
 # Shape letters: N nodes, O nodes of one rank, E values of a network as it is exchanged.
 
 
-class Telling:
+class LossyExchange:
     """What the nodes of one rank tell others.
 
     Args:

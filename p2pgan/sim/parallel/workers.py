@@ -51,15 +51,15 @@ RESTORE: Final = -9
 follows, and so does the round of images; what is to be forgotten is of that network."""
 
 
-def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | Crew":
+def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPool":
     """These nodes, trained by as many processes as are worth it."""
     count = workers(experiment.model, len(nodes), experiment.machine)
     if count == 1 or not sys.platform.startswith("linux"):
         return experiment.cohort(nodes)
-    return Crew(experiment, nodes, count)
+    return WorkerPool(experiment, nodes, count)
 
 
-class Crew:
+class WorkerPool:
     """N nodes trained by several processes, each with a share of consecutive ones."""
 
     def __init__(self, experiment: Experiment, nodes: Sequence[str], count: int) -> None:

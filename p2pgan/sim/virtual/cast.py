@@ -6,16 +6,16 @@ from pathlib import Path
 
 from p2pgan.gan.cohort import Trainees
 from p2pgan.node.attacker import speaker
-from p2pgan.node.members import Company, Views, around_of, timing_of
+from p2pgan.node.members import KnownMembers, Views, around_of, timing_of
 from p2pgan.node.receiving import Writer
 from p2pgan.node.roles import part_of, peer_draws, peer_settings
-from p2pgan.node.saving import Resumption, Seat
+from p2pgan.node.saving import NodePlace, Resumption
 from p2pgan.node.work.gossip import CohortWork, Row
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.build import machine_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 from p2pgan.sim.virtual.world import Role
 from p2pgan.types import COORDINATOR
@@ -41,11 +41,13 @@ class Peers:
         run: name of the run.
     """
 
-    def __init__(self, design: Design, cohort: Trainees, directory: RunDirectory, run: str) -> None:
+    def __init__(
+        self, design: RunPlan, cohort: Trainees, directory: RunDirectory, run: str
+    ) -> None:
         self._design, self._cohort, self._directory, self._run = design, cohort, directory, run
         self._index = {node: index for index, node in enumerate(design.nodes)}
         self._timing = timing_of(design.config.membership, "off")
-        self._company = Company(base=design.overlay.with_addresses(addresses_of(design.nodes)))
+        self._company = KnownMembers(base=design.overlay.with_addresses(addresses_of(design.nodes)))
         self._views = Views(self._company.base, mend=design.config.membership.mend)
         self._first: dict[str, Resumption] = {}
         """What each node began with, of those that have lived."""
@@ -57,7 +59,7 @@ class Peers:
         if resumption is not None:
             saved = Resumption.newest(path, self._design.model)
             resumption = saved or resumption
-        seat = Seat(
+        seat = NodePlace(
             node=node,
             run=self._run,
             checkpoint=path,
@@ -114,7 +116,7 @@ class Everybody:
         resumption = None
         if node == COORDINATOR and path.is_file():
             resumption = Resumption.read(path, self._experiment.model)
-        seat = Seat(
+        seat = NodePlace(
             node=node,
             run=self._run,
             checkpoint=path,

@@ -65,7 +65,7 @@ class Ends(Protocol):
         """Something has happened to a node; it hears of it once it is awake."""
 
 
-class Network:
+class SimulatedWire:
     """All connections of a run.
 
     Args:
@@ -512,7 +512,7 @@ class Endpoint:
         node: whose they are.
     """
 
-    def __init__(self, network: Network, node: str) -> None:
+    def __init__(self, network: SimulatedWire, node: str) -> None:
         self._network, self._node = network, node
         self.tallies = Tallies()
         """What was sent and received."""

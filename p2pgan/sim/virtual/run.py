@@ -28,16 +28,16 @@ from p2pgan.record.rewinding import exclusive
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run import compatibility
-from p2pgan.run.design import Design
 from p2pgan.run.experiment import Experiment, spread_out
 from p2pgan.run.first_record import first_record
 from p2pgan.run.keeping import keep_if_best
+from p2pgan.run.plan import RunPlan
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.refusals import refuse
 from p2pgan.run.summary import attacks, begin, consensus_record
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
-from p2pgan.sim.parallel.workers import Crew, trainees
+from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.cast import Everybody, Peers
 from p2pgan.sim.virtual.checks.checkers import Checkers
 from p2pgan.sim.virtual.checks.common_sum import CommonSums
@@ -49,8 +49,8 @@ from p2pgan.sim.virtual.faults import Outage, outages, resolved
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
 from p2pgan.sim.virtual.machines import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.standin import StandIn, StandInCohort, stand_in
-from p2pgan.sim.virtual.worker import Together, one_by_one, together
-from p2pgan.sim.virtual.world import Cast, Moment, Physics, Surfaces, Watch, World
+from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
+from p2pgan.sim.virtual.world import Cast, MachineStep, Physics, Surfaces, Watch, World
 from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR, NETS, Net
 
@@ -120,7 +120,7 @@ def simulate(
     physics = physics_of(design, overlay)
     named = {} if name is None else {"name": name}
     directory = begin(design, out, overlay, clock="virtual", **named)
-    stage = Stage(
+    stage = VirtualRun(
         design=design,
         overlay=overlay,
         physics=physics,
@@ -157,13 +157,13 @@ def simulate(
     return Finished(directory=directory, summary=summary)
 
 
-def prepared(config: RunConfig, data_dir: Path) -> Design:
+def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
     """What a configuration stands for, its preset resolved.
 
     Raises:
         P2PGanError: for whatever cannot be run.
     """
-    design: Design
+    design: RunPlan
     if config.virtual.train != "networks":
         design = stand_in(config)
     else:
@@ -187,7 +187,7 @@ def prepared(config: RunConfig, data_dir: Path) -> Design:
     return replace(design, config=msgspec.structs.replace(design.config, virtual=played))
 
 
-def physics_of(design: Design, overlay: Overlay) -> Physics:
+def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
     """Machines, links and faults of a run.
 
     Args:
@@ -209,17 +209,17 @@ def physics_of(design: Design, overlay: Overlay) -> Physics:
     )
 
 
-def horizon_s(design: Design, iteration_s: Mapping[str, float]) -> float:
+def horizon_s(design: RunPlan, iteration_s: Mapping[str, float]) -> float:
     """When a run ends: at `duration_s`, or about when the slowest machine is done."""
     config = design.config
     return config.virtual.duration_s or config.iterations * max(iteration_s.values())
 
 
 @dataclass(eq=False)
-class Stage:
+class VirtualRun:
     """A world that is played, and what is written of it."""
 
-    design: Design
+    design: RunPlan
     overlay: Overlay
     """With the coordinator, if there is one."""
     physics: Physics
@@ -238,7 +238,7 @@ class Stage:
         design = self.design
         cohort, cast = self._players()
         self._cohort = cohort
-        self._together = Together(
+        self._together = TrainingQueue(
             one_by_one if cohort is None else together(cohort),
             design.config.virtual.duration_s or math.inf,
         )
@@ -387,7 +387,7 @@ class Stage:
 
     def close(self) -> None:
         """Ends the processes that train, if there are any."""
-        if isinstance(self._cohort, Crew):
+        if isinstance(self._cohort, WorkerPool):
             self._cohort.close()
 
     @property
@@ -565,11 +565,11 @@ class Stage:
         """A path as the log has it."""
         return str(Path(path).relative_to(self.directory.path))
 
-    def _watch(self, moment: Moment) -> None:
+    def _watch(self, moment: MachineStep) -> None:
         for watch in self.watchers:
             watch(moment)
 
-    def _failed(self, moment: Moment, error: Exception) -> None:
+    def _failed(self, moment: MachineStep, error: Exception) -> None:
         if self.checkers is not None:
             self.checkers.failed(moment, error)
 

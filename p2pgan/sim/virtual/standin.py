@@ -32,7 +32,7 @@ from p2pgan.run.checks import (
     check_rules,
     check_weighting,
 )
-from p2pgan.run.design import DISTANCE, Design, overlay_of
+from p2pgan.run.plan import DISTANCE, RunPlan, overlay_of
 from p2pgan.run.refusals import refuse
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
@@ -63,7 +63,7 @@ def stand_in_model() -> Model:
 
 
 @dataclass(frozen=True)
-class StandIn(Design):
+class StandIn(RunPlan):
     """A run whose nodes have numbers in place of networks.
 
     Every node has an optimum of its own, as it has a shard. A generator's score is its distance

@@ -23,7 +23,7 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.virtual.faults import outages, resolved
 from p2pgan.sim.virtual.links import Links
 from p2pgan.sim.virtual.machines import speeds
-from p2pgan.sim.virtual.run import Stage
+from p2pgan.sim.virtual.run import VirtualRun
 from p2pgan.sim.virtual.standin import StandIn, stand_in
 from p2pgan.sim.virtual.world import Physics
 
@@ -144,7 +144,9 @@ def _one_of(choices: Sequence[Choice], rng: np.random.Generator) -> Choice:
     return choices[int(rng.integers(len(choices)))]
 
 
-def stage_of(config: RunConfig, folder: Path, replay: str = "", *, shares: bool = False) -> Stage:
+def stage_of(
+    config: RunConfig, folder: Path, replay: str = "", *, shares: bool = False
+) -> VirtualRun:
     """A gossip run without data, with all checks on, of which nothing is written.
 
     Args:
@@ -157,7 +159,7 @@ def stage_of(config: RunConfig, folder: Path, replay: str = "", *, shares: bool 
     watched = " --watched" if config.membership.preset != "auto" else ""
     watched += " --shares" * shares
     again = f"python -m tools.dst --seed {config.seed} --nodes {len(design.nodes)}{watched}"
-    stage = Stage(
+    stage = VirtualRun(
         design=design,
         overlay=design.overlay,
         physics=_physics(design),

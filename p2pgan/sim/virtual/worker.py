@@ -88,7 +88,7 @@ class Task:
     """How long it has stood still."""
 
 
-class Together:
+class TrainingQueue:
     """Trainings that have begun and are not computed yet.
 
     Args:
@@ -160,7 +160,7 @@ class VirtualWorker:
     def __init__(
         self,
         timeline: Timeline,
-        together: Together,
+        together: TrainingQueue,
         work: NodeWork,
         iteration_s: float,
         outcome: Callable[[JobDone, bool], None],

@@ -29,13 +29,13 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.statistics import PeerMachineStatistics
-from p2pgan.run.design import Design
+from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.links import Links
 from p2pgan.sim.virtual.machines import Disk
-from p2pgan.sim.virtual.network import Network
+from p2pgan.sim.virtual.network import SimulatedWire
 from p2pgan.sim.virtual.timeline import Timeline, Timers
-from p2pgan.sim.virtual.worker import Together, VirtualWorker
+from p2pgan.sim.virtual.worker import TrainingQueue, VirtualWorker
 from p2pgan.types import Net
 
 STANDSTILLS: Final = ("freeze", "absence", "pause")
@@ -73,7 +73,7 @@ class Cast(Protocol):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Moment:
+class MachineStep:
     """A machine was fed an event."""
 
     now: float
@@ -83,7 +83,7 @@ class Moment:
     instructions: Sequence[do.Instruction]
 
 
-Watch = Callable[[Moment], None]
+Watch = Callable[[MachineStep], None]
 """Told of everything that any machine does."""
 
 
@@ -96,7 +96,7 @@ class Surfaces:
     watch: Watch = lambda moment: None
     injected: Callable[[Outage, str], None] = lambda outage, what: None
     """Told when an outage begins or ends, and how it went in words."""
-    failed: Callable[[Moment, Exception], None] = lambda moment, error: None
+    failed: Callable[[MachineStep, Exception], None] = lambda moment, error: None
     """Told of what a machine could not take, before that is raised."""
 
 
@@ -130,9 +130,11 @@ class Watched:
         self._surfaces.watch(self._moment(event, now, instructions))
         return instructions
 
-    def _moment(self, event: ev.Event, now: float, answers: Sequence[do.Instruction]) -> Moment:
+    def _moment(
+        self, event: ev.Event, now: float, answers: Sequence[do.Instruction]
+    ) -> MachineStep:
         node, incarnation = self._member.node, self._member.incarnation
-        return Moment(
+        return MachineStep(
             now=now, node=node, incarnation=incarnation, event=event, instructions=answers
         )
 
@@ -167,7 +169,7 @@ class Member:
         assert self.machine is not None
         return self.machine.statistics()
 
-    def vectors(self, design: Design) -> dict[Net, Tensor]:
+    def vectors(self, design: RunPlan) -> dict[Net, Tensor]:
         """The networks `(P,)` as they were after the last piece of work; empty if none was done, or
         if they are lost."""
         snapshot = self.host.snapshot if self.host is not None else self.left
@@ -196,7 +198,7 @@ class World:
         neighbors: Mapping[str, Sequence[str]],
         cast: Cast,
         physics: Physics,
-        together: Together,
+        together: TrainingQueue,
         disk: Disk,
         surfaces: Surfaces,
     ) -> None:
@@ -204,7 +206,7 @@ class World:
         self.neighbors = neighbors
         self.disk, self._surfaces = disk, surfaces
         self.timeline = Timeline()
-        self.network = Network(self.timeline, physics.links, neighbors, self, physics.rng)
+        self.network = SimulatedWire(self.timeline, physics.links, neighbors, self, physics.rng)
         self.members = {node: Member(node) for node in neighbors}
         self._coming = set(neighbors)
         """Nodes that do not run, and will."""

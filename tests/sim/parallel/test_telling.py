@@ -16,7 +16,7 @@ from p2pgan.mixing.rules import copying_rows, mixing_rows
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.parallel.ranks import Alone, Ranks
-from p2pgan.sim.parallel.shares import Shares, Telling
+from p2pgan.sim.parallel.shares import LossyExchange, Shares
 
 ARRIVALS = [[1], [0, 2], [], [2]]
 
@@ -32,8 +32,8 @@ def networks(experiment: Experiment) -> Tensor:
     return torch.from_numpy(values_NE)
 
 
-def telling(experiment: Experiment) -> Telling:
-    return Telling(experiment, Shares(Ranks(Alone()), 4))
+def telling(experiment: Experiment) -> LossyExchange:
+    return LossyExchange(experiment, Shares(Ranks(Alone()), 4))
 
 
 @pytest.mark.parametrize("format_", ["bfloat16", "int8"])
@@ -114,7 +114,7 @@ def test_two_ranks_tell_each_other_what_one_process_does(room: Callable[[int], A
 
     def play(ranks: Ranks) -> Tensor:
         shares = Shares(ranks, 4)
-        own_OE, mixed = vectors_NE[list(shares.own)], Telling(experiment, shares)
+        own_OE, mixed = vectors_NE[list(shares.own)], LossyExchange(experiment, shares)
         for _ in range(3):
             mixed.mix("D", mixing_rows(ARRIVALS), own_OE, ARRIVALS)
         return own_OE

@@ -21,7 +21,7 @@ from p2pgan.gan.cohort import Cohort
 from p2pgan.run.batches import ShardBatches
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.parallel.workers import Crew, trainees
+from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS
 
 ENDLESS = 10**9
@@ -35,9 +35,9 @@ def experiment(**settings: Any) -> Experiment:
 
 
 @pytest.fixture
-def crew() -> Iterator[Crew]:
+def crew() -> Iterator[WorkerPool]:
     prepared = experiment()
-    crew = Crew(prepared, prepared.nodes, 2)
+    crew = WorkerPool(prepared, prepared.nodes, 2)
     yield crew
     crew.close()
 
@@ -50,7 +50,7 @@ def is_gone(pid: int) -> bool:
     return False
 
 
-def pids(crew: Crew) -> list[int]:
+def pids(crew: WorkerPool) -> list[int]:
     return [worker.pid for worker in crew._workers if worker.pid is not None]
 
 
@@ -59,7 +59,7 @@ def pids(crew: Crew) -> list[int]:
 def test_a_crew_equals_a_cohort(loss: str, ema: float) -> None:
     """In its vectors and losses, over several rounds, with mixing in between, up to rounding."""
     prepared = experiment(train=TrainConfig(loss=loss, ema=ema))
-    cohort, crew = prepared.cohort(prepared.nodes), Crew(prepared, prepared.nodes, 2)
+    cohort, crew = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
     try:
         for iterations in (3, 1, 2):
             mine, wanted = crew.train(iterations), cohort.train(iterations)
@@ -79,7 +79,7 @@ def test_a_crew_equals_a_cohort(loss: str, ema: float) -> None:
 def test_a_crew_trains_some_of_its_nodes_as_a_cohort_does() -> None:
     """Also where a worker has none of them."""
     prepared = experiment()
-    cohort, crew = prepared.cohort(prepared.nodes), Crew(prepared, prepared.nodes, 2)
+    cohort, crew = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
     try:
         for chosen in ([0, 1], [1, 3, 4], [4]):
             mine, wanted = crew.train(2, chosen), cohort.train(2, chosen)
@@ -97,7 +97,7 @@ def test_a_crew_trains_some_of_its_nodes_as_a_cohort_does() -> None:
 def test_two_crews_of_one_seed_are_the_same_to_the_bit() -> None:
     def trained() -> torch.Tensor:
         prepared = experiment()
-        crew = Crew(prepared, prepared.nodes, 2)
+        crew = WorkerPool(prepared, prepared.nodes, 2)
         crew.train(4)
         crew.close()
         return crew.vectors["G"].clone()
@@ -105,14 +105,14 @@ def test_two_crews_of_one_seed_are_the_same_to_the_bit() -> None:
     assert torch.equal(trained(), trained())
 
 
-def test_closing_ends_the_workers_at_once(crew: Crew) -> None:
+def test_closing_ends_the_workers_at_once(crew: WorkerPool) -> None:
     workers = pids(crew)
     assert len(workers) == 2
     crew.close()
     assert all(map(is_gone, workers))
 
 
-def test_a_worker_that_dies_ends_the_training_with_one_error(crew: Crew) -> None:
+def test_a_worker_that_dies_ends_the_training_with_one_error(crew: WorkerPool) -> None:
     workers = pids(crew)
     os.kill(workers[1], signal.SIGKILL)
     with pytest.raises(RankLostError, match="worker 1") as caught:
@@ -122,7 +122,9 @@ def test_a_worker_that_dies_ends_the_training_with_one_error(crew: Crew) -> None
 
 
 @pytest.mark.parametrize("index", [0, 1])
-def test_a_worker_that_dies_amid_a_long_round_is_noticed_at_once(crew: Crew, index: int) -> None:
+def test_a_worker_that_dies_amid_a_long_round_is_noticed_at_once(
+    crew: WorkerPool, index: int
+) -> None:
     """The others would train for hours; nobody waits for them."""
     workers = pids(crew)
     with ThreadPoolExecutor(1) as pool:
@@ -139,12 +141,12 @@ def test_what_goes_wrong_in_a_worker_is_told(monkeypatch: pytest.MonkeyPatch) ->
 
     monkeypatch.setattr(ShardBatches, "__call__", full)
     prepared = experiment()
-    crew = Crew(prepared, prepared.nodes, 2)
+    crew = WorkerPool(prepared, prepared.nodes, 2)
     with pytest.raises(RankLostError, match="MemoryError: no room"):
         crew.train(1)
 
 
-def test_workers_leave_ctrl_c_to_their_parent(crew: Crew) -> None:
+def test_workers_leave_ctrl_c_to_their_parent(crew: WorkerPool) -> None:
     """A terminal sends it to all of them; the round goes on to its end."""
     crew.train(1)  # they are certainly at work by now
     for pid in pids(crew):
@@ -153,7 +155,7 @@ def test_workers_leave_ctrl_c_to_their_parent(crew: Crew) -> None:
 
 
 def test_an_interrupt_of_the_parent_ends_the_workers(
-    crew: Crew, monkeypatch: pytest.MonkeyPatch
+    crew: WorkerPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     workers = pids(crew)
 
@@ -191,18 +193,18 @@ def test_workers_end_with_a_parent_that_is_killed() -> None:
         time.sleep(0.01)
 
 
-@pytest.mark.parametrize(("nodes", "threads", "kind"), [(5, 2, Cohort), (10, 2, Crew)])
+@pytest.mark.parametrize(("nodes", "threads", "kind"), [(5, 2, Cohort), (10, 2, WorkerPool)])
 def test_small_simulations_train_in_one_process(nodes: int, threads: int, kind: type) -> None:
     prepared = prepare(RunConfig(nodes=nodes, engine=EngineConfig(threads=threads)), Path())
     chosen = trainees(prepared, prepared.nodes)
     assert type(chosen) is kind
-    if isinstance(chosen, Crew):
+    if isinstance(chosen, WorkerPool):
         chosen.close()
 
 
 def test_a_crew_remembers_and_recalls_as_a_cohort_does() -> None:
     prepared = experiment()
-    cohort, crew = prepared.cohort(prepared.nodes), Crew(prepared, prepared.nodes, 2)
+    cohort, crew = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
     try:
         node = len(prepared.nodes) - 1
         for trained in (cohort, crew):
@@ -224,7 +226,7 @@ def test_a_crew_remembers_and_recalls_as_a_cohort_does() -> None:
         crew.close()
 
 
-def test_workers_outlive_a_sigterm_to_all_processes(crew: Crew) -> None:
+def test_workers_outlive_a_sigterm_to_all_processes(crew: WorkerPool) -> None:
     """Their parent needs them to finish the round that it saves."""
     crew.train(1)
     for pid in pids(crew):

@@ -10,7 +10,7 @@ from p2pgan.node.host import carry
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.messages import Leave, LeaveAck
 from p2pgan.sim.virtual.links import Delivery
-from p2pgan.sim.virtual.network import HELLO_BYTES, Network
+from p2pgan.sim.virtual.network import HELLO_BYTES, SimulatedWire
 from p2pgan.sim.virtual.timeline import Timeline
 
 Way = tuple[float, bool, bool]
@@ -49,7 +49,7 @@ class Party:
         self.suspended: set[str] = set()
         around = {node: [other for other in nodes if other != node] for node in nodes}
         rng = np.random.default_rng(0)
-        self.network = Network(self.timeline, self.script, around, self, rng)  # type: ignore[arg-type]
+        self.network = SimulatedWire(self.timeline, self.script, around, self, rng)  # type: ignore[arg-type]
         self.ends: dict[str, Any] = {}
         for node in nodes:
             if node not in late:

@@ -19,7 +19,7 @@ from p2pgan.protocol.membership.news import News
 from p2pgan.protocol.membership.table import Suspicions
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing
 from p2pgan.sim.virtual.machines import Disk
-from p2pgan.sim.virtual.network import Network
+from p2pgan.sim.virtual.network import SimulatedWire
 from p2pgan.sim.virtual.timeline import Timers
 from p2pgan.sim.virtual.world import World
 
@@ -87,7 +87,7 @@ def unbounded_queue(patch: pytest.MonkeyPatch) -> None:
 
 def view_never_heals(patch: pytest.MonkeyPatch) -> None:
     """A connection that broke is never made again."""
-    patch.setattr(Network, "_backoff_s", lambda self: math.inf)
+    patch.setattr(SimulatedWire, "_backoff_s", lambda self: math.inf)
 
 
 def torn_checkpoint(patch: pytest.MonkeyPatch) -> None:

@@ -21,7 +21,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.timeline import Timeline
-from p2pgan.sim.virtual.worker import Losses, Together, VirtualWorker, one_by_one, together
+from p2pgan.sim.virtual.worker import Losses, TrainingQueue, VirtualWorker, one_by_one, together
 from p2pgan.types import NETS, Net
 from tests.node.seats import seat_of
 
@@ -54,7 +54,7 @@ class Shop:
     ) -> None:
         self.timeline = Timeline()
         self.computed: list[list[int]] = []
-        self.together = Together(self._compute, until_s)
+        self.together = TrainingQueue(self._compute, until_s)
         self.works = {node: Counting() for node in iteration_s}
         self.done: dict[str, list[tuple[float, Any]]] = {node: [] for node in iteration_s}
         self.is_new: list[bool] = []
@@ -319,7 +319,7 @@ def trained(experiment: Experiment, *, batched: bool) -> tuple[dict[Net, torch.T
     """All networks after some rounds of nodes at their own pace, and how many calls there were."""
     cohort = experiment.cohort(list(experiment.nodes))
     computer = together(cohort) if batched else one_by_one
-    timeline, all_ = Timeline(), Together(computer)
+    timeline, all_ = Timeline(), TrainingQueue(computer)
     rounds = dict.fromkeys(SPEEDS, 0)
     workers: dict[str, VirtualWorker] = {}
 

@@ -10,7 +10,7 @@ import torch
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.protocol import events as ev
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.worlds import Played, outage
 
 Play = Callable[..., Played]
@@ -236,7 +236,7 @@ def test_sides_of_a_partition_hear_nothing_of_each_other(played: Play) -> None:
     assert one.injected == [(5.05, "partition", "begins"), (9.05, "partition", "ends")]
 
 
-def sender(moment: Moment) -> str:
+def sender(moment: MachineStep) -> str:
     """Who called, by the route that the network has made up; empty if nobody has."""
     event = moment.event
     return event.route.decode().split(">")[0] if isinstance(event, ev.Received) else ""

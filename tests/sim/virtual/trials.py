@@ -13,7 +13,7 @@ from p2pgan.config.virtual import VirtualConfig
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.sim.virtual.trial import END_S, stage_of
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 
 NODES = 3
 
@@ -40,7 +40,7 @@ class Recorded:
     """A trial that keeps all moments."""
 
     def __init__(self, folder: Path, **changes: Any) -> None:
-        self.moments: list[Moment] = []
+        self.moments: list[MachineStep] = []
         self.stage = stage_of(config_of(**changes), folder)
         self.stage.watchers.insert(0, self.moments.append)
         self.world, self.design, self.trace = self.stage.world, self.stage.design, self.stage.trace
@@ -57,7 +57,7 @@ class Recorded:
         self.world.run(at_s)
         return self
 
-    def find(self, kind: str, node: str = "") -> tuple[Moment, do.Record]:
+    def find(self, kind: str, node: str = "") -> tuple[MachineStep, do.Record]:
         """The latest moment with such a record, and that."""
         for moment in reversed(self.moments):
             for one in moment.instructions:
@@ -66,13 +66,13 @@ class Recorded:
         raise AssertionError(f"nobody has recorded {kind}")
 
 
-def without(moment: Moment, kind: type[do.Instruction]) -> Moment:
+def without(moment: MachineStep, kind: type[do.Instruction]) -> MachineStep:
     """A moment without its instructions of a kind."""
     kept = [one for one in moment.instructions if not isinstance(one, kind)]
     return replace(moment, instructions=kept)
 
 
-def said(moment: Moment, record: do.Record, **fields: Any) -> Moment:
+def said(moment: MachineStep, record: do.Record, **fields: Any) -> MachineStep:
     """Another record than the machine's, at the end of a moment in which nothing was heard."""
     told = do.Record(kind=record.kind, fields={**record.fields, **fields}, clock=record.clock)
     return replace(moment, event=ev.TimerFired(name="greet"), instructions=[told])

@@ -19,8 +19,8 @@ from p2pgan.sim.virtual.faults import Kind, Outage
 from p2pgan.sim.virtual.links import Links
 from p2pgan.sim.virtual.machines import Disk
 from p2pgan.sim.virtual.standin import StandInCohort, stand_in
-from p2pgan.sim.virtual.worker import Together, together
-from p2pgan.sim.virtual.world import Moment, Physics, Surfaces, World
+from p2pgan.sim.virtual.worker import TrainingQueue, together
+from p2pgan.sim.virtual.world import MachineStep, Physics, Surfaces, World
 
 CONFIG = RunConfig(
     algorithm="gossip",
@@ -52,7 +52,7 @@ class Played:
         self.design = stand_in(config)
         self.cohort = StandInCohort(self.design)
         self.directory = RunDirectory.create(path, name="run")
-        self.moments: list[Moment] = []
+        self.moments: list[MachineStep] = []
         self.records: list[tuple[float, str, Record]] = []
         self.injected: list[tuple[float, str, str]] = []
         self.links = Links(self.virtual, self.design.overlay, seed=config.seed, round_s=1.0)
@@ -67,7 +67,7 @@ class Played:
                 chunk_bytes=config.daemon.chunk_bytes,
                 rng=stream(config.seed, EVERYONE, "network"),
             ),
-            Together(together(self.cohort)),
+            TrainingQueue(together(self.cohort)),
             Disk(self._store),
             Surfaces(record=self._record, watch=self.moments.append, injected=self._injected),
         )
@@ -82,7 +82,7 @@ class Played:
     def _injected(self, injected: Outage, what: str) -> None:
         self.injected.append((self.world.timeline.now, injected.kind, what))
 
-    def of(self, node: str, kind: type[Event] = Event) -> list[Moment]:
+    def of(self, node: str, kind: type[Event] = Event) -> list[MachineStep]:
         """When it was fed events of a kind."""
         return [m for m in self.moments if m.node == node and isinstance(m.event, kind)]
 

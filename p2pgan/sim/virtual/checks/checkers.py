@@ -12,14 +12,14 @@ from typing import Final
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.run.design import Design
+from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Obey, Read, See, Weather
 from p2pgan.sim.virtual.checks.members import Members, Views
 from p2pgan.sim.virtual.checks.nodes import Memory, Waiting
 from p2pgan.sim.virtual.checks.story import Story
 from p2pgan.sim.virtual.checks.vectors import Vectors
 from p2pgan.sim.virtual.faults import Outage
-from p2pgan.sim.virtual.world import Moment, World
+from p2pgan.sim.virtual.world import MachineStep, World
 
 SWEEP_S: Final = 5.0
 """Virtual seconds between two looks at everything: a quarter of a round of twenty."""
@@ -42,7 +42,7 @@ class Checkers:
 
     def __init__(
         self,
-        design: Design,
+        design: RunPlan,
         *,
         replay: str,
         calm_s: float = math.inf,
@@ -78,7 +78,7 @@ class Checkers:
                 self._orders.setdefault(order, []).append(obey)
         world.timeline.after(SWEEP_S, self._look)
 
-    def watch(self, moment: Moment) -> None:
+    def watch(self, moment: MachineStep) -> None:
         """Looks at what a machine was told, and what it made of it.
 
         Raises:
@@ -99,7 +99,7 @@ class Checkers:
                 for read in self._reads.get(one.kind, ()):
                     read(moment, one)
 
-    def failed(self, moment: Moment, error: Exception) -> None:
+    def failed(self, moment: MachineStep, error: Exception) -> None:
         """Takes note of what a machine could not take.
 
         Raises:

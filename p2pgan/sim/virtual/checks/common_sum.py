@@ -8,7 +8,7 @@ from p2pgan.mixing.common_sum import WORD
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Summing
 from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Obey, Read
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 from p2pgan.types import SUMMANDS_MIN
 
 
@@ -31,7 +31,7 @@ class CommonSums(Invariant):
         """As `Invariant.orders`."""
         return {do.Send: self._tells}
 
-    def _adds_up(self, moment: Moment, record: do.Record) -> None:
+    def _adds_up(self, moment: MachineStep, record: do.Record) -> None:
         del record
         machine = self.ground.member(moment.node).machine
         assert machine is not None
@@ -47,7 +47,7 @@ class CommonSums(Invariant):
                     got = f"`{node}` in those of {known} and of {total.nodes}"
                     self._fail(moment, "every node in one sum", got)
 
-    def _tells(self, moment: Moment, order: do.Instruction) -> None:
+    def _tells(self, moment: MachineStep, order: do.Instruction) -> None:
         assert isinstance(order, do.Send)
         for row in order.message.rows if isinstance(order.message, Summing) else ():
             if row.key:
@@ -55,5 +55,5 @@ class CommonSums(Invariant):
                 if known != (row.roster, row.key):
                     self._fail(moment, f"one key of `{row.node}`", "a second one")
 
-    def _fail(self, moment: Moment, expected: str, got: str) -> None:
+    def _fail(self, moment: MachineStep, expected: str, got: str) -> None:
         self.ground.fail(moment.node, expected=expected, got=got)

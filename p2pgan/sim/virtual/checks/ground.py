@@ -9,10 +9,10 @@ from typing import NoReturn
 from p2pgan.errors import CheckFailed
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.run.design import Design
+from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.story import Story
 from p2pgan.sim.virtual.faults import Outage
-from p2pgan.sim.virtual.world import Member, Moment, World
+from p2pgan.sim.virtual.world import MachineStep, Member, World
 
 # --------------------------------------------------------------------------------------------------
 # Since when nothing has disturbed a node: from there on the protocol's own times are bounds.
@@ -66,9 +66,9 @@ class Weather:
         return self._calm_s
 
 
-See = Callable[[Moment], None]
-Read = Callable[[Moment, do.Record], None]
-Obey = Callable[[Moment, do.Instruction], None]
+See = Callable[[MachineStep], None]
+Read = Callable[[MachineStep, do.Record], None]
+Obey = Callable[[MachineStep, do.Instruction], None]
 
 
 @dataclass(kw_only=True)
@@ -76,7 +76,7 @@ class Ground:
     """One world, as checks see it."""
 
     world: World
-    design: Design
+    design: RunPlan
     weather: Weather
     story: Story
     replay: str

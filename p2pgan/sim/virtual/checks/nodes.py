@@ -17,7 +17,7 @@ from p2pgan.protocol.gossip.trades import Held
 from p2pgan.protocol.phases import Phase
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 from p2pgan.types import NETS
 
 SLACK_S: Final = 1.0
@@ -52,7 +52,7 @@ class Waiting(Invariant):
         """As `Invariant.events`."""
         return dict.fromkeys(WORK_DONE, self._goes_on)
 
-    def _goes_on(self, moment: Moment) -> None:
+    def _goes_on(self, moment: MachineStep) -> None:
         self._since_s[moment.node] = moment.now
         if isinstance(moment.event, ev.Started):
             self._seen.pop(moment.node, None)
@@ -155,7 +155,7 @@ class Memory(Invariant):
         """As `Invariant.records`."""
         return {"vector_received": self._takes}
 
-    def _takes(self, moment: Moment, record: do.Record) -> None:
+    def _takes(self, moment: MachineStep, record: do.Record) -> None:
         del record
         machine = self.ground.member(moment.node).machine
         assert machine is not None
@@ -210,12 +210,12 @@ class Saved(Invariant):
             **dict.fromkeys((ev.SavingFailed, ev.Started), self._former),
         }
 
-    def _saved(self, moment: Moment) -> None:
+    def _saved(self, moment: MachineStep) -> None:
         assert isinstance(moment.event, ev.SavingDone)
         if moment.event.path:
             self._check(moment.node, Path(moment.event.path))
 
-    def _former(self, moment: Moment) -> None:
+    def _former(self, moment: MachineStep) -> None:
         """What was saved before, if anything was."""
         path = self._directory.checkpoint(moment.node)
         if path.is_file():
@@ -253,13 +253,13 @@ class Swaps(Invariant):
         assert isinstance(machine, PeerMachine)
         return machine.held
 
-    def _loses(self, moment: Moment, record: do.Record) -> None:
+    def _loses(self, moment: MachineStep, record: do.Record) -> None:
         """What both hold may be the same from now on, or what they have sent each other."""
         peer = record.fields["peer"]
         if record.fields["reason"] == "silent" and self.ground.world.is_up(peer):
             self._parted |= {self._held(moment.node).origin, self._held(peer).origin}
 
-    def _takes(self, moment: Moment, record: do.Record) -> None:
+    def _takes(self, moment: MachineStep, record: do.Record) -> None:
         if record.fields.get("purpose") == "swap":
             self._check(moment.node)
 

@@ -12,7 +12,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Chunk, VectorAck
 from p2pgan.sim.virtual.faults import Outage
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 
 STORY_EVENTS: Final = 40
 """Kept of each node: two rounds of one with four neighbors, and the handshake before them."""
@@ -36,7 +36,7 @@ class Story:
     def __init__(self) -> None:
         self._lines: dict[str, deque[tuple[Any, ...]]] = {}
 
-    def add(self, moment: Moment) -> None:
+    def add(self, moment: MachineStep) -> None:
         """Takes note of an event."""
         answers = tuple(map(_kept_instruction, moment.instructions))
         line = (moment.now, moment.incarnation, _kept_event(moment.event), answers)
@@ -72,7 +72,7 @@ class Trace:
         self._hash = hashlib.blake2b(digest_size=16)
         self._lines: list[str] = []
 
-    def add(self, moment: Moment) -> None:
+    def add(self, moment: MachineStep) -> None:
         """Takes note of an event."""
         self.events += 1
         event = moment.event

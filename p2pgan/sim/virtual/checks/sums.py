@@ -10,7 +10,7 @@ import numpy.typing as npt
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.rules import DIFFERENCE_SHARE
 from p2pgan.node.receiving import part
-from p2pgan.node.work.gossip import Part, parts_of
+from p2pgan.node.work.gossip import MixedArrival, parts_of
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -19,7 +19,7 @@ from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.vectors.repeats import RESEND_MAX_S
 from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Obey, Read, See
 from p2pgan.sim.virtual.checks.members import HEALED_S, LEAVES
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 from p2pgan.types import NETS, Net
 
 Amount = npt.NDArray[np.float64]
@@ -112,7 +112,7 @@ class Masses(Invariant):
         assert isinstance(machine, PeerMachine)
         return machine.weight
 
-    def _begins(self, moment: Moment) -> None:
+    def _begins(self, moment: MachineStep) -> None:
         """A life begins with mass of its own; that of the one before is gone, and what it held."""
         node = moment.node
         for exchange, piece in list(self._pieces.items()):
@@ -129,13 +129,13 @@ class Masses(Invariant):
         self._all = self._all + own - self._own[node]
         self._own[node] = own
 
-    def _trained(self, moment: Moment) -> None:
+    def _trained(self, moment: MachineStep) -> None:
         node = moment.node
         held = (exchange for exchange, piece in self._pieces.items() if piece.holder == node)
         self._due[node] = frozenset(held)
         self._own[node] = self._weight(node) * self._mixed_numbers[node]
 
-    def _mixed(self, moment: Moment) -> None:
+    def _mixed(self, moment: MachineStep) -> None:
         node = moment.node
         for exchange in self._taken.pop(node, {}):
             del self._pieces[exchange]
@@ -143,7 +143,7 @@ class Masses(Invariant):
         self._own[node] = self._weight(node) * self._mixed_numbers[node]
         self._rounding += ROUNDING * float(self._own[node][0])
 
-    def _finishes(self, moment: Moment, record: do.Record) -> None:
+    def _finishes(self, moment: MachineStep, record: do.Record) -> None:
         del record
         left = self._due.pop(moment.node, frozenset()) & self._pieces.keys()
         if left:
@@ -155,7 +155,7 @@ class Masses(Invariant):
 
     # -- pieces ------------------------------------------------------------------------------------
 
-    def _sends(self, moment: Moment, order: do.Instruction) -> None:
+    def _sends(self, moment: MachineStep, order: do.Instruction) -> None:
         assert isinstance(order, do.SendVector)
         if order.purpose != "mass":
             return
@@ -167,7 +167,7 @@ class Masses(Invariant):
             sent_s=moment.now,
         )
 
-    def _takes(self, moment: Moment, record: do.Record) -> None:
+    def _takes(self, moment: MachineStep, record: do.Record) -> None:
         exchange = record.fields["exchange"]
         if record.fields.get("purpose") != "mass":
             return
@@ -180,7 +180,7 @@ class Masses(Invariant):
             )
         piece.holder = moment.node
 
-    def _drops(self, moment: Moment, record: do.Record) -> None:
+    def _drops(self, moment: MachineStep, record: do.Record) -> None:
         exchange, reason = record.fields["exchange"], record.fields["reason"]
         asked = self._open.get(exchange)
         piece = self._pieces.get(exchange)
@@ -206,7 +206,7 @@ class Masses(Invariant):
             )
         piece.holder = piece.sender
 
-    def _mixes(self, moment: Moment, order: do.Instruction) -> None:
+    def _mixes(self, moment: MachineStep, order: do.Instruction) -> None:
         assert isinstance(order, do.Mix)
         taken = self._taken.setdefault(moment.node, {})
         for arrival in order.arrivals:
@@ -222,7 +222,7 @@ class Masses(Invariant):
                 )
             taken[arrival.exchange] = piece
 
-    def _forgets(self, moment: Moment, order: do.Instruction) -> None:
+    def _forgets(self, moment: MachineStep, order: do.Instruction) -> None:
         assert isinstance(order, do.Forget)
         is_open = self._open.pop(order.exchange, None) is not None
         piece = self._pieces.get(order.exchange)
@@ -311,7 +311,7 @@ class Mixtures(Invariant):
         """As `Invariant.orders`."""
         return {do.Mix: self._begins}
 
-    def _begins(self, moment: Moment, order: do.Instruction) -> None:
+    def _begins(self, moment: MachineStep, order: do.Instruction) -> None:
         assert isinstance(order, do.Mix)
         host = self.ground.member(moment.node).host
         assert host is not None, "a machine without a host"
@@ -320,7 +320,7 @@ class Mixtures(Invariant):
         # Now: what it needs is forgotten with the next instruction.
         self._begun[moment.node] = Begun(host.complete(order), before)
 
-    def _mixed(self, moment: Moment) -> None:
+    def _mixed(self, moment: MachineStep) -> None:
         assert isinstance(moment.event, ev.MixingDone)
         mix, before = self._begun.pop(moment.node)
         told = dict(moment.event.weights)
@@ -337,7 +337,7 @@ class Mixtures(Invariant):
                     moved += told[one.exchange] * (came - base)
             self._check(moment.node, net, inputs, [1 - sum(shares), *shares], moved)
 
-    def _own_weight(self, mix: do.Mix, parts: list[Part]) -> float:
+    def _own_weight(self, mix: do.Mix, parts: list[MixedArrival]) -> float:
         """Beside a discriminator that has changed places it is `swap.kept` of all. One that comes
         back is whole."""
         swapped = [one for one in parts if one.arrival.purpose == "swap"]
@@ -352,7 +352,7 @@ class Mixtures(Invariant):
         return part(self.ground.design, arrival, net).numpy().astype(np.float64)
 
     def _check_weights(
-        self, node: str, own: float, parts: list[Part], told: Mapping[str, float]
+        self, node: str, own: float, parts: list[MixedArrival], told: Mapping[str, float]
     ) -> None:
         total = own + sum(one.weight for one in parts if one.base is None)
         for one in parts:

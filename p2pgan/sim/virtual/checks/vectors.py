@@ -13,7 +13,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Hello, VectorAck, Welcome
 from p2pgan.protocol.statistics import FAULTS
 from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 
 REJECTIONS: Final = frozenset({*FAULTS, "overtaken", "incomplete"})
 """Why a vector is dropped before it is taken; a repetition of one that was taken is, too."""
@@ -72,16 +72,16 @@ class Vectors(Invariant):
 
     # -- who has met whom --------------------------------------------------------------------------
 
-    def _begins(self, moment: Moment) -> None:
+    def _begins(self, moment: MachineStep) -> None:
         self._lives[moment.node] = Life(moment.incarnation)
 
-    def _hears(self, moment: Moment) -> None:
+    def _hears(self, moment: MachineStep) -> None:
         assert isinstance(moment.event, ev.Received)
         hello = moment.event.message
         if isinstance(hello, Hello) and _welcomes(moment):
             self._meets(moment, hello.node, hello.boot)
 
-    def _is_answered(self, moment: Moment) -> None:
+    def _is_answered(self, moment: MachineStep) -> None:
         assert isinstance(moment.event, ev.Answered)
         message, peer = moment.event.message, moment.event.peer
         if isinstance(message, VectorAck):
@@ -94,7 +94,7 @@ class Vectors(Invariant):
             if joined:
                 self._meets(moment, peer, message.boot)
 
-    def _meets(self, moment: Moment, peer: str, boot: str) -> None:
+    def _meets(self, moment: MachineStep, peer: str, boot: str) -> None:
         met, incarnation = self._lives[moment.node].met, int(boot, 16)
         if incarnation < met.get(peer, 0):
             self.ground.fail(
@@ -106,7 +106,7 @@ class Vectors(Invariant):
 
     # -- the sender's side -------------------------------------------------------------------------
 
-    def _sends(self, moment: Moment, record: do.Record) -> None:
+    def _sends(self, moment: MachineStep, record: do.Record) -> None:
         if "purpose" in record.fields:
             return
         exchange, life = record.fields["exchange"], self._lives[moment.node]
@@ -117,7 +117,7 @@ class Vectors(Invariant):
             )
         life.sent[exchange] = Sent(record.fields["peer"], moment.now)
 
-    def _is_acknowledged(self, moment: Moment, peer: str, ack: VectorAck) -> None:
+    def _is_acknowledged(self, moment: MachineStep, peer: str, ack: VectorAck) -> None:
         life = self._lives[moment.node]
         sent = life.sent.get(ack.exchange)
         if sent is None or sent.peer != peer or not ack.accepted:
@@ -151,7 +151,7 @@ class Vectors(Invariant):
 
     # -- the receiver's side -----------------------------------------------------------------------
 
-    def _takes(self, moment: Moment, record: do.Record) -> None:
+    def _takes(self, moment: MachineStep, record: do.Record) -> None:
         fields = record.fields
         if "purpose" in fields:
             return
@@ -179,7 +179,7 @@ class Vectors(Invariant):
         if theirs is not None:
             theirs.is_taken = True
 
-    def _answers(self, moment: Moment, exchange: str) -> None:
+    def _answers(self, moment: MachineStep, exchange: str) -> None:
         for one in moment.instructions:
             ack = one.message if isinstance(one, do.Reply) else None
             if isinstance(ack, VectorAck) and ack.exchange == exchange and ack.accepted:
@@ -190,7 +190,7 @@ class Vectors(Invariant):
             got=f"no acknowledgment of `{exchange}`",
         )
 
-    def _ends(self, moment: Moment, record: do.Record) -> None:
+    def _ends(self, moment: MachineStep, record: do.Record) -> None:
         if "purpose" in record.fields:
             return
         held, exchange = self._lives[moment.node].held, record.fields["exchange"]
@@ -204,7 +204,7 @@ class Vectors(Invariant):
 
     # -- both --------------------------------------------------------------------------------------
 
-    def _drops(self, moment: Moment, record: do.Record) -> None:
+    def _drops(self, moment: MachineStep, record: do.Record) -> None:
         if "purpose" in record.fields:
             return
         life, exchange = self._lives[moment.node], record.fields["exchange"]
@@ -213,7 +213,7 @@ class Vectors(Invariant):
         elif record.fields["reason"] not in REJECTIONS:
             self._ends(moment, record)
 
-    def _stops(self, moment: Moment, record: do.Record) -> None:
+    def _stops(self, moment: MachineStep, record: do.Record) -> None:
         del record
         life = self._lives[moment.node]
         left = sorted(life.sent.keys() | life.held)
@@ -231,7 +231,7 @@ def parsed(exchange: str) -> tuple[str, int, int]:
     return sender, int(boot, 16), int(number)
 
 
-def _welcomes(moment: Moment) -> bool:
+def _welcomes(moment: MachineStep) -> bool:
     return any(
         isinstance(one, do.Reply) and isinstance(one.message, Welcome)
         for one in moment.instructions

@@ -11,12 +11,12 @@ from p2pgan.protocol import instructions as do
 from p2pgan.sim.virtual.checks.story import STORY_EVENTS, TRACE_LINES, Story, Trace
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.trial import trial
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.trials import Recorded
 
 
-def moment_of(number: int) -> Moment:
-    return Moment(
+def moment_of(number: int) -> MachineStep:
+    return MachineStep(
         now=number / 3,
         node="a",
         incarnation=1,
@@ -65,7 +65,7 @@ def test_a_trace_knows_what_came(tmp_path: Path) -> None:
     heard = [one for one in Recorded(tmp_path).until(30.0).moments if "vector_received" in str(one)]
     traces = [Trace(), Trace()]
     for trace, moment in zip(traces, heard[:2], strict=True):
-        at_once = Moment(
+        at_once = MachineStep(
             now=1.0, node="a", incarnation=1, event=moment.event, instructions=moment.instructions
         )
         trace.add(at_once)

@@ -11,7 +11,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Hello, VectorAck, Welcome
 from p2pgan.sim.virtual.checks.vectors import parsed
-from p2pgan.sim.virtual.world import Moment
+from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.trials import Recorded, said, without
 
 
@@ -21,7 +21,7 @@ def recorded(tmp_path: Path) -> Recorded:
     return Recorded(tmp_path).until(31.0)
 
 
-def complaint(recorded: Recorded, *moments: Moment) -> CheckFailed:
+def complaint(recorded: Recorded, *moments: MachineStep) -> CheckFailed:
     """What the check says of what comes now."""
     for moment in moments[:-1]:
         recorded.checkers.watch(moment)

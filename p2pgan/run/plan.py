@@ -28,7 +28,7 @@ from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
-from p2pgan.run.shared_scores import Everybody
+from p2pgan.run.shared_scores import SharedReference
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, NETS, Net
 
@@ -38,7 +38,7 @@ It takes the place of FID."""
 
 
 @dataclass(frozen=True)
-class Design(ABC):
+class RunPlan(ABC):
     """A prepared run without what it is trained on. Fields of `config` that depend on others are
     resolved."""
 
@@ -111,7 +111,7 @@ class Design(ABC):
         """Statistics of a node's test images, as they are added up."""
         raise AssertionError(f"`{node}` shares none")
 
-    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> Everybody | None:
+    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
         """What added statistics say of all nodes' test images; as `shared_scores.everybody`."""
         del totals
         return None

@@ -14,8 +14,8 @@ from p2pgan.errors import OverlayError
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
-from p2pgan.run.design import overlay_of
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import overlay_of
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.standin import StandIn, stand_in
 from p2pgan.types import NETS
