@@ -25,7 +25,7 @@ from p2pgan.seeds import EVERYONE, stream
 
 BY_HEART: Final = 200
 """Of fewer training images a discriminator knows which they were: in three of four pairs it finds
-them more real than another image of the same classes (`tools/measure_sites.py`)."""
+them more real than another image of the same classes (`tools/studies/sites.py`)."""
 
 Say = Callable[[str], None]
 """Shows a line to the owner of the images, and to nobody else."""

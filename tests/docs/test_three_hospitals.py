@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.sites import write_sites
-from tools.hospitals import GUIDE, Machines, can_have_machines, settings, typed
+from tools.reliability.hospitals import GUIDE, Machines, can_have_machines, settings, typed
 
 PAGE = GUIDE.read_text("utf-8")
 DEADLINE_S = 240.0

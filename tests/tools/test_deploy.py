@@ -1,4 +1,4 @@
-"""What lies in tools/deploy for running nodes for real, as far as it can be tried out here."""
+"""What lies in deploy for running nodes for real, as far as it can be tried out here."""
 
 import configparser
 import json
@@ -24,7 +24,7 @@ from p2pgan.overlay.graph import Overlay
 from tests.docs.test_examples import parse
 
 ROOT = Path(__file__).parents[2]
-DEPLOY = ROOT / "tools" / "deploy"
+DEPLOY = ROOT / "deploy"
 
 PEERS, HEALTH = 5550, 9464
 """Ports, the same everywhere."""
@@ -233,7 +233,7 @@ def test_compose_and_its_overlay_agree() -> None:
         assert option(service["command"], "--overlay") == overlay.split(":")[1]
         assert state.split(":")[0] == name, "each has a disk of its own"
         assert service["command"][1].startswith(state.split(":")[1])
-        assert service["build"]["dockerfile"] == "tools/deploy/Dockerfile"
+        assert service["build"]["dockerfile"] == "deploy/Dockerfile"
     assert set(compose()["volumes"]) == {*services, "keys"}
 
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from p2pgan.record.schema import RoundFinished
-from tools.chaos import DESCRIPTORS, addresses, chaos, put_beside
 from tools.reliability.__main__ import ROWS
+from tools.reliability.chaos import DESCRIPTORS, addresses, chaos, put_beside
 from tools.reliability.limits import WORD
 from tools.reliability.runs import FEW, Outcome, least_squares, spread
 

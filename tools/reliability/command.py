@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from p2pgan.config.daemon import Preset
-from tools.chaos import TooLate
+from tools.reliability.chaos import TooLate
 from tools.reliability.runs import Asked, Row
 
 

@@ -16,7 +16,7 @@ from p2pgan.daemon.up.restarts import BACKOFF_S
 from p2pgan.errors import TransportError
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, Refuse, Welcome
 from p2pgan.types import COORDINATOR
-from tools.chaos import Chaos
+from tools.reliability.chaos import Chaos
 from tools.reliability.runs import CONFIG, FEW, Asked, Outcome, neighbors, spread
 
 BEFORE_S: Final = 20.0

@@ -7,7 +7,7 @@ from typing import Final
 from p2pgan.daemon import control
 from p2pgan.daemon.up.family import Family
 from p2pgan.errors import TransportError
-from tools.chaos import DESCRIPTORS, Chaos, put_beside
+from tools.reliability.chaos import DESCRIPTORS, Chaos, put_beside
 from tools.reliability.runs import CONFIG, Asked, Outcome
 
 LIMIT: Final = 64

@@ -15,7 +15,7 @@ from p2pgan.daemon import control
 from p2pgan.daemon.network.keys import provide
 from p2pgan.daemon.up.supervisor import hold_port
 from p2pgan.record.schema import Scores
-from tools.chaos import Chaos
+from tools.reliability.chaos import Chaos
 from tools.reliability.runs import CONFIG, Asked, Outcome
 
 TRAINED_ROUNDS: Final = 300

@@ -15,7 +15,7 @@ from p2pgan.config.daemon import MembershipConfig, Preset
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon.up.family import Family
-from tools.chaos import Chaos, chaos
+from tools.reliability.chaos import Chaos, chaos
 
 ENDLESS: Final = 10**8
 """Iterations; the nodes are stopped."""

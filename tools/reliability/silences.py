@@ -15,8 +15,8 @@ from p2pgan.mixing.rules import consensus_distance
 from p2pgan.node.saving import Resumption
 from p2pgan.record.schema import OverlayChanged, PeerLost
 from p2pgan.types import NETS, Net
-from tools.chaos import ROUTES, Chaos, addresses, put_beside
-from tools.faulty_link import FaultyLinks, Link, parted
+from tools.reliability.chaos import ROUTES, Chaos, addresses, put_beside
+from tools.reliability.faulty_link import FaultyLinks, Link, parted
 from tools.reliability.runs import CONFIG, FEW, QUIET, Asked, Outcome, neighbors, spread
 
 NOTICED_S: Final = 10.0

@@ -14,8 +14,8 @@ import msgspec
 
 from p2pgan.daemon.up.family import Family
 from p2pgan.record.schema import VectorReceived
-from tools.chaos import ROUTES, Chaos, addresses, put_beside
-from tools.faulty_link import FaultyLinks, Link
+from tools.reliability.chaos import ROUTES, Chaos, addresses, put_beside
+from tools.reliability.faulty_link import FaultyLinks, Link
 from tools.reliability.runs import CONFIG, Asked, Outcome
 
 RATE: Final = 100_000.0

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final
 
-from tools.chaos import Chaos
+from tools.reliability.chaos import Chaos
 from tools.reliability.runs import QUIET, Asked, Outcome, least_squares
 
 WARM_S: Final = 300.0

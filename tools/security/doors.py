@@ -24,7 +24,7 @@ from p2pgan.errors import TransportError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import encode
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, LeaveAck
-from tools.chaos import TooLate
+from tools.reliability.chaos import TooLate
 from tools.reliability.runs import Asked, Outcome
 
 NODE: Final = "A"

@@ -14,9 +14,9 @@ from p2pgan.daemon.network.sockets import HANDSHAKE_MS
 from p2pgan.node.sending import HEARTBEAT_MS, HEARTBEAT_TIMEOUT_MS, HIGH_WATER_MARK
 from p2pgan.protocol.frames import encode, sealed
 from p2pgan.protocol.messages import Welcome
-from tools.chaos import Chaos
 from tools.fuzz import samples
 from tools.fuzz.mutation import MSGPACK, Mutator
+from tools.reliability.chaos import Chaos
 from tools.reliability.runs import Asked, Outcome
 from tools.security import zmtp
 from tools.security.intruder import CHUNK_BYTES, Frames, Intruder, header_only

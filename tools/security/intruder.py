@@ -22,7 +22,7 @@ from p2pgan.protocol.messages import (
     Refuse,
     VectorAck,
 )
-from tools.chaos import Chaos, TooLate
+from tools.reliability.chaos import Chaos, TooLate
 
 ANSWER_S: Final = 20.0
 """For what has to be answered, on a busy machine."""

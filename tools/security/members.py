@@ -11,7 +11,7 @@ import zmq
 from p2pgan.gan.checkpoint import load
 from p2pgan.protocol.messages import Refuse, Welcome
 from p2pgan.types import NETS
-from tools.chaos import Chaos
+from tools.reliability.chaos import Chaos
 from tools.reliability.runs import Asked, Outcome
 from tools.security.intruder import Frames, Intruder, numbers
 from tools.security.siege import (

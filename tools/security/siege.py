@@ -14,7 +14,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import control
 from p2pgan.record.schema import VectorDropped
-from tools.chaos import Chaos, TooLate
+from tools.reliability.chaos import Chaos, TooLate
 from tools.reliability.runs import ENDLESS, Asked
 
 VICTIM: Final = "0"

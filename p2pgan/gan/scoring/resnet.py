@@ -5,7 +5,7 @@ knows photographs by what they show, and tells worse images from real ones less 
 are mixed into 64 features by numbers that never change: 500 images settle the covariance of so few,
 and by all 256 the FID of real images hides differences that it should show.
 
-`tools/measure_scorers.py` holds scorers against each other.
+`tools/studies/scorers.py` holds scorers against each other.
 
 Shape letters: B batch, C channels, H height, W width, M maps, F features.
 """

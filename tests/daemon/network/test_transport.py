@@ -24,7 +24,7 @@ from p2pgan.node.sending import PATIENCE_S, START_WINDOW
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Chunk, Leave, LeaveAck, Ping
-from tools.faulty_link import FaultyLinks
+from tools.reliability.faulty_link import FaultyLinks
 
 Until = Callable[[Callable[[], Any]], Any]
 ANY = "tcp://127.0.0.1:*"

@@ -2,7 +2,7 @@
 
 from playwright.sync_api import Browser
 
-from tools.bench_page import look
+from tools.benches.page import look
 from tools.page_server import MadeUp, served
 
 

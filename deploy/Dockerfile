@@ -1,0 +1,25 @@
+# One image for every node. Build it from the root of the repository:
+#
+#   $ docker build -f deploy/Dockerfile -t p2pgan .
+#
+# Tested (tests/tools/test_deploy.py): the files that it copies are there, and its health check asks
+# for what a node answers. UNTESTED: the build itself.
+FROM python:3.11-slim
+
+WORKDIR /src
+COPY pyproject.toml README.md LICENSE ./
+COPY constraints constraints
+COPY p2pgan p2pgan
+COPY topologies topologies
+RUN pip install --no-cache-dir -c constraints/py311-cpu.txt torch --index-url https://download.pytorch.org/whl/cpu \
+    && pip install --no-cache-dir -c constraints/py311-cpu.txt . \
+    && useradd --create-home --uid 10001 p2pgan \
+    && install -d -o p2pgan /var/lib/p2pgan /var/lib/p2pgan-keys
+COPY deploy/start-node.sh /usr/local/bin/start-node.sh
+
+USER p2pgan
+EXPOSE 5550 9464
+VOLUME /var/lib/p2pgan
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=12 \
+    CMD ["python", "-c", "import urllib.request as r; r.urlopen('http://127.0.0.1:9464/healthz', timeout=3)"]
+ENTRYPOINT ["start-node.sh"]

@@ -1,0 +1,43 @@
+# Three nodes on one machine, each in a container of its own:
+#
+#   $ docker compose -f deploy/compose.yaml up --build
+#   $ docker compose -f deploy/compose.yaml exec node-0 p2pgan node status --run /var/lib/p2pgan/run
+#
+# They find each other's keys in a volume that all three see, secrets among them: on machines of their
+# own, each keeps its secret, and only what is in authorized_keys goes around.
+#
+# Tested (tests/tools/test_deploy.py): that it is YAML, its command lines, and that ports, names and
+# overlay agree. UNTESTED: a start by Docker.
+name: p2pgan
+
+x-node: &node
+  image: p2pgan
+  build:
+    context: ..
+    dockerfile: deploy/Dockerfile
+  init: true
+  environment: {P2PGAN_KEYS: /var/lib/p2pgan-keys}
+  restart: on-failure
+  # Leaves, saves, ends; `daemon.drain_s` and a step have to fit.
+  stop_grace_period: 60s
+  mem_limit: 2g
+
+services:
+  node-0:
+    <<: *node
+    command: ["0", /var/lib/p2pgan/run, --run, main, --overlay, /etc/p2pgan/overlay.json, --address, "tcp://0.0.0.0:5550", --http, "0.0.0.0:9464"]
+    volumes: ["./overlay.json:/etc/p2pgan/overlay.json:ro", "node-0:/var/lib/p2pgan", "keys:/var/lib/p2pgan-keys"]
+  node-1:
+    <<: *node
+    command: ["1", /var/lib/p2pgan/run, --run, main, --overlay, /etc/p2pgan/overlay.json, --address, "tcp://0.0.0.0:5550", --http, "0.0.0.0:9464"]
+    volumes: ["./overlay.json:/etc/p2pgan/overlay.json:ro", "node-1:/var/lib/p2pgan", "keys:/var/lib/p2pgan-keys"]
+  node-2:
+    <<: *node
+    command: ["2", /var/lib/p2pgan/run, --run, main, --overlay, /etc/p2pgan/overlay.json, --address, "tcp://0.0.0.0:5550", --http, "0.0.0.0:9464"]
+    volumes: ["./overlay.json:/etc/p2pgan/overlay.json:ro", "node-2:/var/lib/p2pgan", "keys:/var/lib/p2pgan-keys"]
+
+volumes:
+  keys:
+  node-0:
+  node-1:
+  node-2:

@@ -1,0 +1,21 @@
+"""Daemons that swap discriminators, one of which is killed."""
+
+from pathlib import Path
+
+import pytest
+
+from tools.reliability.kill_swaps import Aftermath, killed
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(2))
+def test_every_survivor_has_a_discriminator_of_its_own(seed: int, tmp_path: Path) -> None:
+    found = killed(seed, tmp_path)
+    assert found.is_whole, found
+    assert found.swaps > 0
+
+
+def test_what_is_doubled_or_lost_is_told() -> None:
+    assert Aftermath("0", ("1.a", "2.a", "0.a"), 9).is_whole
+    assert not Aftermath("0", ("1.a", "1.a", "0.a"), 9).is_whole
+    assert not Aftermath("0", ("1.a", "2.a"), 9).is_whole

@@ -1,0 +1,1 @@
+"""How fast p2pgan is: `python -m tools.benches.NAME --help`."""
