@@ -7,10 +7,13 @@
 FROM python:3.11-slim
 
 WORKDIR /src
-COPY pyproject.toml README.md LICENSE ./
+COPY pyproject.toml README.md CHANGELOG.md SECURITY.md LICENSE ./
 COPY constraints constraints
 COPY p2pgan p2pgan
 COPY topologies topologies
+COPY docs docs
+COPY deploy deploy
+COPY examples examples
 RUN pip install --no-cache-dir -c constraints/py311-cpu.txt torch --index-url https://download.pytorch.org/whl/cpu \
     && pip install --no-cache-dir -c constraints/py311-cpu.txt . \
     && useradd --create-home --uid 10001 p2pgan \
