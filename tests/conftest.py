@@ -1,5 +1,6 @@
 """What every test needs: torch in the same surroundings as under the command line."""
 
+import gc
 import os
 import signal
 from collections.abc import Callable, Iterable
@@ -21,6 +22,15 @@ settings.load_profile("p2pgan")
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # As a shell leaves it to what it starts in the background; tests send it to see what it does.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    # Under `nohup`. Children inherit an ignored signal, but not a handler.
+    signal.signal(signal.SIGHUP, lambda number, frame: None)
+
+
+def pytest_collection_finish():
+    """Keeps the garbage collector from walking all modules and tests again and again."""
+    gc.freeze()
+
 
 Line = tuple[str, Body]
 Write = Callable[[Path, Iterable[Line]], None]

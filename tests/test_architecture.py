@@ -31,6 +31,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     **dict.fromkeys(GROUND, GROUND),
     "config": GROUND,
     **dict.fromkeys(PURE | COMPUTED | {"record"}, GROUND | {"config"}),
+    "protocol": GROUND | {"config", "record"},  # the schema of records
     "inspect": GROUND | {"config", "record", "overlay"},  # the log of a run and its overlay
     "run": RUN,
     "node": RUN,
@@ -233,6 +234,9 @@ def protocol_is_pure(source: Source) -> Breaches:
     for imported in source.imports:
         if source.part == "protocol" and imported.module.split(".")[0] in PROTOCOL_MUST_NOT:
             yield imported.line, f"imports {imported.module}"
+        is_log = part_of(imported.module) == "record" and not imported.module.endswith(".schema")
+        if source.part == "protocol" and is_log:
+            yield imported.line, f"imports {imported.module}"
 
 
 def packages_are_in_their_places(source: Source) -> Breaches:
@@ -313,6 +317,7 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
     ],
     protocol_is_pure: [
         ("protocol/peer.py", "import time"),
+        ("protocol/peer.py", "from p2pgan.record import writer"),
         ("protocol/peer.py", "def f():\n    from random import choice"),
     ],
     packages_are_in_their_places: [

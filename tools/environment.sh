@@ -3,6 +3,9 @@
 PYTHON=${PYTHON:-python3}
 CONSTRAINTS=constraints/py311-cpu.txt
 
+# Modules are compiled once, at their first import: most of what is installed is never imported.
+unset PYTHONDONTWRITEBYTECODE
+
 # install_into_venv WHAT: installs the project (`.` or `.[dev]`) unless that is done already.
 # A stamp holds what was asked for and a hash of the files that decide the outcome.
 install_into_venv() {
@@ -18,7 +21,7 @@ install_into_venv() {
     [ -x .venv/bin/python ] || "$PYTHON" -m venv .venv
     echo "Installing into .venv (once, a few minutes) …" >&2
     # First torch alone: with the constraint, pip takes the build that is meant for this machine.
-    .venv/bin/python -m pip install --quiet --constraint "$CONSTRAINTS" torch
-    .venv/bin/python -m pip install --quiet --constraint "$CONSTRAINTS" --editable "$what"
+    .venv/bin/python -m pip install --quiet --no-compile --constraint "$CONSTRAINTS" torch
+    .venv/bin/python -m pip install --quiet --no-compile --constraint "$CONSTRAINTS" --editable "$what"
     echo "$wanted" >>"$stamp"
 }
