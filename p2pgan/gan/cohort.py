@@ -79,7 +79,7 @@ class Parts(NamedTuple):
     """The networks, `(N, P)` each."""
     exchanged: dict[Net, Tensor]
     """What changes hands: the vectors, or `(N, 3P)` with Adam's moments behind them."""
-    judged: Tensor
+    scored: Tensor
     """The generators that are scored and sampled, `(N, P)`: those, or with `train.ema` their
     running means, which are the last columns."""
     corrections: dict[Net, Tensor]
@@ -87,22 +87,27 @@ class Parts(NamedTuple):
     anchors: dict[Net, Tensor]
     """Where they are pulled to, `(N, P)` each; empty: nowhere."""
 
+    @property
+    def judged(self) -> Tensor:
+        """Alias of `scored`."""
+        return self.scored
+
     @classmethod
     def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> "Parts":
         """Those of rows as `Cohort` takes them."""
         sizes = {net: model.networks[net].size for net in NETS}
         vectors = {net: rows[net][:, : sizes[net]] for net in NETS}
-        exchanged, judged = dict(rows), vectors["G"]
+        exchanged, scored = dict(rows), vectors["G"]
         corrections: dict[Net, Tensor] = {}
         anchors: dict[Net, Tensor] = {}
         if config.ema:
-            exchanged["G"], judged = _cut(exchanged["G"], sizes["G"])
+            exchanged["G"], scored = _cut(exchanged["G"], sizes["G"])
         for net in NETS:
             if config.proximal:
                 exchanged[net], anchors[net] = _cut(exchanged[net], sizes[net])
             if config.tracking:
                 exchanged[net], corrections[net] = _cut(exchanged[net], sizes[net])
-        return cls(vectors, exchanged, judged, corrections, anchors)
+        return cls(vectors, exchanged, scored, corrections, anchors)
 
 
 def _cut(rows_NE: Tensor, size: int) -> tuple[Tensor, Tensor]:
@@ -139,7 +144,7 @@ class Trainees(Protocol):
     """Their networks, `(N, P)` each."""
     exchanged: dict[Net, Tensor]
     """What exchanges change in place: `vectors`, or wider rows that begin with them."""
-    judged: Tensor
+    scored: Tensor
     """The generators that are scored and sampled, `(N, P)`."""
     corrections: dict[Net, Tensor]
     """With `train.tracking` what is added to the networks in every iteration, `(N, P)` each."""
@@ -172,7 +177,7 @@ class Trainees(Protocol):
 class Cohort:
     """N nodes with their networks, optimisers, data and random streams.
 
-    `vectors`, `exchanged`, `judged`, `corrections` and `anchors` are views of the rows that it was
+    `vectors`, `exchanged`, `scored`, `corrections` and `anchors` are views of the rows that it was
     given (`Parts`); whoever mixes changes them in place. All other optimiser state is indexed by
     node and stays where it is.
     """
@@ -198,7 +203,8 @@ class Cohort:
         """
         assert config.conditional == bool(inputs.latents.classes), "labels without a meaning"
         parts = Parts.of(model, config, rows)
-        self.vectors, self.exchanged, self.judged, self.corrections, self.anchors = parts
+        self.vectors, self.exchanged, self.scored, self.corrections, self.anchors = parts
+        self.judged = self.scored  # alias
         self._threads = threads_of_calls(model, inputs.batch, machine)
         keep_freed_memory(model)
         self._rows = rows
@@ -225,7 +231,7 @@ class Cohort:
             for nodes in blocks(model, len(rows["G"]), machine)
         }
         for nodes, block in self.blocks.items() if config.augment else ():
-            block.augmenter = Augmenter(len(nodes), self.judged.device)
+            block.augmenter = Augmenter(len(nodes), self.scored.device)
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
         """So many iterations (at least 1) of every node: `L` discriminator steps, a generator step.
@@ -238,7 +244,7 @@ class Cohort:
                 losses that are no numbers. `None`: all.
         """
         assert iterations >= 1
-        trained = range(len(self.judged)) if nodes is None else frozenset(nodes)
+        trained = range(len(self.scored)) if nodes is None else frozenset(nodes)
         with products_in(self._precision), calls_on(self._threads), torch.inference_mode():
             return Losses.joined(
                 [
@@ -254,7 +260,7 @@ class Cohort:
             nodes: the indices of those whose optimisers forget; `None`: all.
             nets: of which networks.
         """
-        forgetful = range(len(self.judged)) if nodes is None else frozenset(nodes)
+        forgetful = range(len(self.scored)) if nodes is None else frozenset(nodes)
         with torch.inference_mode():
             for of_block, block in self.blocks.items():
                 places = [place for place, node in enumerate(of_block) if node in forgetful]
@@ -269,10 +275,10 @@ class Cohort:
                 self._inputs.stores.replay(node, self.vectors["G"][node])
 
     def pack(self, node: int, round_: int) -> bytes:
-        """Images that a node sends in a round; new ones are of the generator that is judged."""
+        """Images that a node sends in a round; new ones are of the generator that is scored."""
         assert self._inputs.stores is not None, "no images are sent"
         with products_in(self._precision), calls_on(self._threads), torch.inference_mode():
-            return self._inputs.stores.pack(node, self.judged[node], round_)
+            return self._inputs.stores.pack(node, self.scored[node], round_)
 
     def take(self, node: int, images: bytes) -> None:
         """From now on some of a node's real images are replaced by these."""
@@ -303,7 +309,7 @@ class Cohort:
 
     def restore(self, node: int, state: bytes) -> None:
         """Goes on from a `state`; to be called for all nodes in order."""
-        memory, in_step, rest = unpacked(state, self.judged.device)
+        memory, in_step, rest = unpacked(state, self.scored.device)
         self.recall(node, msgspec.convert(memory, Memory), in_step)
         restored(self._beside_memory(node), rest)
 
@@ -318,7 +324,7 @@ class Cohort:
         """
         inputs = self._inputs
         for net, player, place in self._players(node):
-            size, device = player.network.size, self.judged.device
+            size, device = player.network.size, self.scored.device
             told = memory.moments.get(net)
             both = torch.zeros(2 * size) if told is None else to_tensor(told)
             if len(both) != 2 * size:

@@ -38,13 +38,13 @@ def collapse_warnings(design: RunPlan, directory: RunDirectory, iterations: int)
         return []
     has_hub = design.algorithm.has_coordinator and directory.checkpoint(COORDINATOR).is_file()
     found = {
-        node: variety(design.part_of_all(load(path, design.model).generator, node, IMAGES))
+        node: variety(design.scoring.part_of_all(load(path, design.model).generator, node, IMAGES))
         for node in ((COORDINATOR,) if has_hub else design.generators)
         if node not in design.attackers and (path := directory.checkpoint(node)).is_file()
     }
-    least = COLLAPSED * variety(design.real_images(IMAGES))
+    least = COLLAPSED * variety(design.scoring.real_images(IMAGES))
     if iterations < SHORT_ITERATIONS:
-        untrained_KCHW = design.part_of_all(design.random_vectors["G"], EVERYONE, IMAGES)
+        untrained_KCHW = design.scoring.part_of_all(design.random_vectors["G"], EVERYONE, IMAGES)
         least = min(least, variety(untrained_KCHW) / 2)
     lines = []
     if diverged := [node for node, value in found.items() if not math.isfinite(value)]:

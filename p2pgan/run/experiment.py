@@ -6,9 +6,10 @@ same shard, initial weights, batches and latents in both.
 
 import hashlib
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from operator import attrgetter
 from pathlib import Path
 
 import numpy as np
@@ -18,47 +19,35 @@ from torch import Tensor
 from p2pgan.config.robust import DATA_KINDS
 from p2pgan.config.toml import common_settings
 from p2pgan.data.batches import BatchSampler
-from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
+from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.asking import Asking
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs
-from p2pgan.gan.latents import LatentSource, LatentStreams, images
-from p2pgan.gan.machine import Machine, products_in
-from p2pgan.gan.models import Model
-from p2pgan.gan.scoring import glance as merits
-from p2pgan.gan.scoring.glance import logits, recognition
-from p2pgan.gan.scoring.quality import Quality, Yardstick
-from p2pgan.gan.scoring.scorer import Scorer, load_scorer
-from p2pgan.gan.scoring.scores import Reference, Scores, reference, score
-from p2pgan.gan.scoring.sums import bytes_of, images_min
+from p2pgan.gan.latents import LatentSource, LatentStreams
+from p2pgan.gan.machine import Machine
+from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.stores import Rule, Store, Stores, origin_of
 from p2pgan.run.batches import RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.private_data import Price, PrivateBatches
+from p2pgan.run.scoring import JUDGED_IMAGES as JUDGED_IMAGES
+from p2pgan.run.scoring import TRAINING_AT_ONCE as TRAINING_AT_ONCE
+from p2pgan.run.scoring import Scoring
+from p2pgan.run.scoring import sample_noise as sample_noise
+from p2pgan.run.scoring import spread_out as spread_out
 from p2pgan.run.shared_scores import (
-    MOST_IMAGES,
-    Guard,
     SharedReference,
     everybody,
-    most_nodes,
-    sums_of,
 )
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.types import COORDINATOR, NETS, SUMMANDS_MIN, Net
+from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity, is_own
-
-JUDGED_IMAGES = 1000
-"""Images of a shard that a vote rests on, if there are as many."""
 
 OWN_WITH_COORDINATOR = ("coordinator", "dataset", "allow_disconnected")
 """Beside `config.LOCAL_KEYS`: how the coordinator and its workers wait for each other, the path of
 a data set, of which the name counts, and what is asked of an overlay where all run is a star."""
-
-
-TRAINING_AT_ONCE = 5_000
-"""Of the training images that others are held against: 16 MB of MNIST, 61 MB of CIFAR-10."""
 
 
 @dataclass(frozen=True)
@@ -125,10 +114,6 @@ class Experiment(RunPlan):
     @property
     def data_name(self) -> str:
         return self.dataset.name
-
-    @property
-    def scorer_name(self) -> str:
-        return self.scorer.name
 
     @property
     def device(self) -> torch.device:
@@ -294,8 +279,7 @@ class Experiment(RunPlan):
         assert config.batch_size is not None
         if config.privacy.is_on:
             shards = {node: self.shards[node] for node in nodes}
-            secret = seed if self.secret is None else self.secret
-            return PrivateBatches(config, self.lessons, shards, secret, self.device)
+            return PrivateBatches(config, self.lessons, shards, self._privacy_seed, self.device)
         samplers = [
             BatchSampler(
                 self.shards[node],
@@ -328,11 +312,6 @@ class Experiment(RunPlan):
         return len(self.shards[node]) if is_known else None
 
     @property
-    def can_score(self) -> bool:
-        """Whether there is anything that generated images could be held against."""
-        return len(self.dataset.test_images) > 1
-
-    @property
     def price(self) -> Price:
         """What iterations cost, where there is differential privacy."""
         return Price.of(self.config, is_split=self.algorithm.is_split)
@@ -352,264 +331,66 @@ class Experiment(RunPlan):
         return LatentSource(streams, self.model.latent, classes=classes, device=self.device)
 
     @property
+    def _privacy_seed(self) -> int:
+        return self.config.seed if self.secret is None else self.secret
+
+    @cached_property
+    def scoring(self) -> Scoring:
+        """All measures of the run. The methods below are those that `RunPlan` asks for."""
+        return Scoring(
+            plan=self,
+            dataset=self.dataset,
+            whole=self.whole,
+            shards=self.shards,
+            tests=self.tests,
+            privacy_seed=self._privacy_seed,
+            device=self.device,
+        )
+
+    @property
+    def scorer_name(self) -> str:
+        return self.scoring.scorer.name
+
+    def score(self, vector_P: Tensor, node: str, everybody: Reference | None = None) -> Scores:
+        return self.scoring.score(vector_P, node, everybody)
+
+    def score_real(self) -> Scores:
+        return self.scoring.real_scores
+
+    def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
+        return self.scoring.samples(vector_P, node)
+
+    def judge(self, vector_P: Tensor, judge: str) -> float:
+        return self.scoring.vote(vector_P, judge)
+
+    def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
+        return self.scoring.merit(net, vector_P, own, node)
+
+    @property
     def sums_bytes(self) -> int:
-        is_shared = self.config.score.shared and self.dataset.name in (OWN, SITES)
-        size = bytes_of(self.scorer.features)
-        return size if is_shared and len(self.nodes) <= most_nodes(size) else 0
+        return self.scoring.sums_bytes
 
     def gives_sums(self, node: str) -> bool:
-        return len(self.tests.get(node, ())) >= images_min(self.scorer.features)
+        return self.scoring.gives_sums(node)
 
     def sums(self, node: str) -> bytes:
-        """As `RunPlan.sums`. Where there is privacy, a test image pays for this alone, and as much
-        as the training costs an image of the shard in the end."""
-        rng = stream(self.config.seed, node, "test-images")
-        chosen = rng.permutation(self.tests[node])[:MOST_IMAGES]
-        parts = _float_parts(self.dataset.test_images[np.sort(chosen)])
-        epsilon = self.epsilon(self.config.iterations, node)
-        guard = None if epsilon is None else Guard(epsilon, self.config.privacy.delta)
-        secret = self.config.seed if self.secret is None else self.secret
-        return sums_of(self.scorer, parts, guard, stream(secret, node, "privacy-sums"))
+        return self.scoring.sums(node)
 
     def everybody(self, totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
         return everybody(totals)
 
-    @cached_property
-    def simulated_everybody(self) -> SharedReference | None:
-        """The same where one process has the images of all nodes; `None`: it has not, or they are
-        too few."""
-        if self.dataset.name != SITES or not self.config.score.shared:
-            return None
-        givers = [node for node in self.nodes if self.gives_sums(node)]
-        return everybody((1, self.sums(n)) for n in givers) if len(givers) >= SUMMANDS_MIN else None
-
-    def score(self, vector_P: Tensor, node: str, everybody: Reference | None = None) -> Scores:
-        """Scores of one node's generator.
-
-        The latents are the same at every call, so that a curve shows the generator and not the
-        draw, and they come from a stream of their own: scoring changes nothing in training. Both
-        scores of a generator that has diverged are NaN.
-        """
-        rng = stream(self.config.seed, node, "scores")
-        images_KCHW = self._generated(vector_P, self.config.score.samples, rng)
-        own = self.reference_of(node) if self.can_score else everybody
-        return self.score_images(images_KCHW, own, everybody)
-
-    @cached_property
-    def sampled_nodes(self) -> Sequence[str]:
-        """The nodes that save images on the way."""
-        config = self.config.samples
-        return spread_out(self._honest_generators, config.nodes) if config.images else ()
-
-    def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
-        # A coordinator holds the generator of all its workers.
-        if not (self.sampled_nodes if node == COORDINATOR else node in self.sampled_nodes):
-            return None
-        rng = sample_noise(self.config.seed)
-        return self._generated(vector_P, self.config.samples.images, rng)
-
-    def judge(self, vector_P: Tensor, judge: str) -> float:
-        """A node's vote for a generator: the FID of its images against images of the node's shard.
-
-        The shard's images and the latents are the same for every generator that the node judges, so
-        that its votes differ by the generators alone. Infinity for one that has diverged.
-
-        Args:
-            vector_P: somebody else's generator; who has seen the shard is too well off.
-            judge: id of the node that judges.
-        """
-        rng = stream(self.config.seed, judge, "judgement")
-        shard = self.dataset.images[self.shards[judge]]
-        chosen = _choose(shard, JUDGED_IMAGES, rng)  # every time: the latents come after it
-        if judge not in self._judged_on:
-            self._judged_on[judge] = reference(self.scorer, chosen)
-        real = self._judged_on[judge]
-        images_KCHW = self._generated(vector_P, self.config.score.samples, rng)
-        if not images_KCHW.isfinite().all():
-            return math.inf
-        return score(self.scorer, real, images_KCHW).fid
-
-    def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """As `RunPlan.merit`. Images and latents are the same every time."""
-        rng = stream(self.config.seed, node, "merits")
-        chosen = _choose(self.dataset.images[self.shards[node]], merits.IMAGES, rng)
-        if net == "D":
-            tried = torch.cat([chosen, self._generated(own["G"], len(chosen), rng)])
-            return merits.discriminator_merit(
-                self.model, vector_P, own["D"], tried, projection=self.config.train.projection
-            )
-        if node not in self._real_features:
-            self._real_features[node] = merits.mean_features(self.scorer, chosen)
-        images_KCHW = self._generated(vector_P, len(chosen), rng)
-        return merits.generator_merit(self.scorer, self._real_features[node], images_KCHW)
-
-    @cached_property
-    def _real_features(self) -> dict[str, Tensor]:
-        """Of each node's shard, for merits."""
-        return {}
-
-    def recognition(
-        self, generator_P: Tensor, discriminator_P: Tensor, node: str, model: Model | None = None
-    ) -> list[float]:
-        """What a discriminator still knows of each class (`p2pgan.gan.scoring.glance`), on
-        `score.samples` test images and as many generated ones.
-
-        Images and latents are the same every time, and come from a stream of their own.
-
-        Args:
-            generator_P: whose images the discriminator has to tell from real ones.
-            discriminator_P: the discriminator.
-            node: where it is.
-            model: which it belongs to; `None`: the run's.
-        """
-        data, rng = self.dataset, stream(self.config.seed, EVERYONE, "recognition")
-        chosen = rng.permutation(len(data.test_labels))[: self.config.score.samples]
-        rng = stream(self.config.seed, node, "recognition")
-        generated = self._generated(generator_P, self.config.score.samples, rng)
-        real = torch.from_numpy(to_float(data.test_images[chosen]))
-        real_M, fake_K = (
-            logits(
-                model or self.model,
-                discriminator_P,
-                images,
-                projection=self.config.train.projection,
-            )
-            for images in (real, generated)
-        )
-        labels_M = torch.from_numpy(data.test_labels[chosen]).long()
-        return recognition(real_M, labels_M, fake_K, data.classes)
-
-    def score_images(
-        self, images_KCHW: Tensor, real: Reference | None = None, everybody: Reference | None = None
-    ) -> Scores:
-        """Scores of generated images; both are NaN if a generator has diverged.
-
-        Args:
-            images_KCHW: in [-1, 1].
-            real: what they are held against; `None`: test images of all nodes.
-            everybody: what else.
-        """
-        if not images_KCHW.isfinite().all():
-            return Scores(fid=math.nan, ms=math.nan, samples=len(images_KCHW))
-        return score(self.scorer, real or self.reference, images_KCHW, everybody)
-
-    def part_of_all(self, vector_P: Tensor, node: str, count: int) -> Tensor:
-        """A node's images among those of all nodes' generators together, `(K, C, H, W)`."""
-        return self._generated(vector_P, count, stream(self.config.seed, node, "together"))
-
-    def score_real(self) -> Scores:
-        """Scores of training images in place of generated ones: what a perfect generator gets.
-
-        Of all training images, also where `images` leaves the nodes fewer.
-        """
-        return score(self.scorer, self.reference, self.real_images(self.config.score.samples))
-
-    def real_images(self, count: int) -> Tensor:
-        """So many of all training images, the same every time, `(K, C, H, W)` in [-1, 1]."""
-        return _choose(self.whole.images, count, stream(self.config.seed, EVERYONE, "sample"))
-
-    @property
-    def measured_nodes(self) -> list[str]:
-        """The nodes whose quality is measured at the end."""
-        return spread_out(self._honest_generators, self.config.score.final_nodes)
-
-    @property
-    def _honest_generators(self) -> Sequence[str]:
-        return [node for node in self.generators if node not in self.attackers]
-
-    def quality(self, vector_P: Tensor, node: str) -> Quality:
-        """Quality of one node's generator, on `score.final_samples` images.
-
-        As with `score`, the latents are the same at every call, and a stream of their own.
-        """
-        rng = stream(self.config.seed, node, "quality")
-        return self.yardstick.quality(
-            self._generated(vector_P, self.config.score.final_samples, rng)
-        )
-
-    def quality_real(self) -> Quality:
-        """Quality of training images in place of generated ones: what a perfect generator gets.
-
-        Its `nearest` is that of test images, which nobody has copied.
-        """
-        rng = stream(self.config.seed, EVERYONE, "sample")
-        chosen = _choose(self.whole.images, self.config.score.final_samples, rng)
-        return self.yardstick.real(chosen)
-
-    def _generated(self, vector_P: Tensor, samples: int, rng: np.random.Generator) -> Tensor:
-        conditional = self.config.train.conditional
-        with products_in(self.config.engine.precision):
-            return images(self.model, vector_P, samples, rng, conditional=conditional)
-
-    @cached_property
-    def _judged_on(self) -> dict[str, Reference]:
-        """Of each judge's shard: half of what a vote costs, and the same for all its votes."""
-        return {}
-
-    @cached_property
-    def scorer(self) -> Scorer:
-        return load_scorer(self.config.scorer, self.device)
-
-    @cached_property
-    def reference(self) -> Reference:
-        """Of as many test images as are generated (all, if there are fewer), as in the thesis."""
-        rng = stream(self.config.seed, EVERYONE, "scores")
-        chosen = _choose(self.dataset.test_images, self.config.score.samples, rng)
-        return reference(self.scorer, chosen)
-
-    def reference_of(self, node: str) -> Reference:
-        """What a node's generator is held against: its own test images, where it has such."""
-        if node not in self.tests:
-            return self.reference
-        if node not in self._own_references:
-            rng = stream(self.config.seed, EVERYONE, "scores")
-            tests = self.dataset.test_images[self.tests[node]]
-            chosen = _choose(tests, self.config.score.samples, rng)
-            self._own_references[node] = reference(self.scorer, chosen)
-        return self._own_references[node]
-
-    @cached_property
-    def _own_references(self) -> dict[str, Reference]:
-        return {}
-
-    @cached_property
-    def yardstick(self) -> Yardstick:
-        """What `quality` holds images against: test images, and all training images."""
-        rng = stream(self.config.seed, EVERYONE, "quality")
-        data = self.dataset
-        counts = np.bincount(data.labels, minlength=data.classes)
-        return Yardstick(
-            self.scorer,
-            _choose(data.test_images, self.config.score.final_samples, rng),
-            lambda: _float_parts(data.images),
-            torch.from_numpy(counts / counts.sum()),
-        )
-
-
-def sample_noise(seed: int) -> np.random.Generator:
-    """The stream of all saved samples, the same for every node and every time."""
-    return stream(seed, EVERYONE, "saved-samples")
-
-
-def _choose(images_u8: np.ndarray, count: int, rng: np.random.Generator) -> Tensor:
-    """`count` images without repetition (all, if there are fewer), as floats.
-
-    They stay in the order drawn, so that whoever takes only the first of them has a fair sample:
-    the first half of MNIST's test images is cleaner than the second.
-    """
-    chosen = rng.permutation(len(images_u8))[:count]
-    return torch.from_numpy(to_float(images_u8[chosen]))
-
-
-def _float_parts(images_u8: np.ndarray) -> Iterator[Tensor]:
-    """All images as floats, some at a time."""
-    for start in range(0, len(images_u8), TRAINING_AT_ONCE):
-        yield torch.from_numpy(to_float(images_u8[start : start + TRAINING_AT_ONCE]))
-
-
-def spread_out(items: Sequence[str], count: int) -> list[str]:
-    """At most `count` items, evenly spaced; the first, and the last unless it is one."""
-    if len(items) <= count:
-        return list(items)
-    last = max(1, count - 1)
-    return [items[round(i * (len(items) - 1) / last)] for i in range(count)]
+    # Aliases, for programs written against 0.1.0.
+    scorer = property(attrgetter("scoring.scorer"))
+    reference = property(attrgetter("scoring.reference"))
+    yardstick = property(attrgetter("scoring.yardstick"))
+    score_images = property(attrgetter("scoring.score_images"))
+    part_of_all = property(attrgetter("scoring.part_of_all"))
+    recognition = property(attrgetter("scoring.recognition"))
+    sampled_nodes = property(attrgetter("scoring.sampled_nodes"))
+    measured_nodes = property(attrgetter("scoring.measured_nodes"))
+    quality = property(attrgetter("scoring.quality"))
+    quality_real = property(attrgetter("scoring.quality_real"))
+    can_score = property(attrgetter("scoring.can_score"))
+    real_images = property(attrgetter("scoring.real_images"))
+    reference_of = property(attrgetter("scoring.reference_of"))
+    simulated_everybody = property(attrgetter("scoring.shared_reference"))

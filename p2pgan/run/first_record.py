@@ -48,7 +48,7 @@ def first_record(
     is_scored = node is None or not (is_worker or design.config.scorer in SLOW_SCORERS)
     is_scored = is_scored and not design.config.privacy.is_on  # ε would not cover it
     scored = () if design.algorithm.has_coordinator and time else nodes
-    real_fid = _real_fid(design, scored) if is_scored and design.can_score else None
+    real_fid = _real_fid(design, scored) if is_scored and design.scoring.can_score else None
     return msgspec.structs.replace(record, shards=shards, class_names=names, real_fid=real_fid)
 
 
@@ -67,5 +67,8 @@ def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:
     scored = [node for node in nodes if node in experiment.generators and node in experiment.tests]
     if not scored:
         return experiment.score_real().fid
-    real_KCHW = experiment.real_images(experiment.config.score.samples)
-    return fmean(experiment.score_images(real_KCHW, experiment.reference_of(n)).fid for n in scored)
+    real_KCHW = experiment.scoring.real_images(experiment.config.score.samples)
+    return fmean(
+        experiment.scoring.score_images(real_KCHW, experiment.scoring.reference_of(n)).fid
+        for n in scored
+    )

@@ -122,8 +122,8 @@ def prepare(
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
     )
-    if experiment.can_score:
-        check_scorer(experiment.scorer, images.dataset)
+    if experiment.scoring.can_score:
+        check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
     return experiment
 
@@ -186,7 +186,7 @@ def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> Non
     """
     if not experiment.tests or not experiment.config.score.shared or len(experiment.nodes) < 2:
         return
-    features = experiment.scorer.features
+    features = experiment.scoring.scorer.features
     if not experiment.sums_bytes:
         most = most_nodes(bytes_of(features))
         say(f"scores are held against a node's own images alone: more than {most} nodes")

@@ -297,18 +297,20 @@ class Ensemble:
     def scores(self) -> dict[str, float]:
         """On `score.samples` images."""
         images_KCHW = self._images(self.experiment.config.score.samples)
-        found = self.experiment.score_images(images_KCHW)
+        found = self.experiment.scoring.score_images(images_KCHW)
         return {"fid": found.fid, "ms": found.ms, "samples": found.samples}
 
     def quality(self) -> dict[str, Any]:
         """On `score.final_samples` images."""
         images_KCHW = self._images(self.experiment.config.score.final_samples)
-        return asdict(self.experiment.yardstick.quality(images_KCHW))
+        return asdict(self.experiment.scoring.yardstick.quality(images_KCHW))
 
     def _images(self, samples: int) -> Tensor:
         each, more = divmod(samples, len(self.saved))
         parts = [
-            self.experiment.part_of_all(load(path, self.experiment.model).generator, node, count)
+            self.experiment.scoring.part_of_all(
+                load(path, self.experiment.model).generator, node, count
+            )
             for index, (node, path) in enumerate(self.saved.items())
             if (count := each + (index < more))
         ]
@@ -372,7 +374,7 @@ def quality_summary(
         return None
     assert isinstance(design, Experiment), "quality of what is no network"
     rows = {node: asdict(quality) for node, quality in measured.items()}
-    told = {**quality_statistics(rows), "real": asdict(design.quality_real())}
+    told = {**quality_statistics(rows), "real": asdict(design.scoring.quality_real())}
     return {**told, "together": everybody.quality()} if everybody else told
 
 

@@ -474,7 +474,7 @@ def test_some_nodes_train_as_if_the_others_were_not_there(
     for node, single in enumerate(alone):
         for net in NETS:
             assert (cohort.vectors[net][node] - single.vectors[net][0]).abs().max() < TOLERANCE
-        assert (cohort.judged[node] - single.judged[0]).abs().max() < TOLERANCE
+        assert (cohort.scored[node] - single.scored[0]).abs().max() < TOLERANCE
 
 
 def test_nobody_trains_and_nothing_happens() -> None:

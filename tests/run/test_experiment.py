@@ -105,17 +105,17 @@ def test_a_generator_and_its_running_mean_start_alike_and_part(moments: Any) -> 
         experiment(exchange=exchange, train=TrainConfig(ema=ema)).cohort(["0", "1"])
         for ema in (0.0, 0.1)
     )
-    assert plain.judged.data_ptr() == plain.vectors["G"].data_ptr()
-    assert torch.equal(other.judged, other.vectors["G"])
-    wanted_NP = other.judged.clone()
+    assert plain.scored.data_ptr() == plain.vectors["G"].data_ptr()
+    assert torch.equal(other.scored, other.vectors["G"])
+    wanted_NP = other.scored.clone()
     for _ in range(3):
         plain.train(1)
         other.train(1)
         wanted_NP = 0.1 * wanted_NP + 0.9 * other.vectors["G"]
-        torch.testing.assert_close(other.judged, wanted_NP)
+        torch.testing.assert_close(other.scored, wanted_NP)
         for net in NETS:
             assert torch.equal(plain.exchanged[net], other.exchanged[net])
-    assert not torch.equal(other.judged, other.vectors["G"])
+    assert not torch.equal(other.scored, other.vectors["G"])
 
 
 @pytest.mark.parametrize("init", ["he", "glorot"])
@@ -556,7 +556,7 @@ def test_a_judge_looks_at_its_shard_once(monkeypatch: pytest.MonkeyPatch) -> Non
         scored.append(len(images_KCHW))
         return reference(scorer, images_KCHW)
 
-    monkeypatch.setattr("p2pgan.run.experiment.reference", count)
+    monkeypatch.setattr("p2pgan.run.scoring.reference", count)
     first = prepared.cohort(["0"]).vectors["G"][0]
     votes = [prepared.judge(first, judge) for judge in ("1", "2", "1", "2")]
     assert scored == [len(prepared.shards[judge]) for judge in ("1", "2")]

@@ -84,12 +84,12 @@ def config(sites: Path, **settings: Any) -> RunConfig:
 
 def all_in_one_place(experiment: Experiment) -> Reference:
     images = torch.from_numpy(to_float(experiment.dataset.test_images))
-    return Reference.of(activations(experiment.scorer, images)[1])
+    return Reference.of(activations(experiment.scoring.scorer, images)[1])
 
 
 def test_a_simulation_adds_up_what_its_nodes_would_share(sites: Path) -> None:
     experiment = prepare(config(sites), Path())
-    known = experiment.simulated_everybody
+    known = experiment.scoring.shared_reference
     assert known is not None
     assert known.nodes == 3
     whole = all_in_one_place(experiment)
@@ -104,22 +104,22 @@ def test_a_node_with_few_test_images_shares_none(tmp_path: Path) -> None:
         count = len(experiment.tests[node])
         assert line.startswith(f"`{node}` has {count} test images, too few to share statistics")
     assert experiment.sums_bytes
-    assert max(map(len, experiment.tests.values())) < images_min(experiment.scorer.features)
+    assert max(map(len, experiment.tests.values())) < images_min(experiment.scoring.scorer.features)
     assert not any(map(experiment.gives_sums, experiment.nodes))
-    assert experiment.simulated_everybody is None
+    assert experiment.scoring.shared_reference is None
 
 
 def test_it_can_be_turned_off(sites: Path) -> None:
     score_config = ScoreConfig(samples=20, scorer="digits", shared=False)
     experiment = prepare(config(sites, score=score_config), Path())
     assert not experiment.sums_bytes
-    assert experiment.simulated_everybody is None
+    assert experiment.scoring.shared_reference is None
 
 
 def test_where_all_have_the_same_test_images_there_is_nothing_to_share() -> None:
     experiment = prepare(RunConfig(nodes=3, device="cpu", iterations=1), Path())
     assert not experiment.sums_bytes
-    assert experiment.simulated_everybody is None
+    assert experiment.scoring.shared_reference is None
 
 
 def test_machines_in_virtual_time_find_the_same(sites: Path, tmp_path: Path) -> None:

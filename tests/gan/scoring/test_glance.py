@@ -40,9 +40,9 @@ def test_a_discriminator_is_worth_how_far_it_agrees_with_the_own_one(
 
 def test_a_generator_is_worth_the_less_the_farther_its_images_are(experiment: Experiment) -> None:
     images = torch.from_numpy(experiment.dataset.images[:200]).float() / 127.5 - 1
-    real_F = mean_features(experiment.scorer, images[:100])
+    real_F = mean_features(experiment.scoring.scorer, images[:100])
     good, poor, none = (
-        generator_merit(experiment.scorer, real_F, made)
+        generator_merit(experiment.scoring.scorer, real_F, made)
         for made in (images[100:], torch.zeros_like(images[100:]), images[100:] * torch.nan)
     )
     assert good > 10 * poor > 0

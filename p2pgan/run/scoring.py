@@ -1,0 +1,323 @@
+"""How a run scores its networks: FID and MS, votes, merits, recognition and final quality.
+
+Every measure draws its images and latents from a stream of its own that starts anew at each call.
+So a curve shows the generator and not the draw, and scoring changes nothing in training.
+
+Shape letters: P values of a network, K generated images, M real ones, C H W image.
+"""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Literal
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
+from p2pgan.gan.latents import images
+from p2pgan.gan.machine import products_in
+from p2pgan.gan.models import Model
+from p2pgan.gan.scoring import glance
+from p2pgan.gan.scoring.quality import Quality, Yardstick
+from p2pgan.gan.scoring.scorer import Scorer, load_scorer
+from p2pgan.gan.scoring.scores import Reference, Scores, reference, score
+from p2pgan.gan.scoring.sums import bytes_of, images_min
+from p2pgan.record import schema
+from p2pgan.run.plan import RunPlan
+from p2pgan.run.shared_scores import (
+    MOST_IMAGES,
+    Guard,
+    SharedReference,
+    everybody,
+    most_nodes,
+    sums_of,
+)
+from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import COORDINATOR, SUMMANDS_MIN, Net
+
+JUDGED_IMAGES = 1000
+"""Most images of a shard that a vote rests on."""
+
+TRAINING_AT_ONCE = 5_000
+"""Training images converted to floats at a time: 16 MB of MNIST, 61 MB of CIFAR-10."""
+
+
+def scores_record(
+    scores: Scores,
+    shared: SharedReference | None,
+    *,
+    iterations: int,
+    epsilon: float | None,
+    round_: int = 0,
+    after: Literal["average", "agree"] | None = None,
+) -> schema.Scores:
+    """The log record of a generator's scores, under every clock.
+
+    Args:
+        scores: what was measured.
+        shared: the reference of `scores.fid_all`.
+        iterations: the node's count.
+        epsilon: the privacy budget spent, if there is one.
+        round_: rounds finished; a node's work leaves this and `after` to its state machine.
+        after: the last step, once it is over.
+    """
+    return schema.Scores(
+        round=round_,
+        iterations=iterations,
+        fid=scores.fid,
+        ms=scores.ms,
+        samples=scores.samples,
+        fid_all=scores.fid_all,
+        nodes_all=None if shared is None else shared.nodes,
+        images_all=None if shared is None else shared.real.samples,
+        epsilon=epsilon,
+        after=after,
+    )
+
+
+@dataclass(frozen=True, kw_only=True, eq=False, repr=False)
+class Scoring:
+    """The measures of one run, on the data of its `Experiment`.
+
+    The scorer and the statistics of real images are computed at first use, and kept.
+    """
+
+    plan: RunPlan
+    dataset: Dataset
+    whole: Dataset
+    shards: Mapping[str, np.ndarray]
+    tests: Mapping[str, np.ndarray]
+    privacy_seed: int
+    device: torch.device
+    _test_references: dict[str, Reference] = field(default_factory=dict, init=False)
+    _shard_references: dict[str, Reference] = field(default_factory=dict, init=False)
+    _shard_features: dict[str, Tensor] = field(default_factory=dict, init=False)
+
+    @cached_property
+    def scorer(self) -> Scorer:
+        return load_scorer(self.plan.config.scorer, self.device)
+
+    @property
+    def can_score(self) -> bool:
+        """Whether there are test images to compare generated ones with."""
+        return len(self.dataset.test_images) > 1
+
+    # FID and MS.
+
+    def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
+        """Scores of a node's generator, also against the shared reference if one is given."""
+        rng = stream(self._seed, node, "scores")
+        own = self.reference_of(node) if self.can_score else shared
+        return self.score_images(self._generated(vector_P, self._samples, rng), own, shared)
+
+    def score_images(
+        self, images_KCHW: Tensor, real: Reference | None = None, shared: Reference | None = None
+    ) -> Scores:
+        """Scores of images in [-1, 1] against `real` (default: `reference`); NaN if not finite."""
+        if not images_KCHW.isfinite().all():
+            return Scores(fid=math.nan, ms=math.nan, samples=len(images_KCHW))
+        return score(self.scorer, real or self.reference, images_KCHW, shared)
+
+    @cached_property
+    def real_scores(self) -> Scores:
+        """Scores of training images in place of generated ones: what a perfect generator gets."""
+        return score(self.scorer, self.reference, self.real_images(self._samples))
+
+    def real_images(self, count: int) -> Tensor:
+        """A fixed sample of all training images, also where `images` leaves the nodes fewer."""
+        return _choose(self.whole.images, count, stream(self._seed, EVERYONE, "sample"))
+
+    def part_of_all(self, vector_P: Tensor, node: str, count: int) -> Tensor:
+        """A node's images in the sample of all generators together."""
+        return self._generated(vector_P, count, stream(self._seed, node, "together"))
+
+    @cached_property
+    def reference(self) -> Reference:
+        """Statistics of as many test images as are generated, as in the thesis."""
+        return self._reference(self.dataset.test_images)
+
+    def reference_of(self, node: str) -> Reference:
+        """Statistics of a node's own test images if it has any, else of the common ones."""
+        if node not in self.tests:
+            return self.reference
+        if node not in self._test_references:
+            own = self.dataset.test_images[self.tests[node]]
+            self._test_references[node] = self._reference(own)
+        return self._test_references[node]
+
+    def _reference(self, tests_u8: np.ndarray) -> Reference:
+        rng = stream(self._seed, EVERYONE, "scores")
+        return reference(self.scorer, _choose(tests_u8, self._samples, rng))
+
+    # Statistics that nodes share of their own test images.
+
+    @property
+    def sums_bytes(self) -> int:
+        """Size of a node's statistics; 0 if none are shared."""
+        if not (self.plan.config.score.shared and self.dataset.name in (OWN, SITES)):
+            return 0
+        size = bytes_of(self.scorer.features)
+        return size if len(self.plan.nodes) <= most_nodes(size) else 0
+
+    def gives_sums(self, node: str) -> bool:
+        """Whether a node has enough test images to share statistics of them."""
+        return len(self.tests.get(node, ())) >= images_min(self.scorer.features)
+
+    def sums(self, node: str) -> bytes:
+        """A node's statistics. Under differential privacy they cost a test image the same ε that
+        the whole training costs a training image."""
+        config = self.plan.config
+        chosen = stream(self._seed, node, "test-images").permutation(self.tests[node])[:MOST_IMAGES]
+        parts = _float_parts(self.dataset.test_images[np.sort(chosen)])
+        epsilon = self.plan.epsilon(config.iterations, node)
+        guard = None if epsilon is None else Guard(epsilon, config.privacy.delta)
+        return sums_of(self.scorer, parts, guard, stream(self.privacy_seed, node, "privacy-sums"))
+
+    @cached_property
+    def shared_reference(self) -> SharedReference | None:
+        """The sum of all nodes' statistics, if this process has their images and they suffice."""
+        if self.dataset.name != SITES or not self.plan.config.score.shared:
+            return None
+        givers = [node for node in self.plan.nodes if self.gives_sums(node)]
+        return everybody((1, self.sums(n)) for n in givers) if len(givers) >= SUMMANDS_MIN else None
+
+    # Measures on a node's own shard.
+
+    def vote(self, vector_P: Tensor, voter: str) -> float:
+        """The FID of a generator against the voter's shard; infinity if it has diverged.
+
+        The generator is another node's: one that has seen the shard would be favoured.
+        """
+        rng = stream(self._seed, voter, "judgement")
+        shard = self.dataset.images[self.shards[voter]]
+        chosen = _choose(shard, JUDGED_IMAGES, rng)  # every time: the latents come after it
+        if voter not in self._shard_references:
+            self._shard_references[voter] = reference(self.scorer, chosen)
+        images_KCHW = self._generated(vector_P, self._samples, rng)
+        if not images_KCHW.isfinite().all():
+            return math.inf
+        return score(self.scorer, self._shard_references[voter], images_KCHW).fid
+
+    def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
+        """See `RunPlan.merit`."""
+        rng = stream(self._seed, node, "merits")
+        chosen = _choose(self.dataset.images[self.shards[node]], glance.IMAGES, rng)
+        if net == "D":
+            tried = torch.cat([chosen, self._generated(own["G"], len(chosen), rng)])
+            projection = self.plan.config.train.projection
+            return glance.discriminator_merit(
+                self.plan.model, vector_P, own["D"], tried, projection=projection
+            )
+        if node not in self._shard_features:
+            self._shard_features[node] = glance.mean_features(self.scorer, chosen)
+        images_KCHW = self._generated(vector_P, len(chosen), rng)
+        return glance.generator_merit(self.scorer, self._shard_features[node], images_KCHW)
+
+    # Diagnostics: recognition, saved samples and the final quality.
+
+    def recognition(
+        self, generator_P: Tensor, discriminator_P: Tensor, node: str, model: Model | None = None
+    ) -> list[float]:
+        """How well a discriminator tells the test images of each class from a generator's.
+
+        `model` is that of the discriminator, if it differs from the run's.
+        """
+        data, rng = self.dataset, stream(self._seed, EVERYONE, "recognition")
+        chosen = rng.permutation(len(data.test_labels))[: self._samples]
+        real = torch.from_numpy(to_float(data.test_images[chosen]))
+        fake = self._generated(generator_P, self._samples, stream(self._seed, node, "recognition"))
+        projection = self.plan.config.train.projection
+        real_M, fake_K = (
+            glance.logits(model or self.plan.model, discriminator_P, shown, projection=projection)
+            for shown in (real, fake)
+        )
+        labels_M = torch.from_numpy(data.test_labels[chosen]).long()
+        return glance.recognition(real_M, labels_M, fake_K, data.classes)
+
+    @cached_property
+    def sampled_nodes(self) -> Sequence[str]:
+        """The nodes that save images during the run."""
+        config = self.plan.config.samples
+        return spread_out(self._honest_generators, config.nodes) if config.images else ()
+
+    def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
+        """See `RunPlan.samples`. A coordinator stands for all its workers."""
+        if not (self.sampled_nodes if node == COORDINATOR else node in self.sampled_nodes):
+            return None
+        return self._generated(vector_P, self.plan.config.samples.images, sample_noise(self._seed))
+
+    @property
+    def measured_nodes(self) -> list[str]:
+        """The nodes whose quality is measured at the end."""
+        return spread_out(self._honest_generators, self.plan.config.score.final_nodes)
+
+    def quality(self, vector_P: Tensor, node: str) -> Quality:
+        """Quality of a node's generator, on `score.final_samples` images."""
+        count, rng = self.plan.config.score.final_samples, stream(self._seed, node, "quality")
+        return self.yardstick.quality(self._generated(vector_P, count, rng))
+
+    def quality_real(self) -> Quality:
+        """Quality of a perfect generator: that of training images, with the `nearest` of test
+        images, which are no copies."""
+        return self.yardstick.real(self.real_images(self.plan.config.score.final_samples))
+
+    @cached_property
+    def yardstick(self) -> Yardstick:
+        """What `quality` compares with: test images, and all training images."""
+        data, rng = self.dataset, stream(self._seed, EVERYONE, "quality")
+        counts = np.bincount(data.labels, minlength=data.classes)
+        return Yardstick(
+            self.scorer,
+            _choose(data.test_images, self.plan.config.score.final_samples, rng),
+            lambda: _float_parts(data.images),
+            torch.from_numpy(counts / counts.sum()),
+        )
+
+    @property
+    def _seed(self) -> int:
+        return self.plan.config.seed
+
+    @property
+    def _samples(self) -> int:
+        return self.plan.config.score.samples
+
+    @property
+    def _honest_generators(self) -> Sequence[str]:
+        return [node for node in self.plan.generators if node not in self.plan.attackers]
+
+    def _generated(self, vector_P: Tensor, count: int, rng: np.random.Generator) -> Tensor:
+        config, model = self.plan.config, self.plan.model
+        with products_in(config.engine.precision):
+            return images(model, vector_P, count, rng, conditional=config.train.conditional)
+
+
+def sample_noise(seed: int) -> np.random.Generator:
+    """The stream of all saved samples, the same for every node and every time."""
+    return stream(seed, EVERYONE, "saved-samples")
+
+
+def _choose(images_u8: np.ndarray, count: int, rng: np.random.Generator) -> Tensor:
+    """`count` images without repetition (all, if there are fewer), as floats.
+
+    They stay in the order drawn, so that whoever takes only the first of them has a fair sample:
+    the first half of MNIST's test images is cleaner than the second.
+    """
+    chosen = rng.permutation(len(images_u8))[:count]
+    return torch.from_numpy(to_float(images_u8[chosen]))
+
+
+def _float_parts(images_u8: np.ndarray) -> Iterator[Tensor]:
+    """All images as floats, some at a time."""
+    for start in range(0, len(images_u8), TRAINING_AT_ONCE):
+        yield torch.from_numpy(to_float(images_u8[start : start + TRAINING_AT_ONCE]))
+
+
+def spread_out(items: Sequence[str], count: int) -> list[str]:
+    """At most `count` items, evenly spaced; the first, and the last unless it is one."""
+    if len(items) <= count:
+        return list(items)
+    last = max(1, count - 1)
+    return [items[round(i * (len(items) - 1) / last)] for i in range(count)]
