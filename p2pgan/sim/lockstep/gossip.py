@@ -20,13 +20,14 @@ from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.state import packed, restored, unpacked
 from p2pgan.inspect.traffic import count_sent, count_vector
 from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, Tours, push
-from p2pgan.mixing.drift import Tracking, movement
+from p2pgan.mixing.drift import movement
 from p2pgan.mixing.last_step import Schedule, averaging_rounds, judging, spreading_rounds
 from p2pgan.mixing.rules import Rows, copying_rows, distances_from_mean, mixing_rows, swapping_rows
 from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows, weighting
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.round import Round
 from p2pgan.run.summary import LastStep
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.exchange_log import Askings, Entry, ExchangeLog
@@ -63,7 +64,7 @@ class Lockstep(Simulation):
         "_iterations_N",
         "_tours",
         "_movements",
-        "_tracked",
+        "_round",
         "_liars",
         "_telling",
         "_one_by_one",
@@ -94,10 +95,7 @@ class Lockstep(Simulation):
         self._movements = [one for one in watched if one is not None]
         self._silent: frozenset[int] = frozenset()
         """Who has nothing to send in this round."""
-        self._tracked = [
-            Tracking(self.cohort.exchanged[net], corrections_OP)
-            for net, corrections_OP in self.cohort.corrections.items()
-        ]
+        self._round = Round(experiment, self.cohort, range(len(self.shares.own)))
         self._liars, self._telling = Liars(experiment), LossyExchange(experiment, self.shares)
         is_plain = experiment.config.robust.is_trusting and not experiment.algorithm.has_own_mixer
         self._one_by_one = (
@@ -129,11 +127,11 @@ class Lockstep(Simulation):
         """Scores of every node and the consensus distance, into the log."""
         nodes = self.experiment.nodes
         with self._timed("score_s"):
-            everybody = self.experiment.simulated_everybody
+            everybody = self.experiment.scoring.shared_reference
             real = None if everybody is None else everybody.real
             own = [
                 self.experiment.score(vector_P, nodes[index], real)
-                for vector_P, index in zip(self.cohort.judged, self.shares.own, strict=True)
+                for vector_P, index in zip(self.cohort.scored, self.shares.own, strict=True)
             ]
             figures = [[s.fid, s.ms, s.samples, s.fid if real is None else s.fid_all] for s in own]
             figures_NK = self.shares.gather(np.array(figures, dtype=np.float64))
@@ -150,9 +148,9 @@ class Lockstep(Simulation):
         with self._timed("log_s"):
             self._record_scores(scores)
             self._record_recognition()
-        sampled = self.experiment.sampled_nodes
+        sampled = self.experiment.scoring.sampled_nodes
         indices = [nodes.index(node) for node in sampled]
-        rows = self.shares.rows(indices, self.cohort.judged)
+        rows = self.shares.rows(indices, self.cohort.scored)
         self._save_samples(dict(zip(sampled, rows, strict=True)))
         self.scored_round = self.round
 
@@ -160,7 +158,7 @@ class Lockstep(Simulation):
         """What the discriminators of the honest nodes know of each class."""
         experiment, vectors = self.experiment, self.cohort.vectors
         own_OC = [
-            experiment.recognition(generator_P, discriminator_P, experiment.nodes[index])
+            experiment.scoring.recognition(generator_P, discriminator_P, experiment.nodes[index])
             for generator_P, discriminator_P, index in zip(
                 vectors["G"], vectors["D"], self.shares.own, strict=True
             )
@@ -175,14 +173,14 @@ class Lockstep(Simulation):
     def measure(self) -> None:
         """Quality of the nodes that are to be measured, as they are now, into the log."""
         nodes = self.experiment.nodes
-        measured = set(self.experiment.measured_nodes)
+        measured = set(self.experiment.scoring.measured_nodes)
         with self._timed("score_s"):
             own_OK = np.zeros((len(self.shares.own), FIGURES + self.experiment.dataset.classes))
             for row_K, vector_P, index in zip(
-                own_OK, self.cohort.judged, self.shares.own, strict=True
+                own_OK, self.cohort.scored, self.shares.own, strict=True
             ):
                 if nodes[index] in measured:
-                    row_K[:] = self.experiment.quality(vector_P, nodes[index]).numbers()
+                    row_K[:] = self.experiment.scoring.quality(vector_P, nodes[index]).numbers()
             rows = zip(nodes, self.shares.gather(own_OK).tolist(), strict=True)
         self.quality = {node: Quality.of_numbers(row) for node, row in rows if node in measured}
         with self._timed("log_s"):
@@ -242,7 +240,7 @@ class Lockstep(Simulation):
         """Whether all nodes hold the same networks, running means among them."""
         first_N = [0] * len(self.experiment.nodes)
         differ_O = np.zeros((len(self.shares.own), 1))
-        for matrix_OP in (self.cohort.judged, self.cohort.vectors["G"], self.cohort.vectors["D"]):
+        for matrix_OP in (self.cohort.scored, self.cohort.vectors["G"], self.cohort.vectors["D"]):
             for place, first_P in enumerate(self.shares.fetch(first_N, matrix_OP)):
                 own_P = matrix_OP[place]
                 differ_O[place] += not torch.allclose(own_P, first_P, 0, 0, equal_nan=True)
@@ -251,7 +249,7 @@ class Lockstep(Simulation):
     def _publish(self) -> None:
         """The generator that is judged becomes the generator, since nobody trains any more."""
         vectors = self.cohort.vectors
-        vectors["G"].copy_(self.cohort.judged)
+        vectors["G"].copy_(self.cohort.scored)
         self.distances = self._distances()
 
     def _distances(self) -> dict[Net, np.ndarray]:
@@ -282,7 +280,7 @@ class Lockstep(Simulation):
         with self._timed("exchange_s"):
             for net in NETS:
                 self.shares.mix(copying_rows(origins), self.cohort.vectors[net])
-            self.cohort.judged.copy_(self.cohort.vectors["G"])
+            self.cohort.scored.copy_(self.cohort.vectors["G"])
         for voter in election.voters():
             merit = voter.merit(voter.choice)
             body = schema.Agreed(origin=merit.origin, merit=merit.score, votes=merit.votes)
@@ -299,7 +297,7 @@ class Lockstep(Simulation):
             self.last_rounds = round_
             with self._timed("exchange_s"):
                 exchanges = [(self._exchange_log(nets), self._exchange(nets)) for nets in groups]
-                self.cohort.judged.copy_(self.cohort.vectors["G"])  # who interrupts has it scored
+                self.cohort.scored.copy_(self.cohort.vectors["G"])  # who interrupts has it scored
             self._end_last_round([(log, self._entries(log, heard)) for log, heard in exchanges])
 
     def _rehearsed(self, rounds: Callable[[Draw, Neighbors, np.random.Generator], int]) -> int:
@@ -317,7 +315,7 @@ class Lockstep(Simulation):
     def _checkpoints(self) -> Iterator[Checkpoint]:
         matrices: dict[str, Tensor] = {net: self.cohort.vectors[net] for net in NETS}
         if self.experiment.config.train.ema:
-            matrices["ema"] = self.cohort.judged
+            matrices["ema"] = self.cohort.scored
         for index, vectors in self.shares.collect(matrices):
             node = self.experiment.nodes[index]
             yield Checkpoint(
@@ -341,23 +339,14 @@ class Lockstep(Simulation):
         before, iterations_before = self.costs, self.iterations
         weights = self._federation.select() if self._federation else None
         trained = list(range(self.shares.nodes) if weights is None else weights)
-        exchanged = self.experiment.exchanged(self.round)
         with self._timed("train_s"):
-            if forgotten := self.experiment.forgotten(self.round):
-                self.cohort.forget(nets=forgotten)
-            if self.experiment.replays and "G" in exchanged:
-                self.cohort.replay(self._places(i for i in trained if self._iterations_N[i]))
-            for net in self.cohort.anchors.keys() & exchanged:
-                self.cohort.anchors[net].copy_(self.cohort.vectors[net])
+            self._round.start(self.round, self._places(i for i in trained if self._iterations_N[i]))
             losses = self._train(trained)
         self.round += 1
         with self._timed("exchange_s"):
             self._silent = self._without_news()
-            for tracking in self._tracked:
-                tracking.arrive(self.iterations - iterations_before)
+            self._round.end(self.iterations - iterations_before)
             exchanges = [(nets, self._exchange(nets, weights)) for nets in self._groups]
-            for tracking in self._tracked:
-                tracking.depart()
             swapped = self._swap()
         train_s = self.costs.train_s - before.train_s
         exchange_s = self.costs.exchange_s - before.exchange_s

@@ -301,7 +301,7 @@ class SplitRun(Simulation):
     def score(self) -> None:
         """Scores of the generator, and the discriminators' consensus distance, into the log."""
         with self._timed("score_s"):
-            everybody = self.experiment.simulated_everybody
+            everybody = self.experiment.scoring.shared_reference
             real = None if everybody is None else everybody.real
             self.scores = [self.experiment.score(self._generator, COORDINATOR, real)]
             self.distances = {}
@@ -318,7 +318,7 @@ class SplitRun(Simulation):
     def _recognition(self) -> dict[str, list[float]]:
         """What the discriminators know of each class, by the worker that has them now."""
         return {
-            self.places[slot]: self.experiment.recognition(
+            self.places[slot]: self.experiment.scoring.recognition(
                 self._generator, vector_P, self.places[slot], self.parties.model(slot)
             )
             for panel in self._panels
@@ -328,7 +328,9 @@ class SplitRun(Simulation):
     def measure(self) -> None:
         """Quality of the generator as it is now, into the log."""
         with self._timed("score_s"):
-            self.quality = {COORDINATOR: self.experiment.quality(self._generator, COORDINATOR)}
+            self.quality = {
+                COORDINATOR: self.experiment.scoring.quality(self._generator, COORDINATOR)
+            }
         with self._timed("log_s"):
             self._record_quality()
             self._flush()

@@ -213,7 +213,7 @@ class Simulation(ABC):
 
     def _of_all(self, scores: Scores) -> OfAll | None:
         """The score against everybody's test images, if those are known."""
-        everybody = self.experiment.simulated_everybody
+        everybody = self.experiment.scoring.shared_reference
         if everybody is None or scores.fid_all is None:
             return None
         return OfAll(scores.fid_all, everybody.nodes, everybody.real.samples)

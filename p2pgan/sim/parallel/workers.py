@@ -72,7 +72,8 @@ class WorkerPool:
         """
         rows = _shared(experiment.initial_rows(1), len(nodes))
         parts = Parts.of(experiment.model, experiment.config.train, rows)
-        self.vectors, self.exchanged, self.judged, self.corrections, self.anchors = parts
+        self.vectors, self.exchanged, self.scored, self.corrections, self.anchors = parts
+        self.judged = self.scored  # alias
         self._workers: list[multiprocessing.process.BaseProcess] = []
         self._channels: list[Connection] = []
         atexit.register(self.close)  # `multiprocessing` would send SIGTERM, and wait for ever
@@ -269,7 +270,7 @@ def _obey(cohort: Cohort, order: int, nodes: Sequence[int], channel: Connection)
     if order == TAKE:
         cohort.take(nodes[0], channel.recv_bytes())
         return b""
-    losses = Losses.missing(len(cohort.judged))
+    losses = Losses.missing(len(cohort.scored))
     if order == RESTORE:
         cohort.restore(nodes[0], channel.recv_bytes())
     elif order == REPLAY:

@@ -529,7 +529,7 @@ class VirtualRun:
             return standing
         before = self._together.means_before
         return {
-            node: {**standing[node], "G": before.get(row, cohort.judged[row].detach()).cpu()}
+            node: {**standing[node], "G": before.get(row, cohort.scored[row].detach()).cpu()}
             for row, node in enumerate(self.design.nodes)
             if node in standing
         }

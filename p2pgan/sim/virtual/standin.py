@@ -164,14 +164,15 @@ class StandInCohort:
         self.vectors: dict[Net, Tensor] = {net: rows.clone() for net, rows in self._optima.items()}
         self.exchanged = self.vectors
         self._images_bytes = design.images_bytes
-        self.judged = self.vectors["G"]
+        self.scored = self.vectors["G"]
+        self.judged = self.scored  # alias
         self.corrections: dict[Net, Tensor] = {}
         self.anchors: dict[Net, Tensor] = {}
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
         """So many iterations of every node, or of those with these indices."""
-        trained = list(range(len(self.judged)) if nodes is None else nodes)
-        losses = Losses.missing(len(self.judged))
+        trained = list(range(len(self.scored)) if nodes is None else nodes)
+        losses = Losses.missing(len(self.scored))
         if self._moves:
             share = 1 - (1 - PULL) ** iterations
             for net, optima in self._optima.items():

@@ -216,7 +216,7 @@ def test_the_quality_is_on_record_once_at_the_end(simulated: Simulate) -> None:
     assert [node for node, _ in records] == ["0", "2"]
     experiment = prepare(RunConfig(**{**SETTINGS, "score": score}), Path("no-data-needed"))
     for node, body in records:
-        quality = experiment.quality(vectors(finished, int(node))["G"], node)
+        quality = experiment.scoring.quality(vectors(finished, int(node))["G"], node)
         assert (body.round, body.iterations, body.samples) == (4, 40, 60)
         assert body.fid == pytest.approx(quality.fid)
         assert body.nearest == pytest.approx(quality.nearest)

@@ -71,7 +71,7 @@ def test_a_crew_equals_a_cohort(loss: str, ema: float) -> None:
                 )
                 for vectors in (crew.vectors[net], cohort.vectors[net]):
                     vectors[0].copy_(vectors.mean(0))
-            torch.testing.assert_close(crew.judged, cohort.judged, rtol=0, atol=1e-4)
+            torch.testing.assert_close(crew.scored, cohort.scored, rtol=0, atol=1e-4)
     finally:
         crew.close()
 
