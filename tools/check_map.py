@@ -17,12 +17,8 @@ drawn     Curves, of so many `edges`. An edge around a torus is two. The dashboa
 Exit status 1 if anything overlaps or is hidden.
 """
 
-import os
-import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Any
@@ -42,6 +38,7 @@ from p2pgan.overlay.layout import star_around
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.types import COORDINATOR
+from tools.page_server import dashboard
 
 COUNT = Path(__file__).with_suffix(".js").read_text(encoding="utf-8")
 
@@ -98,20 +95,6 @@ def _story(overlay: Overlay, rng: np.random.Generator) -> Iterator[tuple[str, An
         yield node, schema.NodeStopped(reason="finished", iterations=20, rounds=1)
 
 
-@contextmanager
-def dashboard(runs: list[RunDirectory]) -> Iterator[str]:
-    """The address of `p2pgan dashboard` for some runs."""
-    command = [sys.executable, "-m", "p2pgan", "dashboard", *(str(run.path) for run in runs)]
-    with tempfile.TemporaryDirectory() as state:
-        environment = os.environ | {"XDG_STATE_HOME": state}
-        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE) as server:
-            try:
-                assert server.stdout is not None
-                yield server.stdout.readline().decode().split()[-1]
-            finally:
-                server.kill()
-
-
 def visits(page: Page, url: str, run: RunDirectory) -> Iterator[str]:
     """Opens the dashboard of a run, then its report; yields which one is there."""
     page.goto(f"{url}#{run.path.name}")
@@ -149,7 +132,7 @@ def main(
         ]
         chromium = playwright.chromium.launch(executable_path=browser, args=["--no-sandbox"])
         page = chromium.new_page()
-        with dashboard(runs) as url:
+        with dashboard(Path(folder)) as url:
             for run in runs:
                 edges = files.read(run.overlay_json).graph.number_of_edges()
                 for kind, px in (

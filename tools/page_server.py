@@ -27,9 +27,11 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 import p2pgan
+from p2pgan.dashboard.access import Access
 from p2pgan.dashboard.answers import Json
+from p2pgan.dashboard.catalog import Catalog
 from p2pgan.dashboard.glance import Glance, Ranked
-from p2pgan.dashboard.server import HEADERS, listen
+from p2pgan.dashboard.server import HEADERS, Dashboard, listen
 from p2pgan.dashboard.watched import drawing_of
 
 PACKAGE = Path(p2pgan.__file__).parent
@@ -318,6 +320,17 @@ def hosted(answers: ASGIApp) -> Iterator[str]:
         finally:
             server.should_exit = True
             thread.join()
+
+
+@contextlib.contextmanager
+def dashboard(*paths: Path) -> Iterator[str]:
+    """The address of the real dashboard of some runs, served from a thread."""
+    stopping, token = threading.Event(), Access().token
+    with hosted(Dashboard(Catalog(paths), stopping.is_set).app(token)) as url:
+        try:
+            yield f"{url}?token={token}"
+        finally:
+            stopping.set()
 
 
 @contextlib.contextmanager

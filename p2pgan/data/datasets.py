@@ -7,7 +7,7 @@ import gzip
 import importlib.util
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import numpy as np
@@ -165,15 +165,18 @@ def _digits_table() -> npt.NDArray[np.float64]:
     spec = importlib.util.find_spec("sklearn")
     if spec is not None and spec.origin is not None:
         path = Path(spec.origin).parent / "datasets" / "data" / "digits.csv.gz"
-        if path.is_file():
-            with gzip.open(path, "rt", encoding="ascii") as file:
-                table: npt.NDArray[np.float64] = np.loadtxt(file, delimiter=",")
-            if _is_digits_table(table):
-                return table
+        if path.is_file() and _is_digits_table(table := _read_csv(path)):
+            return table
     from sklearn.datasets import load_digits
 
     bunch = load_digits()
     return np.column_stack([bunch.data, bunch.target]).astype(np.float64)
+
+
+@cache
+def _read_csv(path: Path) -> npt.NDArray[np.float64]:
+    with gzip.open(path, "rt", encoding="ascii") as file:
+        return np.loadtxt(file, delimiter=",")
 
 
 def _is_digits_table(table: npt.NDArray[np.float64]) -> bool:

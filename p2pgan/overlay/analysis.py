@@ -23,7 +23,7 @@ CONNECTIVITY_COST_MAX = 2_000_000
 
 @dataclass(frozen=True)
 class OverlayStats:
-    """What `p2pgan topology stats` shows. `None`: undefined while disconnected, or left out."""
+    """What `p2pgan overlay stats` shows. `None`: undefined while disconnected, or left out."""
 
     name: str
     nodes: int

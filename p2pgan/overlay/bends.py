@@ -3,11 +3,10 @@
 N nodes, E edges, K points along an edge. A bent edge is a quadratic Bézier curve.
 """
 
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import numpy as np
 import numpy.typing as npt
-from scipy.spatial import KDTree
 
 Points = npt.NDArray[np.float64]
 
@@ -35,9 +34,16 @@ _SWERVES: Final = (0.0, 0.1, -0.1, 0.2, -0.2, 0.35, -0.35, 0.5, -0.5)
 """Sideways offsets of a control point that are tried, in lengths of the edge."""
 
 
+def kd_tree(where_N2: Points) -> Any:
+    """A nearest-neighbor index. SciPy loads slowly, and a circle is drawn without it."""
+    from scipy.spatial import KDTree
+
+    return KDTree(where_N2)
+
+
 def gap(where_N2: Points) -> float:
     """Side of the largest squares around the nodes that do not overlap; infinite for one node."""
-    return float(KDTree(where_N2).query(where_N2, k=[2], p=np.inf)[0].min())
+    return float(kd_tree(where_N2).query(where_N2, k=[2], p=np.inf)[0].min())
 
 
 def bends(form: Form, where_N2: Points, ends_E22: Points, center: float = 0.0) -> list[Bend]:
@@ -92,7 +98,7 @@ def _stubs(ends_22: Points, step: float) -> Bend:
 
 def _dodging(where_N2: Points, ends_E22: Points, radius: float) -> list[Bend]:
     """For each edge the flattest curve among those that touch other nodes least."""
-    tree = KDTree(where_N2)
+    tree = kd_tree(where_N2)
     own_E2 = tree.query(ends_E22)[1]
     start_E2, end_E2 = ends_E22[:, 0], ends_E22[:, 1]
     across_E2 = (end_E2 - start_E2)[:, ::-1] * [-1, 1]

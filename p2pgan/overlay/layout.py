@@ -2,19 +2,18 @@
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import networkx as nx
 import numpy as np
 import numpy.typing as npt
-from scipy.linalg import cho_factor, cho_solve
-from scipy.sparse import csr_array
-from scipy.sparse.csgraph import shortest_path
-from scipy.spatial import KDTree
 
-from p2pgan.overlay.bends import Form, along, bends, curves
+from p2pgan.overlay.bends import Form, along, bends, curves, kd_tree
 from p2pgan.overlay.graph import Overlay
 from p2pgan.types import COORDINATOR
+
+if TYPE_CHECKING:
+    from scipy.sparse import csr_array
 
 # --------------------------------------------------------------------------------------------------
 # Positions whose distances are those of the graph, as nearly as the plane allows.
@@ -43,7 +42,7 @@ Places = npt.NDArray[np.float64]
 Hops = npt.NDArray[np.float64]
 
 
-def least_stress(adjacency_NN: csr_array) -> Places:
+def least_stress(adjacency_NN: "csr_array") -> Places:
     """Lays out a connected graph; the same one always alike.
 
     Args:
@@ -51,6 +50,8 @@ def least_stress(adjacency_NN: csr_array) -> Places:
     Returns:
         Shape (N, 2), one unit for a hop, around the origin.
     """
+    from scipy.sparse.csgraph import shortest_path
+
     count = adjacency_NN.shape[0]
     if count == 1:
         return np.zeros((1, 2))
@@ -91,6 +92,8 @@ def _start(hops_PN: Hops) -> Places:
 
 def _majorized(hops_KK: Hops, places_K2: Places) -> Places:
     """Steps of `L_w x' = L_z(x) x`, with the Laplacians of section 2.2 of Gansner et al."""
+    from scipy.linalg import cho_factor, cho_solve
+
     count = len(hops_KK)
     with np.errstate(divide="ignore"):
         near_KK = (1 / hops_KK).astype(np.float32)
@@ -232,7 +235,7 @@ def _apart(where_N2: Positions) -> Positions:
     least = 0.7 * float(np.ptp(where_N2, axis=0).max()) / np.sqrt(count)
     where_N2 = where_N2 + 0.01 * least * _circle(count)
     for _ in range(STEPS_MAX):
-        away_NK, near_NK = KDTree(where_N2).query(where_N2, k=range(2, min(count, 7) + 1))
+        away_NK, near_NK = kd_tree(where_N2).query(where_N2, k=range(2, min(count, 7) + 1))
         if away_NK.min() > 0.9 * least:
             break
         push_NK = 0.5 * np.maximum(0, least / np.maximum(away_NK, 1e-12) - 1)
@@ -266,6 +269,8 @@ def _by_pieces(overlay: Overlay) -> Positions:
 
 def _spread(overlay: Overlay, component: tuple[str, ...]) -> Mapping[str, Positions]:
     """Positions within the unit square."""
+    from scipy.sparse import csr_array
+
     index = {node: number for number, node in enumerate(component)}
     pairs = [(index[node], index[peer]) for node in component for peer in overlay.graph[node]]
     rows, columns = np.array(pairs, dtype=np.intp).reshape(-1, 2).T

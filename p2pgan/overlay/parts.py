@@ -179,7 +179,7 @@ def _check_symmetric(arcs: Mapping[tuple[str, str], str], *, is_lenient: bool) -
                 expected="an undirected graph, or each edge in both directions",
                 got=f"a directed edge `{source}` -> `{target}` without its reverse",
                 at=at,
-                hint="`p2pgan topology convert IN OUT.json --undirected` ignores directions",
+                hint="`p2pgan overlay convert IN OUT.json --undirected` ignores directions",
             )
 
 

@@ -29,6 +29,21 @@ export function calm(work, wait_ms) {
   };
 }
 
+/** A function that runs `work`: at once while `card` is in view, else when it comes into view. */
+export function whenSeen(card, work) {
+  let [isSeen, isDue] = [false, false];
+  const run = () => {
+    isDue = !isSeen;
+    if (isSeen) work();
+  };
+  const aboveTimeBar = { rootMargin: "0px 0px -120px 0px" };
+  new IntersectionObserver((entries) => {
+    isSeen = entries.at(-1).isIntersecting;
+    if (isDue) run();
+  }, aboveTimeBar).observe(card);
+  return run;
+}
+
 export const isStill = matchMedia("(prefers-reduced-motion: reduce)");
 
 /** The name of the tab, of a bookmark and in the history. */

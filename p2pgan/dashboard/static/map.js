@@ -184,7 +184,7 @@ export class OverlayMap {
     const span = this.span();
     const marks = run.nodes.ids.map((id, index) => {
       const status = run.nodes.status[index];
-      const { name: state, shape, color: own } = stateOf(status);
+      const [state, { shape, color: own }] = [run.stateName(index), stateOf(status)];
       const [[x, y], room] = [this.at(index), this.radiusOf(index)];
       const image = this.hasFaces ? this.faces.of(run, index, room < FOUR_RADIUS ? 1 : 2) : null;
       const value = span ? run.nodes[this.by][index] : null;

@@ -1,7 +1,7 @@
 /** Who sent how much to whom: numbers for few nodes, a picture for many. */
 
 import { get } from "./api.js";
-import { byId, element } from "./dom.js";
+import { byId, element, whenSeen } from "./dom.js";
 import { color, ink, onTheme, ramp } from "./paint.js";
 import { bytes, number } from "./words.js";
 
@@ -17,26 +17,18 @@ export class Matrix {
       return { kind: "matrix", what: this.what.selectedOptions[0].text, ids, values };
     };
     onTheme(() => this.show());
-    // It may be large: it is read only when somebody looks.
-    this.isSeen = false;
-    const isBelow = { rootMargin: "0px 0px -120px 0px" }; // what the bar at the foot hides
-    new IntersectionObserver((entries) => {
-      this.isSeen = entries.at(-1).isIntersecting;
-      if (this.isSeen && this.isOld) this.read();
-    }, isBelow).observe(this.host.parentElement);
+    this.refresh = whenSeen(this.host.parentElement, () => this.read()); // it may be large
   }
 
   /** The run has gone on, or is another. */
   age(name) {
     if (name !== this.name) this.host.replaceChildren();
     this.name = name;
-    this.isOld = true;
-    if (this.isSeen) this.read();
+    this.refresh();
   }
 
   async read() {
     const { name } = this;
-    this.isOld = false;
     const told = await get([name, "matrix"], { what: this.what.value }).catch(() => null);
     if (!told || name !== this.name || told.what !== this.what.value) return;
     this.told = told;

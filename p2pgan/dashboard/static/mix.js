@@ -1,7 +1,7 @@
 /** What each node holds: its images by class, for all nodes and in a node's panel. */
 
 import { asking, nodeButton } from "./asking.js";
-import { element } from "./dom.js";
+import { element, whenSeen } from "./dom.js";
 import { count, many } from "./words.js";
 
 /** Paul Tol's light scheme and one more: dark text reads on all of them. */
@@ -19,12 +19,16 @@ export class Mix {
   constructor(host, page) {
     this.page = page;
     this.note = element("p", { class: "quiet" });
-    this.body = element("div");
+    this.body = element("div", { class: "bars" });
     host.hidden = true;
     host.append(element("div", { class: "head" }, element("h2", {}, "What each node holds"), this.note), this.body);
+    const draw = whenSeen(host, () => this._draw(this.mix));
     this.show = followMix((mix) => {
       host.hidden = !mix?.shards.length;
-      if (!host.hidden) this._draw(mix);
+      if (host.hidden) return;
+      this.mix = mix;
+      this.body.saved = saver(mix.classes, mix.shards);
+      draw();
     });
   }
 
@@ -40,7 +44,6 @@ export class Mix {
       ? this._columns(classes, shards, most)
       : [element("div", { class: "shards" }, ...shards.map((shard) => this._row(classes, shard, most)))];
     this.body.replaceChildren(element("p", { class: "classes" }, key.length ? "Class" : "", ...key), ...all);
-    this.body.saved = saver(classes, shards);
   }
 
   _row(classes, shard, most) {

@@ -56,8 +56,13 @@ export class Run extends EventTarget {
     const { ids, status, diverged } = this.nodes;
     if (status[index] === "dead" || this.dead?.has(ids[index])) return "dead";
     if (diverged?.[index]) return "diverged";
-    if (status[index] === "stopped" && this.finished?.has(ids[index])) return "finished";
-    return this.stuck?.has(ids[index]) ? "stuck" : stateOf(status[index]).name;
+    return this.stuck?.has(ids[index]) ? "stuck" : this.stateName(index);
+  }
+
+  /** The name of a node's status; a node that stopped at its end is `finished`. */
+  stateName(index) {
+    const { ids, status } = this.nodes;
+    return status[index] === "stopped" && this.finished?.has(ids[index]) ? "finished" : stateOf(status[index]).name;
   }
 
   _join({ ids, x, y }) {

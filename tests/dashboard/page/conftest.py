@@ -1,24 +1,27 @@
 """A browser that is there anyway, and pages in it that must not complain."""
 
 import shutil
-import threading
 from collections.abc import Callable, Iterator
+from functools import cache
 
 import pytest
 
 pytest.importorskip("playwright", reason="needs the extra `dev`")
 pytest.importorskip("uvicorn", reason="needs the extra `ui`")
 
-from playwright.sync_api import Browser, ConsoleMessage, Page, expect, sync_playwright
+from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect, sync_playwright
 
-from p2pgan.dashboard.catalog import Catalog
-from p2pgan.dashboard.server import Dashboard
-from tools.page_server import hosted
+from tools.page_server import dashboard
 
 TIMEOUT_MS = 60_000  # a busy machine is no failure
 expect.set_options(timeout=TIMEOUT_MS)
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
+
+FLAGS = ["--no-sandbox", "--disable-gpu", "--disable-software-rasterizer"]
+"""Emulating a GPU takes more time than drawing without one."""
+
+PHONE, DESK = {"width": 390, "height": 844}, {"width": 1440, "height": 900}
 
 Open = Callable[..., Page]
 """Opens an address and waits until the page is drawn; options as of a Playwright context."""
@@ -29,45 +32,82 @@ def browser() -> Iterator[Browser]:
     if CHROMIUM is None:
         pytest.skip("needs Chromium: apt-get install chromium")
     with sync_playwright() as playwright:
-        launched = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
+        launched = playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
         yield launched
         launched.close()
 
 
+@pytest.fixture(scope="session")
+def tab(browser: Browser) -> Callable[..., Page]:
+    """One page for each kind of device: opening a window costs more than most tests do."""
+
+    @cache
+    def of(**device: bool) -> Page:
+        page = browser.new_context(**device).new_page()
+        page.set_default_timeout(TIMEOUT_MS)
+        return page
+
+    return of
+
+
 @pytest.fixture
-def show(browser: Browser) -> Iterator[Open]:
-    """Pages fail the test if they write an error; what the network itself reports is no error of
-    the page's, unless it is about its own files."""
+def show(tab) -> Iterator[Open]:
+    """A console error or warning fails the test, unless it reports a failed API request."""
     complaints: list[str] = []
-    contexts = []
+    pages: set[Page] = set()
 
     def heard(message: ConsoleMessage) -> None:
-        is_servers = "/api/" in message.location["url"]
-        if message.type in ("error", "warning") and not is_servers:
+        if message.type in ("error", "warning") and "/api/" not in message.location["url"]:
             complaints.append(message.text)
 
-    def opened(url: str, *, is_ready: bool = True, **options: object) -> Page:
-        context = browser.new_context(**{"viewport": {"width": 1440, "height": 900}, **options})  # type: ignore[arg-type]
-        contexts.append(context)
-        context.set_default_timeout(TIMEOUT_MS)
-        page = context.new_page()
+    def failed(error: Exception) -> None:
+        complaints.append(str(error))
+
+    def reset(page: Page) -> None:
+        page.goto("about:blank")
+        page.unroute_all()
+        page.context.clear_cookies()
+        page.remove_listener("console", heard)
+        page.remove_listener("pageerror", failed)
+
+    def opened(
+        url,
+        *,
+        is_ready=True,
+        viewport=DESK,
+        color_scheme="light",
+        reduced_motion="no-preference",
+        **device,
+    ) -> Page:
+        page = tab(**device)
+        if page in pages:
+            reset(page)
+        pages.add(page)
+        page.set_viewport_size(viewport)
+        page.emulate_media(color_scheme=color_scheme, reduced_motion=reduced_motion)
         page.on("console", heard)
-        page.on("pageerror", lambda error: complaints.append(str(error)))
+        page.on("pageerror", failed)
         page.goto(url)
         if is_ready:
             page.wait_for_function("() => window.__p2pgan?.ready")
         return page
 
     yield opened
-    for context in contexts:
-        context.close()
+    for page in pages:
+        reset(page)
     assert not complaints
 
 
 @pytest.fixture
 def site(folder) -> Iterator[str]:
     """The address of the real dashboard of `folder`."""
-    stopping = threading.Event()
-    with hosted(Dashboard(Catalog([folder.path]), stopping.is_set).app("t")) as url:
-        yield f"{url}?token=t"
-        stopping.set()
+    with dashboard(folder.path) as url:
+        yield url
+
+
+def scrolled_to(page: Page, card: str) -> Locator:
+    """A card in the middle of the window; some are drawn only in view."""
+    found = page.get_by_test_id(card)
+    expect(found).to_be_visible()
+    found.evaluate("(card) => card.scrollIntoView({block: 'center'})")
+    return found

@@ -7,10 +7,8 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Page, expect
 
 from p2pgan.record.schema import NodeStarted, Scores
-from tests.dashboard.page.conftest import Open
+from tests.dashboard.page.conftest import DESK, PHONE, Open, scrolled_to
 from tools.page_server import MadeUp, served
-
-PHONE, DESK = {"width": 390, "height": 844}, {"width": 1440, "height": 900}
 
 
 def findings(page: Page) -> list[str]:
@@ -32,8 +30,8 @@ def test_axe_finds_nothing_serious(show: Open, size: dict[str, int], scheme: str
         news = {"id": 2, "at_s": 50.0, "node": "3", "kind": "peer_lost", "weight": "warning"}
         run.say(nodes={"3": {"status": "dead"}}, news=[{**news, "text": "is gone"}])
         expect(page.get_by_test_id("legend")).to_contain_text("1 dead")
-        expect(page.get_by_test_id("mix")).to_contain_text("Node 7")  # it moves the matrix
-        page.get_by_test_id("matrix").scroll_into_view_if_needed()
+        expect(scrolled_to(page, "mix")).to_contain_text("Node 7")  # it moves the matrix
+        scrolled_to(page, "matrix")
         expect(page.get_by_test_id("matrix").locator("table")).to_be_visible()
         assert findings(page) == []
         page.get_by_role("button", name="3", exact=True).first.click()

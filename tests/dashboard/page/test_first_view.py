@@ -1,14 +1,13 @@
 """Strip, film, class mix and axes on the real server, while a log grows."""
 
-import subprocess
-import sys
-
 import numpy as np
 from playwright.sync_api import expect
 
 from p2pgan.data.picture import png_sheet
 from p2pgan.record import schema
+from tests.dashboard.page.conftest import scrolled_to
 from tests.dashboard.test_glance import stop, train
+from tools.page_server import dashboard
 
 
 def test_the_first_view_follows_a_run(show, run):
@@ -26,28 +25,24 @@ def test_the_first_view_follows_a_run(show, run):
     for node in "ab":
         run.write(node, schema.NodeStarted(), 0)
     play(1, 200)
-    command = [sys.executable, "-m", "p2pgan", "dashboard", str(run.directory.path)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            page = show(process.stdout.readline().split()[-1])
-            strip, curves = page.get_by_test_id("strip"), page.get_by_test_id("curves")
-            expect(strip).to_contain_text("Too early to say")
-            play(2, 50)
-            expect(strip).to_contain_text("It is learningFID 400 → 100 · real images score 9")
-            expect(page.get_by_test_id("film").locator("figcaption")).to_have_text(["10", "20"])
+    with dashboard(run.directory.path) as url:
+        page = show(url)
+        strip, curves = page.get_by_test_id("strip"), page.get_by_test_id("curves")
+        expect(strip).to_contain_text("Too early to say")
+        play(2, 50)
+        expect(strip).to_contain_text("It is learningFID 400 → 100 · real images score 9")
+        expect(page.get_by_test_id("film").locator("figcaption")).to_have_text(["10", "20"])
 
-            chart = curves.locator(".chart").first
-            last_x = "(chart) => Math.round(chart.saved().series[0].points.at(-1)[0])"
-            expect(chart).to_contain_text("100 (50 to 150)")
-            assert chart.evaluate(last_x) == 20
-            curves.get_by_test_id("axis").select_option("time")
-            assert chart.evaluate(last_x) == 2
+        chart = curves.locator(".chart").first
+        last_x = "(chart) => Math.round(chart.saved().series[0].points.at(-1)[0])"
+        expect(chart).to_contain_text("100 (50 to 150)")
+        assert chart.evaluate(last_x) == 20
+        curves.get_by_test_id("axis").select_option("time")
+        assert chart.evaluate(last_x) == 2
 
-            strip.get_by_role("button", name="Node b").first.click()
-            expect(page.get_by_test_id("held")).to_contain_text("keeps its classes private")
-            page.get_by_test_id("mix").get_by_role("button", name="Node a").click()
-            expect(page.get_by_test_id("held")).to_contain_text("<b>cat7dog2")
-            stop(run, "a", 3)
-            expect(strip).to_contain_text("Node b died")
-        finally:
-            process.terminate()
+        strip.get_by_role("button", name="Node b").first.click()
+        expect(page.get_by_test_id("held")).to_contain_text("keeps its classes private")
+        scrolled_to(page, "mix").get_by_role("button", name="Node a").click()
+        expect(page.get_by_test_id("held")).to_contain_text("<b>cat7dog2")
+        stop(run, "a", 3)
+        expect(strip).to_contain_text("Node b died")

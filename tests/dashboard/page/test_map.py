@@ -4,7 +4,8 @@ import pytest
 from playwright.sync_api import expect
 
 from p2pgan.inspect.drawing.overlay_map import CROSS
-from tools.check_map import dashboard, faults, visits, write_run
+from tools.check_map import faults, visits, write_run
+from tools.page_server import dashboard
 
 NODES = "() => document.querySelector('#map').saved().nodes.map((node) => ({...node, image: null}))"
 
@@ -13,7 +14,7 @@ NODES = "() => document.querySelector('#map').saved().nodes.map((node) => ({...n
 def served(tmp_path_factory):
     folder = tmp_path_factory.mktemp("maps")
     runs = [write_run(folder, "coordinator", 10), write_run(folder, "watts-strogatz", 50)]
-    with dashboard(runs) as url:
+    with dashboard(folder) as url:
         yield url, *runs
 
 
@@ -52,4 +53,5 @@ def test_colors_symbols_and_samples_of_many_nodes(page, served):
     assert (by_ms["share"], by_ms["fill"]) == (1, worst["fill"])
     page.locator("#map").hover(position={"x": by_ms["x"], "y": by_ms["y"]})
     expect(page.locator(".tip b")).to_have_text(f"Node {worst['id']}")
+    expect(page.locator(".tip span")).to_have_text("finished")
     expect(page.locator(".tip img")).to_be_visible()

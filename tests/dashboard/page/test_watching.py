@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import expect
 
-from tests.dashboard.page.conftest import Open
+from tests.dashboard.page.conftest import PHONE, Open, scrolled_to
 from tools.page_server import MadeUp, served
 
 WARNING = {"at_s": 50.0, "kind": "peer_lost", "weight": "warning"}
@@ -96,15 +96,22 @@ def test_another_run_is_chosen_and_kept_in_the_address(show: Open, url: str) -> 
     expect(page.get_by_test_id("legend")).to_contain_text("3 up")
 
 
+def test_the_class_mix_is_drawn_once_it_is_in_view(show: Open, url: str) -> None:
+    page = show(url, viewport=PHONE)
+    expect(page.get_by_test_id("mix")).to_be_visible()
+    expect(page.locator("#mix .bars")).to_be_empty()
+    expect(scrolled_to(page, "mix")).to_contain_text("Node 7")
+
+
 def test_the_matrix_has_numbers_and_for_many_nodes_a_picture(show: Open) -> None:
     with served(MadeUp(), MadeUp(name="large", nodes=30)) as url:
         page = show(url)
         matrix = page.get_by_test_id("matrix")
-        expect(page.get_by_test_id("mix")).to_contain_text("Node 7")  # it moves the matrix
-        matrix.scroll_into_view_if_needed()
+        expect(scrolled_to(page, "mix")).to_contain_text("Node 7")  # it moves the matrix
+        scrolled_to(page, "matrix")
         expect(matrix.get_by_role("row", name="0 7 7", exact=True)).to_be_visible()
         page.get_by_test_id("runs").select_option("large")
-        expect(page.get_by_test_id("mix")).to_contain_text("Node 29")
-        matrix.scroll_into_view_if_needed()
+        expect(scrolled_to(page, "mix")).to_contain_text("Node 29")
+        scrolled_to(page, "matrix")
         matrix.locator("canvas").press("ArrowRight")
         expect(matrix.locator("output")).to_have_text("Node 0 to node 1: 7")
