@@ -38,7 +38,6 @@ from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import ConfigError, P2PGanError, RecordError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, remove_parts, unwatched
 from p2pgan.inspect.words import Teller
-from p2pgan.node.attacker import speaker
 from p2pgan.node.host import Ended
 from p2pgan.node.members import KnownMembers
 from p2pgan.node.roles import neighbors_of, part_of
@@ -213,7 +212,7 @@ def _run_alone(
             chunk_bytes = plan.config.daemon.chunk_bytes
             loop = NodeLoop(part.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
             loop.settle_by(log.settle)
-            loop.provide(part.snapshot, part.seal, speaker(experiment, plan.node), part.write)
+            loop.provide(part.snapshot, part.seal, part.attacker, part.write)
             loop.overhear(tape.through)
             loop.lend(librarian)
             loop.count_lost(lambda: writer.lost)

@@ -45,6 +45,8 @@ class KnownMembers:
     """Whether we have just come, and have nothing to go on from."""
     anchors: tuple[str, ...] = ()
     """As in `Around`."""
+    views: "Views | None" = None
+    """Shared by the nodes of a simulation; `None`: the node computes its own."""
 
 
 class Views:

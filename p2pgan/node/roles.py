@@ -1,4 +1,8 @@
-"""What a node of a run is: a peer, a coordinator or a worker, with its machine and its work."""
+"""Assembles a node for its role: a peer, or the coordinator or a worker of FL-GAN or MD-GAN.
+
+Here the rules of `p2pgan.mixing` and their random streams are handed to the protocol machine, which
+imports neither. Daemons and virtual time build their nodes with the same function.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -17,12 +21,13 @@ from p2pgan.mixing.last_step import Schedule, Voter, judges_of
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.secure_sum import least_of, most_bytes
 from p2pgan.mixing.weights import weighting
+from p2pgan.node.attacker import Speaker, speaker
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.members import KnownMembers, Views, around_of, arrivals_of, timing_of
 from p2pgan.node.receiving import Writer, of_discriminators, of_feedback, of_networks, of_updates
-from p2pgan.node.saving import NodePlace, Sealed, positions, set_positions
+from p2pgan.node.saving import NodePlace, Resumption, Sealed, positions, set_positions
 from p2pgan.node.work.fl_gan import MaskedModelWork, MaskedUpdateWork, ModelWork, UpdateWork
-from p2pgan.node.work.gossip import CohortWork, alone
+from p2pgan.node.work.gossip import CohortWork, Row, alone
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import resolve
@@ -39,6 +44,7 @@ from p2pgan.protocol.coordinator.settings import (
 from p2pgan.protocol.links.links import Identity
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import (
+    Inspection,
     LastStepSettings,
     NodeSettings,
     OwnSettings,
@@ -57,47 +63,58 @@ from p2pgan.run.shared_scores import most_nodes
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, NETS, Net
 
+Snapshot = Mapping[Net, bytes]
+
 
 @dataclass(frozen=True, kw_only=True)
 class NodeParts:
-    """What a node does in a run."""
+    """All that a shell needs to run one start of a node."""
 
     machine: Machine
     neighbors: tuple[str, ...]
-    """Whom it connects to."""
+    """The nodes to connect to."""
     make_work: Callable[[], NodeWork]
-    """Builds its networks, in the thread that they belong to."""
+    """Builds the networks. Call it in the thread that will own them."""
     seal: Callable[[bytes], bytes] = lambda state: state
-    """Adds to a machine's state where the streams that it draws from stand."""
-    snapshot: Mapping[Net, bytes] = field(default_factory=dict, repr=False)
-    """Networks that it may send before any work is done."""
+    """Adds the positions of the machine's random streams to its saved state."""
+    snapshot: Snapshot = field(default_factory=dict, repr=False)
+    """Networks that may be sent before the first job."""
     write: Writer
-    """Writes its networks for others."""
+    """Encodes a network for the wire."""
+    attacker: Speaker | None = None
+    """Forges the vectors of a hostile peer."""
+    restored: Resumption | None = None
+    """The checkpoint that the node resumes from."""
 
 
 class MachineInputs(NamedTuple):
-    """What the machine of a node is told at its birth."""
+    """A machine's settings, and `NodeParts.seal` for the streams that they draw from."""
 
     settings: NodeSettings
     seal: Callable[[bytes], bytes] = lambda state: state
-    """As in `NodeParts`."""
 
 
 def part_of(
-    experiment: Experiment,
+    experiment: RunPlan,
     overlay: Overlay,
     seat: NodePlace,
     company: KnownMembers | None = None,
     listen: Callable[[NodeSettings], NodeSettings] = lambda settings: settings,
+    *,
+    row: Row | None = None,
 ) -> NodeParts:
-    """The part that a node takes.
+    """Assembles a node.
 
     Args:
-        experiment, overlay, seat, company: as for `told`.
-        listen: puts somebody between the machine and what it asks (`node.tape`).
+        experiment: the run. A plan without images suffices for a peer with a `row`.
+        overlay: includes the coordinator, if there is one.
+        seat: the node's identity and files.
+        company: the members known at the start; `None`: no failure detection and no newcomers.
+        listen: adapts the settings before the machine is built, as a tape or a simulator needs.
+        row: a peer's row in a shared cohort; `None`: it gets a cohort of its own.
     """
     settings, seal = told(experiment, overlay, seat, company)
-    make_work, snapshot = _work_of(experiment, seat)
+    make_work, snapshot = _work_of(experiment, seat, row)
     return NodeParts(
         machine=machine_of(listen(settings)),
         neighbors=settings.neighbors,
@@ -105,62 +122,47 @@ def part_of(
         seal=seal,
         snapshot=snapshot,
         write=Writer(experiment),
+        attacker=speaker(experiment, seat.node),
+        restored=seat.resumption,
     )
 
 
 def told(
-    experiment: Experiment, overlay: Overlay, seat: NodePlace, company: KnownMembers | None = None
+    experiment: RunPlan, overlay: Overlay, seat: NodePlace, company: KnownMembers | None = None
 ) -> MachineInputs:
-    """What decides the answers of a node's machine, beside what happens to it. No image is looked
-    at.
-
-    Args:
-        experiment: what is run.
-        overlay: its overlay; with a coordinator, that is one of its nodes.
-        seat: the node.
-        company: the members that the node knows of; `None`: they do not watch each other, and
-            nobody comes.
-    """
-    if not experiment.algorithm.has_coordinator:
+    """The settings of a node's machine. They need no images, so a replay can rebuild them."""
+    system = _system_of(experiment)
+    if system is None:
         return _peer(experiment, overlay, seat, company)
-    if seat.node == COORDINATOR:
-        return _coordinator(experiment, seat, company)
-    return MachineInputs(_worker(experiment, seat, company))
+    role = _coordinator if seat.node == COORDINATOR else _worker
+    return role(system(_with_data(experiment), seat), company)
 
 
 def _work_of(
-    experiment: Experiment, seat: NodePlace
-) -> tuple[Callable[[], NodeWork], Mapping[Net, bytes]]:
-    """What builds a node's networks, and those that it may send before any work is done."""
-    algorithm, is_secure = experiment.algorithm, experiment.config.fl.secure
-    if not algorithm.has_coordinator:
-        return lambda: CohortWork(experiment, seat, alone(experiment, seat.node)), {}
-    if seat.node != COORDINATOR:
-        if algorithm.is_split:
-            return lambda: CriticWork(Parties(experiment), seat), {}
-        updates = MaskedUpdateWork if is_secure else UpdateWork
-        return lambda: updates(experiment, seat), {}
-    if algorithm.is_split:
-        return lambda: GeneratorWork(Parties(experiment), seat), {}
-    work = (MaskedModelWork if is_secure else ModelWork)(experiment, seat)
-    return work.in_this_thread, work.snapshot()  # workers get it before anything is averaged
+    design: RunPlan, seat: NodePlace, row: Row | None
+) -> tuple[Callable[[], NodeWork], Snapshot]:
+    system = _system_of(design)
+    if system is None:
+        return lambda: CohortWork(design, seat, row or alone(_with_data(design), seat.node)), {}
+    sides = system(_with_data(design), seat)
+    return sides.coordinator_work() if seat.node == COORDINATOR else (sides.worker_work, {})
+
+
+def _with_data(design: RunPlan) -> Experiment:
+    assert isinstance(design, Experiment), "only peers in a shared cohort run without data"
+    return design
 
 
 def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
-    """Whom a node connects to, in the run's order.
-
-    Those are its neighbors in the overlay. With a coordinator it is the star around that; MD-GAN's
-    workers know each other as well, since who comes late gets a copy of a discriminator even where
-    they do not move.
-    """
-    config, algorithm = design.config, design.algorithm
-    if not algorithm.has_coordinator:
-        exchanges = algorithm.groups or (config.final != "none" and len(overlay.nodes) > 1)
+    """The nodes that a node connects to, in the run's order."""
+    system = _system_of(design)
+    if system is None:
+        exchanges = design.algorithm.groups or design.config.final != "none"
         return overlay.neighbors(node) if exchanges else ()
     if node == COORDINATOR:
         return design.nodes
     others = tuple(other for other in design.nodes if other != node)
-    return (COORDINATOR, *(others if algorithm.is_split else ()))
+    return (COORDINATOR, *(others if system.links_workers else ()))
 
 
 def check_apart(chosen: Algorithm) -> None:
@@ -192,12 +194,16 @@ def check_algorithm(experiment: Experiment) -> None:
 def whole_overlay(design: RunPlan) -> Overlay:
     """The overlay with everybody in it: where there is a coordinator, the star around it, with what
     the overlay's file says of the coordinator, such as its address and its key."""
-    if not design.algorithm.has_coordinator:
+    if _system_of(design) is None:
         return design.overlay
     rng = stream(design.config.seed, EVERYONE, "overlay")
     found = resolve(design.config.overlay, None, rng, allow_disconnected=True)
     about = found.graph.nodes[COORDINATOR] if COORDINATOR in found.nodes else None
     return design.overlay.with_hub(COORDINATOR, about)
+
+
+def _seal(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
+    return Sealed(machine=state, draws=positions(streams)).encode()
 
 
 def _identity(design: RunPlan, seat: NodePlace) -> Identity:
@@ -217,13 +223,13 @@ def _identity(design: RunPlan, seat: NodePlace) -> Identity:
 
 
 def _peer(
-    experiment: Experiment, overlay: Overlay, seat: NodePlace, company: KnownMembers | None
+    experiment: RunPlan, overlay: Overlay, seat: NodePlace, company: KnownMembers | None
 ) -> MachineInputs:
     draws = peer_draws(experiment, seat)
     settings = peer_settings(experiment, overlay, seat, draws)
     timing = timing_of(experiment.config.membership, "lan")
     if company is not None and timing is not None and settings.neighbors:
-        views = Views(company.base, mend=experiment.config.membership.mend)
+        views = company.views or Views(company.base, mend=experiment.config.membership.mend)
         around = around_of(experiment, seat, company, timing, views)
         now = views.of(around.membership.members).neighbors[seat.node]
         neighbors = tuple(node for node in overlay.nodes if node in now)
@@ -243,7 +249,7 @@ class PeerDraws(NamedTuple):
 
     def seal(self, state: bytes) -> bytes:
         """A machine's state, with where they stand."""
-        return Sealed(machine=state, draws=positions(self)).encode()
+        return _seal(self, state)
 
 
 def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
@@ -285,7 +291,7 @@ def peer_settings(design: RunPlan, overlay: Overlay, seat: NodePlace, draws: Pee
         state=resumption.sealed.machine if resumption is not None else b"",
         is_again=resumption is not None,
         last_step=_last_step(design, overlay, seat.node, draws.judges),
-        common=_common(design, seat),
+        common=_common(design, seat, ways=2),
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
         is_plain=design.is_plain,
@@ -302,18 +308,18 @@ def _own(design: RunPlan, node: str) -> OwnSettings | None:
     return OwnSettings(overlay=design.own_exchange.first, draw=draw, mixes=chosen.has_own_mixer)
 
 
-def _common(design: RunPlan, seat: NodePlace) -> SumSettings | None:
+def _common(design: RunPlan, seat: NodePlace, *, ways: int) -> SumSettings | None:
     """How statistics of test images are added up, where nodes share them. With a coordinator, all
     hear of each other through that."""
     if not design.sums_bytes:
         return None
-    has_hub, is_hub = design.algorithm.has_coordinator, seat.node == COORDINATOR
+    is_hub = seat.node == COORDINATOR
     return SumSettings(
         masks=Masks(seat.node, seat.boot, seat.keys.secret if seat.keys else seat.random(32)),
         bytes=design.sums_bytes,
         most=most_nodes(design.sums_bytes),
         gives=not is_hub and design.gives_sums(seat.node),
-        ways=1 if has_hub else 2,
+        ways=ways,
         is_hub=is_hub,
     )
 
@@ -366,61 +372,142 @@ def _last_step(
 # -- systems with a coordinator --------------------------------------------------------------------
 
 
-def _system(experiment: Experiment) -> Federated | Split:
-    """What both sides know."""
-    if not experiment.algorithm.is_split:
-        model_bytes = sum(codec.bytes for codec in experiment.codecs.values())
-        if not experiment.config.fl.secure:
+class _FlGan:
+    """The parts that set FL-GAN's coordinator and workers apart."""
+
+    links_workers = False
+
+    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
+        self.experiment, self.seat = experiment, seat
+        self._config = experiment.config.fl
+
+    def sizes(self) -> Federated:
+        model_bytes = sum(codec.bytes for codec in self.experiment.codecs.values())
+        if not self._config.secure:
             return Federated(model_bytes=model_bytes)
-        workers = experiment.round_nodes
+        workers = self.experiment.round_nodes
         return Federated(
             model_bytes=model_bytes, masks_bytes=most_bytes(workers), least=least_of(workers)
         )
-    parties = Parties(experiment)
-    payloads = Payloads.of(parties)
-    return Split(
-        batches_bytes=payloads.batches_bytes,
-        feedback_bytes=payloads.feedback_bytes,
-        move_bytes=tuple(discriminator_bytes(parties, kind) for kind in range(len(parties.kinds))),
-        discriminators=parties.discriminators,
-        grows=experiment.config.md.discriminators is None,
-        replaces_refused=experiment.config.revision > 1,
-        is_asynchronous=experiment.config.md.asynchronous,
-    )
+
+    def draws(self) -> tuple[Selection, np.random.Generator]:
+        rng = stream(self.experiment.config.seed, EVERYONE, "selection")
+
+        def draw(ready: Sequence[str], round_: int) -> tuple[Sequence[str], int]:
+            workers = max(len(self.experiment.nodes), len(ready))  # newcomers count too
+            needed = count(self._config.fraction, workers)
+            number = asked(needed, self._config.over_selection, len(ready))
+            return select(ready, number, rng), min(needed, len(ready))
+
+        return Selection(select=draw), rng
+
+    def coordinator_gate(self) -> Inspection:
+        return of_updates(self.experiment, self.seat)
+
+    def worker_gate(self) -> Inspection:
+        return of_networks(self.experiment, self.seat)
+
+    def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
+        """Built at once, because workers get the model before the first job."""
+        work = (MaskedModelWork if self._config.secure else ModelWork)(self.experiment, self.seat)
+        return work.in_this_thread, work.snapshot()
+
+    def worker_work(self) -> NodeWork:
+        return (MaskedUpdateWork if self._config.secure else UpdateWork)(self.experiment, self.seat)
 
 
-def _worker(
-    experiment: Experiment, seat: NodePlace, company: KnownMembers | None
-) -> WorkerSettings:
+class _MdGan:
+    """The parts that set MD-GAN's coordinator and workers apart."""
+
+    links_workers = True
+    """Even where discriminators do not move, a late worker gets a copy of one."""
+
+    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
+        self.experiment, self.seat = experiment, seat
+        self._parties = Parties(experiment)
+
+    def sizes(self) -> Split:
+        parties, config = self._parties, self.experiment.config
+        payloads, kinds = Payloads.of(parties), range(len(parties.kinds))
+        return Split(
+            batches_bytes=payloads.batches_bytes,
+            feedback_bytes=payloads.feedback_bytes,
+            move_bytes=tuple(discriminator_bytes(parties, kind) for kind in kinds),
+            discriminators=parties.discriminators,
+            grows=config.md.discriminators is None,
+            replaces_refused=config.revision > 1,
+            is_asynchronous=config.md.asynchronous,
+        )
+
+    def draws(self) -> tuple[Placing, np.random.Generator]:
+        rng, kinds = self._parties.draws(), len(self._parties.kinds)
+
+        def replaced(
+            slot: int, places: Places, workers: Sequence[str]
+        ) -> tuple[int | None, str] | None:
+            return replacement(slot, dict(places), workers, kinds, rng)
+
+        def move(places: Places, workers: Sequence[str]) -> Places:
+            return moved(dict(places), workers, rng)
+
+        placing = Placing(
+            first=first_places(self.experiment.nodes, self._parties.discriminators, rng),
+            replacement=replaced,
+            moved=move if self.experiment.config.md.moves else None,
+        )
+        return placing, rng
+
+    def coordinator_gate(self) -> Inspection:
+        return of_feedback(self._parties)
+
+    def worker_gate(self) -> Inspection:
+        return of_discriminators(self._parties)
+
+    def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
+        return partial(GeneratorWork, self._parties, self.seat), {}
+
+    def worker_work(self) -> NodeWork:
+        return CriticWork(self._parties, self.seat)
+
+
+_System = _FlGan | _MdGan
+_SYSTEMS: Final[Mapping[str, type[_System]]] = {"federated": _FlGan, "split": _MdGan}
+
+
+def _system_of(design: RunPlan) -> type[_System] | None:
+    """`None`: the run has peers and no coordinator."""
+    return _SYSTEMS.get(design.algorithm.family)
+
+
+def _worker(system: _System, company: KnownMembers | None) -> MachineInputs:
+    experiment, seat = system.experiment, system.seat
     config = experiment.config
     neighbors = neighbors_of(experiment, experiment.overlay, seat.node)
     since = company.since if company is not None else 0
-    return WorkerSettings(
+    settings = WorkerSettings(
         identity=_identity(experiment, seat),
         neighbors=(COORDINATOR,) if since else neighbors,  # which tells a newcomer of the others
         address=company.address if company is not None else "",
         since=since,
         is_again=company is not None and since > 0 and not company.is_new,
         coordinator=COORDINATOR,
-        system=_system(experiment),
+        system=system.sizes(),
         iterations=config.iterations,
         exchange_every=experiment.exchange_every,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
         alone_s=config.coordinator.wait_s,
-        common=_common(experiment, seat),
+        common=_common(experiment, seat, ways=1),
         is_plain=experiment.is_plain,
-        inspect=of_discriminators(Parties(experiment))
-        if experiment.algorithm.is_split
-        else of_networks(experiment, seat),
+        inspect=system.worker_gate(),
     )
+    return MachineInputs(settings)
 
 
-def _coordinator(
-    experiment: Experiment, seat: NodePlace, company: KnownMembers | None
-) -> MachineInputs:
+def _coordinator(system: _System, company: KnownMembers | None) -> MachineInputs:
+    experiment, seat = system.experiment, system.seat
     config = experiment.config
-    rule, rng = (_placing if experiment.algorithm.is_split else _selection)(experiment)
+    rule, rng = system.draws()
     sealed = seat.resumption.sealed if seat.resumption is not None else None
     if sealed is not None:
         set_positions([rng], sealed.draws)
@@ -428,7 +515,7 @@ def _coordinator(
     settings = CoordinatorSettings(
         identity=_identity(experiment, seat),
         neighbors=experiment.nodes,
-        system=_system(experiment),
+        system=system.sizes(),
         rule=rule,
         iterations=config.iterations,
         exchange_every=experiment.exchange_every,
@@ -443,55 +530,12 @@ def _coordinator(
         alone_s=limits.wait_s,
         checkpoint_every=limits.checkpoint_every,
         arrivals=arrivals_of(experiment, seat, company),
-        common=_common(experiment, seat),
+        common=_common(experiment, seat, ways=1),
         state=sealed.machine if sealed is not None else b"",
         is_again=sealed is not None,
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
         is_plain=experiment.is_plain,
-        inspect=of_feedback(Parties(experiment))
-        if experiment.algorithm.is_split
-        else of_updates(experiment, seat),
+        inspect=system.coordinator_gate(),
     )
-
-    def seal(state: bytes) -> bytes:
-        return Sealed(machine=state, draws=positions([rng])).encode()
-
-    return MachineInputs(settings, seal)
-
-
-def _selection(experiment: Experiment) -> tuple[Selection, np.random.Generator]:
-    """FL-GAN's draws, and the stream that they come from."""
-    config = experiment.config.fl
-    rng = stream(experiment.config.seed, EVERYONE, "selection")
-
-    def draw(ready: Sequence[str], round_: int) -> tuple[Sequence[str], int]:
-        del round_  # one draw after the other
-        workers = max(len(experiment.nodes), len(ready))  # some may have come since
-        made_of = count(config.fraction, workers)
-        number = asked(made_of, config.over_selection, len(ready))
-        return select(ready, number, rng), min(made_of, len(ready))
-
-    return Selection(select=draw), rng
-
-
-def _placing(experiment: Experiment) -> tuple[Placing, np.random.Generator]:
-    """MD-GAN's draws, and the stream that they come from."""
-    parties = Parties(experiment)
-    rng = parties.draws()
-    kinds = len(parties.kinds)
-
-    def replaced(
-        slot: int, places: Places, workers: Sequence[str]
-    ) -> tuple[int | None, str] | None:
-        return replacement(slot, dict(places), workers, kinds, rng)
-
-    def move(places: Places, workers: Sequence[str]) -> Places:
-        return moved(dict(places), workers, rng)
-
-    placing = Placing(
-        first=first_places(experiment.nodes, parties.discriminators, rng),
-        replacement=replaced,
-        moved=move if experiment.config.md.moves else None,
-    )
-    return placing, rng
+    return MachineInputs(settings, partial(_seal, [rng]))

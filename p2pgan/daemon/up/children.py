@@ -13,6 +13,7 @@ No process may be left behind, however the supervisor ends. Three things see to 
 """
 
 import ctypes
+import gc
 import multiprocessing as mp
 import os
 import signal
@@ -61,6 +62,7 @@ def grace_s(drain_s: float) -> float:
 
 def run_child(post: Post) -> None:
     """A child process: one node, its words in a file."""
+    gc.freeze()  # a collection would touch, and so copy, all pages of the imported modules
     # Its own process group: a Ctrl-C in the terminal reaches the supervisor alone, which passes it
     # on in good order.
     os.setpgid(0, 0)

@@ -12,10 +12,8 @@ from multiprocessing import forkserver, resource_tracker
 from multiprocessing.context import ForkServerContext
 from typing import Final
 
-PRELOADED: Final = ["p2pgan.daemon.up.supervisor", "torch._dynamo"]
-"""Imported once for all children: a child is then ready in a tenth of the time, and shares the
-memory. The second is what torch's optimisers import when the first one is made."""
-
+PRELOADED: Final = ["p2pgan.daemon.up.supervisor"]
+"""Imported once for all children, which then start in a tenth of the time and share the memory."""
 
 UNHEARD: Final = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
 """What a terminal or a service manager sends to every process of a family at once. The supervisor
