@@ -188,7 +188,7 @@ class _Player:
         given, error = self._given(step)
         if error != step.error:
             raise self._failed(step, step.error or "no error", error or "no error")
-        for expected, got in zip_longest(step.answers, given):
+        for expected, got in zip_longest(map(_as_logged, step.answers), given):
             if not is_same(expected, got) and not (self._is_older and _extends(got, expected)):
                 raise self._failed(step, in_short(expected), in_short(got))
         if self._asked:
@@ -230,6 +230,17 @@ class _Player:
         lines += [line_of(earlier) for earlier in self._story]
         failed.story = "\n".join([*lines, "and the one that differs:", line_of(step)])
         return failed
+
+
+def _as_logged(instruction: Plain) -> Plain:
+    """Removes what older tapes hold in a `Record` though it never reached the log."""
+    match instruction:
+        case ["Record", kind, dict(fields), clock]:
+            logged = {name: value for name, value in fields.items() if value is not None}
+            if kind == "vector_returned":
+                logged.pop("bytes", None)
+            return ["Record", kind, logged, clock]
+    return instruction
 
 
 def _extends(new: Any, old: Any) -> bool:

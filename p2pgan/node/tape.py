@@ -14,7 +14,8 @@ import itertools
 import math
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import MISSING, fields, is_dataclass, replace
+from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any, Final, Self, TypeGuard, TypeVar
 
@@ -33,6 +34,7 @@ from p2pgan.protocol.coordinator.settings import Arrivals, CoordinatorSettings
 from p2pgan.protocol.frames import Arrival, Digest
 from p2pgan.protocol.messages import MAX_VECTOR_BYTES, Member
 from p2pgan.protocol.settings import Masks, NodeSettings
+from p2pgan.protocol.structs import Value
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.summary import versions
 
@@ -46,16 +48,16 @@ from p2pgan.run.summary import versions
 Plain = Sequence[Any]
 """A name and the fields."""
 
-EVENTS: Final[Mapping[str, Any]] = {
-    kind.__name__: kind
-    for kind in vars(ev).values()
-    if isinstance(kind, type) and issubclass(kind, ev.Event) and is_dataclass(kind)
+_STRUCTS: Final[Mapping[str, type[Value]]] = {
+    name: kind
+    for name, kind in {**vars(ev), **vars(do)}.items()
+    if isinstance(kind, type) and issubclass(kind, Value)
 }
 
-_NAMES: Final[Mapping[str, Sequence[str]]] = {
-    name: tuple(field.name for field in fields(kind))
-    for name, kind in {**vars(ev), **vars(do)}.items()
-    if isinstance(kind, type) and is_dataclass(kind)
+EVENTS: Final[Mapping[str, type[ev.Event]]] = {
+    name: kind
+    for name, kind in _STRUCTS.items()
+    if issubclass(kind, ev.Event) and kind not in (ev.Event, ev.FromNetwork, ev.WorkDone)
 }
 
 ROUNDING: Final = 1e-9
@@ -65,16 +67,10 @@ compute the spectral gap of an overlay with other last digits."""
 
 def plain(value: Any) -> Any:
     """An event, an instruction, or anything in them."""
-    if is_dataclass(value):
-        return [
-            type(value).__name__,
-            *(
-                plain(getattr(value, field.name))
-                if field.repr
-                else _sizes(getattr(value, field.name))
-                for field in fields(value)
-            ),
-        ]
+    if isinstance(value, Value):
+        fields = msgspec.structs.asdict(value).items()
+        values = (_sizes(part) if name == value.PAYLOAD else plain(part) for name, part in fields)
+        return [type(value).__name__, *values]
     if isinstance(value, list | tuple):
         return [plain(part) for part in value]
     if isinstance(value, Mapping):
@@ -91,22 +87,25 @@ def event_of(told: Plain) -> ev.Event:
     """
     name, *values = told
     kind = EVENTS.get(name)
-    known = () if kind is None else fields(kind)
-    is_short = any(field.default is MISSING for field in known[len(values) :])
-    if kind is None or len(values) > len(known) or is_short:
+    known = () if kind is None else _fields_of(name)
+    if kind is None or len(values) > len(known) or any(f.required for f in known[len(values) :]):
         raise ValueError(f"an event of another version, `{name}`")
-    made: ev.Event = kind(
+    return kind(
         **{
-            field.name: msgspec.convert(value, field.type) if field.repr else _zeros(value)
-            for field, value in zip(known, values, strict=False)
+            f.name: _zeros(value) if f.name == kind.PAYLOAD else msgspec.convert(value, f.type)
+            for f, value in zip(known, values, strict=False)
         }
     )
-    return made
+
+
+@cache
+def _fields_of(event: str) -> Sequence[msgspec.structs.FieldInfo]:
+    return msgspec.structs.fields(EVENTS[event])
 
 
 def names_of(name: str) -> Sequence[str]:
     """The fields of an event or instruction; none of one that this version does not know."""
-    return _NAMES.get(name, ())
+    return _STRUCTS.get(name, Value).__struct_fields__
 
 
 def is_same(one: Any, other: Any) -> bool:

@@ -5,6 +5,7 @@ from typing import Any
 from p2pgan.protocol.instructions import Instruction, Record
 from p2pgan.protocol.links.links import Identity
 from p2pgan.protocol.settings import MAX_CLOCK_JUMP, NodeSettings, View
+from p2pgan.record.schema import Body
 
 
 class Core:
@@ -42,8 +43,12 @@ class Core:
         """Adds an instruction to those of this event."""
         self._instructions.append(instruction)
 
+    def log(self, body: Body) -> None:
+        """Emits a record."""
+        self.emit(Record.of(body, self.tick()))
+
     def record(self, kind: str, **fields: Any) -> None:
-        """Adds a line for the log."""
+        """The untyped form of `log`, for programs written for 0.1.0."""
         self.emit(Record(kind=kind, fields=fields, clock=self.tick()))
 
     def take(self) -> list[Instruction]:

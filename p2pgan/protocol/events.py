@@ -3,32 +3,25 @@
 Everything that happened carries plain data; the machine never asks the world for more.
 """
 
-from dataclasses import dataclass, field
 from typing import Final
 
 from p2pgan.protocol.messages import Message
+from p2pgan.protocol.structs import Value
 
 
-class Event:
+class Event(Value, frozen=True):
     """Base of all events, for type annotations."""
 
-    __slots__ = ()
 
-
-class FromNetwork(Event):
+class FromNetwork(Event, frozen=True):
     """Base of what connections bring."""
 
-    __slots__ = ()
 
-
-class WorkDone(Event):
+class WorkDone(Event, frozen=True):
     """Base of what ends a piece of work."""
 
-    __slots__ = ()
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Started(Event):
+class Started(Event, frozen=True, kw_only=True):
     """The shell is up: sockets are bound, the networks are built."""
 
     pid: int | None = None
@@ -36,36 +29,34 @@ class Started(Event):
     control: str | None = None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LinkUp(FromNetwork):
+class LinkUp(FromNetwork, frozen=True, kw_only=True):
     """Our connection to `peer` is there (and says nothing of who answers at its address)."""
 
     peer: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LinkDown(FromNetwork):
+class LinkDown(FromNetwork, frozen=True, kw_only=True):
     """Our connection to `peer` broke; whatever was queued for it is lost."""
 
     peer: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Received(FromNetwork):
+class Received(FromNetwork, frozen=True, kw_only=True):
     """Somebody who called us said something. `route` stands for their connection, not for who
     they are."""
 
+    PAYLOAD = "payload"
+
     route: bytes
     message: Message
-    payload: bytes | memoryview = field(default=b"", repr=False)
+    payload: bytes | memoryview = b""
     finite: bool = True
     """Whether the payload, read as float32, has neither NaN nor infinity."""
     caller: str | None = None
     """Whose key that connection has; `None`: nodes have no keys."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Answered(FromNetwork):
+class Answered(FromNetwork, frozen=True, kw_only=True):
     """Whoever listens at the address of `peer` said something over the connection we made. Nothing
     comes over a connection after its `LinkDown`."""
 
@@ -73,8 +64,7 @@ class Answered(FromNetwork):
     message: Message
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Malformed(FromNetwork):
+class Malformed(FromNetwork, frozen=True, kw_only=True):
     """Bytes came that are no message: from a caller (`route`) or over our own link (`peer`)."""
 
     route: bytes | None = None
@@ -83,8 +73,7 @@ class Malformed(FromNetwork):
     """As in `Received`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Flooded(FromNetwork):
+class Flooded(FromNetwork, frozen=True, kw_only=True):
     """A connection was cut that brought more than can be read: one of ours (`peer`) or a caller's,
     who may have said something (`route`)."""
 
@@ -94,23 +83,20 @@ class Flooded(FromNetwork):
     """As in `Received`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class VectorReplaced(Event):
+class VectorReplaced(Event, frozen=True, kw_only=True):
     """A newer vector to `peer` took the place of one that still waited to be sent."""
 
     peer: str
     exchange: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TimerFired(Event):
+class TimerFired(Event, frozen=True, kw_only=True):
     """The timer of that name is over."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TrainingDone(WorkDone):
+class TrainingDone(WorkDone, frozen=True, kw_only=True):
     """`Train` is done, or was cut short by `StopTraining`."""
 
     iterations: int
@@ -123,40 +109,39 @@ class TrainingDone(WorkDone):
     """Whether the networks have moved far enough to be sent again."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MixingDone(WorkDone):
+class MixingDone(WorkDone, frozen=True, kw_only=True):
     """`Mix` is done."""
 
     weights: tuple[tuple[str, float], ...]
     """Share of each arrival in the mixture, by exchange id."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class JudgingDone(WorkDone):
+class JudgingDone(WorkDone, frozen=True, kw_only=True):
     """`Judge` is done."""
 
     score: float
     """Less is better; infinity for networks that have diverged."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AdoptingDone(WorkDone):
+class AdoptingDone(WorkDone, frozen=True, kw_only=True):
     """`Adopt` is done."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Described(WorkDone):
+class Described(WorkDone, frozen=True, kw_only=True):
     """`Describe` is done."""
 
-    sums: bytes = field(repr=False)
+    PAYLOAD = "sums"
+
+    sums: bytes
     """Of the features of our test images."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Packed(WorkDone):
+class Packed(WorkDone, frozen=True, kw_only=True):
     """`Pack` is done."""
 
-    data: bytes = field(repr=False)
+    PAYLOAD = "data"
+
+    data: bytes
     number: int = 0
     """Adam's steps so far of a discriminator; images that an update rests on, 0 if it is not to be
     used; values that were clipped where an update was masked."""
@@ -164,56 +149,55 @@ class Packed(WorkDone):
     """Why a worker says nothing more about masks in this round."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AveragingDone(WorkDone):
+class AveragingDone(WorkDone, frozen=True, kw_only=True):
     """`Average` is done."""
 
     weights: tuple[tuple[str, float], ...]
     """Share of each update in the mean, by exchange id."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Relayed(WorkDone):
+class Relayed(WorkDone, frozen=True, kw_only=True):
     """`Relay` is done."""
 
-    parcels: tuple[tuple[str, bytes], ...] = field(repr=False)
+    PAYLOAD = "parcels"
+
+    parcels: tuple[tuple[str, bytes], ...]
     """Workers, in the run's order, and what each has to be sent."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SumFailed(WorkDone):
+class SumFailed(WorkDone, frozen=True, kw_only=True):
     """`Relay` or `Unmask` is done, and no sum will come of the round."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Generated(WorkDone):
+class Generated(WorkDone, frozen=True, kw_only=True):
     """`Generate` is done."""
 
-    payloads: tuple[bytes, ...] = field(repr=False)
+    PAYLOAD = "payloads"
+
+    payloads: tuple[bytes, ...]
     """What each slot of the instruction is to be sent, in its order: the batch to learn from and
     the batch to judge, each `B C H W` float32 and, if conditional, `B` labels."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LearningDone(WorkDone):
+class LearningDone(WorkDone, frozen=True, kw_only=True):
     """`Learn` is done."""
 
     refused: tuple[int, ...] = ()
     """Slots whose feedback made no sense (positions out of range), and was left out."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DiscriminatorReady(WorkDone):
+class DiscriminatorReady(WorkDone, frozen=True, kw_only=True):
     """`MakeDiscriminator` or `TakeDiscriminator` is done."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CriticismDone(WorkDone):
+class CriticismDone(WorkDone, frozen=True, kw_only=True):
     """`Criticise` is done."""
 
-    data: bytes = field(repr=False)
+    PAYLOAD = "data"
+
+    data: bytes
     """The feedback, as it is to be sent."""
     loss_g: float
     """Of the batch that was judged."""
@@ -222,8 +206,7 @@ class CriticismDone(WorkDone):
     train_s: float
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ScoringDone(WorkDone):
+class ScoringDone(WorkDone, frozen=True, kw_only=True):
     """`Score` is done."""
 
     samples: int
@@ -236,64 +219,54 @@ class ScoringDone(WorkDone):
     """As `statistics.ScoreStatistics`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SavingDone(WorkDone):
+class SavingDone(WorkDone, frozen=True, kw_only=True):
     """`Save` is done."""
 
     path: str
     """Empty: there was nothing to save."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SavingFailed(WorkDone):
+class SavingFailed(WorkDone, frozen=True, kw_only=True):
     """`Save` could not write: the disk is full, say. What was saved before is still there."""
 
     text: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WorkFailed(Event):
+class WorkFailed(Event, frozen=True, kw_only=True):
     """Some work raised; there is no way to go on."""
 
     text: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StopRequested(Event):
+class StopRequested(Event, frozen=True, kw_only=True):
     """Somebody wants this node to stop in good order."""
 
     reason: str = "stopped"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Abort(Event):
+class Abort(Event, frozen=True, kw_only=True):
     """Stop now: save nothing, wait for nobody."""
 
     reason: str = "aborted"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PauseRequested(Event):
+class PauseRequested(Event, frozen=True, kw_only=True):
     """Somebody wants this node to train no more for now, and to go on answering."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ResumeRequested(Event):
+class ResumeRequested(Event, frozen=True, kw_only=True):
     """Somebody wants this node to go on training."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CheckpointRequested(Event):
+class CheckpointRequested(Event, frozen=True, kw_only=True):
     """Somebody wants this node to save soon, and to go on."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ScoresRequested(Event):
+class ScoresRequested(Event, frozen=True, kw_only=True):
     """Somebody wants this node to score its generator soon, and to go on."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WorkStalled(Event):
+class WorkStalled(Event, frozen=True, kw_only=True):
     """Whoever does the work shows no sign of life, or shows one again."""
 
     is_stalled: bool

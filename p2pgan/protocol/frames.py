@@ -6,7 +6,6 @@ union of `messages`, never into free-form objects.
 
 import zlib
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 import msgspec
@@ -22,6 +21,7 @@ from p2pgan.protocol.messages import (
     Nets,
     Purpose,
 )
+from p2pgan.protocol.structs import Value
 
 MAX_HEADER_BYTES: Final = 8_192
 """The longest legal header (all texts full, four bytes a character) needs about 3 KiB."""
@@ -121,15 +121,16 @@ class VectorError(RemoteProtocolError):
         super().__init__(expected=expected, got=got, at=at)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Arrival:
+class Arrival(Value, frozen=True, kw_only=True):
     """A whole vector from a peer, checked."""
+
+    PAYLOAD = "data"
 
     peer: str
     exchange: str
     nets: Nets
     round: int
-    data: bytes = field(repr=False)
+    data: bytes
     """float32, little-endian, the networks of `nets` one after the other; words of a mask where
     they are `masked`."""
     purpose: Purpose = "mix"

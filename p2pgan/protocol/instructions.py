@@ -4,39 +4,41 @@ Instructions are carried out in the order given.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
-from typing import Any
+from functools import cached_property
+from typing import Any, Self
+
+import msgspec
+from msgspec.structs import asdict, replace
 
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Message, Nets, Purpose
+from p2pgan.protocol.structs import Value
+from p2pgan.record.schema import KINDS, Body, kind_of
 
 
-class Instruction:
+class Instruction(Value, frozen=True):
     """Base of all instructions, for type annotations."""
 
-    __slots__ = ()
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Send(Instruction):
+class Send(Instruction, frozen=True, kw_only=True):
     """Send over our own connection to `peer`, behind everything already queued there."""
 
     peer: str
     message: Message
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Reply(Instruction):
+class Reply(Instruction, frozen=True, kw_only=True):
     """Answer the caller behind `route`; it may be gone, which is no fault."""
 
     route: bytes
     message: Message
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SendVector(Instruction):
+class SendVector(Instruction, frozen=True, kw_only=True):
     """Send our own networks to `peer` in chunks, as they are now (before any later `Mix`), or those
     that somebody else has trained."""
+
+    PAYLOAD = "data"
 
     peer: str
     exchange: str
@@ -52,46 +54,43 @@ class SendVector(Instruction):
     answers: str = ""
     trail: tuple[int, ...] = ()
     """As in `Chunk`."""
-    data: bytes = field(default=b"", repr=False)
+    data: bytes = b""
     """The bytes to send; empty: our own networks."""
     keep: bool = False
     """Whether the vector is needed again, until `Forget`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Resend(Instruction):
+class Resend(Instruction, frozen=True, kw_only=True):
     """Send a vector that was kept once more, as it was; it may have come, or not."""
 
     exchange: str
     clock: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Forget(Instruction):
+class Forget(Instruction, frozen=True, kw_only=True):
     """A vector that was kept is needed no more, but by instructions before this one."""
 
     exchange: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Train(Instruction):
+class Train(Instruction, frozen=True, kw_only=True):
     """Train for so many iterations, then tell `TrainingDone`."""
 
     iterations: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class StopTraining(Instruction):
+class StopTraining(Instruction, frozen=True, kw_only=True):
     """Let the running `Train` end early; its `TrainingDone` says how far it came."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Mix(Instruction):
+class Mix(Instruction, frozen=True, kw_only=True):
     """Mix the arrivals into our own networks, then tell `MixingDone`.
 
     Those without a base make a weighted mean with our own. Of one with a base half the difference
     is added: `x <- x + (arrival - base) / 2`.
     """
+
+    PAYLOAD = "kept"
 
     arrivals: tuple[Arrival, ...]
     """One without data is a vector of ours that came back: it is among those that are kept."""
@@ -99,9 +98,9 @@ class Mix(Instruction):
     """Weight of our own networks."""
     weights: tuple[float, ...] = ()
     """Of the arrivals, in their order, on the same scale as our own; empty: 1 each."""
-    bases: Mapping[str, str] = field(default_factory=dict)
+    bases: Mapping[str, str] = msgspec.field(default_factory=dict)
     """By exchange id of an arrival: id of the vector of ours that is its base."""
-    kept: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    kept: Mapping[str, bytes] = msgspec.field(default_factory=dict)
     """By exchange id, the vectors of ours that are needed. The shell puts them in."""
 
     @property
@@ -120,8 +119,7 @@ class Mix(Instruction):
         return replace(self, kept={exchange: kept[exchange] for exchange in self.needed})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class OwnMix(Mix):
+class OwnMix(Mix, frozen=True, kw_only=True):
     """The same by a user's mixer. A weight in `MixingDone` is NaN where it made no mean."""
 
     round: int
@@ -131,47 +129,40 @@ class OwnMix(Mix):
     """The neighbors of every node; `None`: as last told, or as the run began."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Judge(Instruction):
+class Judge(Instruction, frozen=True, kw_only=True):
     """Score the generator of an arrival on our own shard, then tell `JudgingDone`."""
 
     arrival: Arrival
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Adopt(Instruction):
+class Adopt(Instruction, frozen=True, kw_only=True):
     """Replace our own networks by an arrival, then tell `AdoptingDone`."""
 
     arrival: Arrival
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Describe(Instruction):
+class Describe(Instruction, frozen=True, kw_only=True):
     """Add up statistics of our test images, then tell `Described`."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Pack(Instruction):
+class Pack(Instruction, frozen=True, kw_only=True):
     """Copy what is to be sent, then tell `Packed`: a worker's update of FL-GAN, or in MD-GAN its
     discriminator with its moments, if they travel."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Average(Instruction):
+class Average(Instruction, frozen=True, kw_only=True):
     """FL-GAN's coordinator: make the next model of the updates, then tell `AveragingDone`."""
 
     updates: tuple[Arrival, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Mask(Instruction):
+class Mask(Instruction, frozen=True, kw_only=True):
     """FL-GAN's worker with masks: answer what the coordinator has relayed, then tell `Packed`."""
 
     relayed: Arrival
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Relay(Instruction):
+class Relay(Instruction, frozen=True, kw_only=True):
     """FL-GAN's coordinator with masks: make what each worker has to know of these answers, then
     tell `Relayed`, or `SumFailed`."""
 
@@ -179,8 +170,7 @@ class Relay(Instruction):
     """All to the same question."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Unmask(Instruction):
+class Unmask(Instruction, frozen=True, kw_only=True):
     """FL-GAN's coordinator with masks: make the next model of the sum of the updates, then tell
     `AveragingDone`, or `SumFailed`."""
 
@@ -190,8 +180,7 @@ class Unmask(Instruction):
     """What takes the masks off their sum."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Generate(Instruction):
+class Generate(Instruction, frozen=True, kw_only=True):
     """MD-GAN's coordinator: generate batches for these discriminators, then tell `Generated`.
 
     They are kept until their feedback is learned, or until batches are made for the same slots.
@@ -201,17 +190,17 @@ class Generate(Instruction):
     slots: tuple[int, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Feedback:
+class Feedback(Value, frozen=True, kw_only=True):
     """What one discriminator says of the batch that it was sent to judge."""
 
+    PAYLOAD = "data"
+
     slot: int
-    data: bytes = field(repr=False)
+    data: bytes
     """As it came: `B C H W` float32, or the largest values and then their positions."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Learn(Instruction):
+class Learn(Instruction, frozen=True, kw_only=True):
     """MD-GAN's coordinator: one step of the generator, then tell `LearningDone`."""
 
     iteration: int
@@ -220,95 +209,101 @@ class Learn(Instruction):
     """In order of slots, at least one; the gradient is their mean."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MakeDiscriminator(Instruction):
+class MakeDiscriminator(Instruction, frozen=True, kw_only=True):
     """MD-GAN's worker: begin with that discriminator's initial weights, then tell
     `DiscriminatorReady`."""
 
     slot: int
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TakeDiscriminator(Instruction):
+class TakeDiscriminator(Instruction, frozen=True, kw_only=True):
     """MD-GAN's worker: go on with a discriminator that came, then tell `DiscriminatorReady`."""
 
     arrival: Arrival
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Criticise(Instruction):
+class Criticise(Instruction, frozen=True, kw_only=True):
     """MD-GAN's worker: `L` steps of the discriminator and the feedback on the batches that came,
     then tell `CriticismDone`."""
 
     arrival: Arrival
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Total:
+class Total(Value, frozen=True, kw_only=True):
     """Statistics of the test images of some nodes together."""
 
+    PAYLOAD = "data"
+
     nodes: tuple[str, ...]
-    data: bytes = field(repr=False)
+    data: bytes
     """As `p2pgan.gan.scoring.sums` writes them."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Score(Instruction):
+class Score(Instruction, frozen=True, kw_only=True):
     """Score the generator, then tell `ScoringDone`."""
 
     totals: tuple[Total, ...] = ()
     """Of others' images and ours, no node in two of them; empty: they are not known."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Save(Instruction):
+class Save(Instruction, frozen=True, kw_only=True):
     """Save the networks, then tell `SavingDone`."""
 
     state: bytes = b""
     """What the machine needs to go on from there; empty: nobody goes on."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SetTimer(Instruction):
+class SetTimer(Instruction, frozen=True, kw_only=True):
     """Tell `TimerFired(name)` at `at_s`, on the clock that `now` is read from."""
 
     name: str
     at_s: float
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CancelTimer(Instruction):
+class CancelTimer(Instruction, frozen=True, kw_only=True):
     """Forget the timer, if it is still set."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Dial(Instruction):
+class Dial(Instruction, frozen=True, kw_only=True):
     """Connect to a peer, or to where it is now; what waits for it is given up."""
 
     peer: str
     address: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class HangUp(Instruction):
+class HangUp(Instruction, frozen=True, kw_only=True):
     """Close our connection to a peer, once what waits for it is sent; its end is told to nobody."""
 
     peer: str
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Record(Instruction):
-    """Write a line to the log, before any later instruction takes effect."""
+class Record(Instruction, frozen=True, kw_only=True, dict=True):
+    """Write a line to the log, before any later instruction takes effect.
+
+    Make one with `of` and read its `body`; `kind` and `fields` are the form that a tape stores.
+    """
 
     kind: str
     fields: Mapping[str, Any]
     clock: int
 
+    @classmethod
+    def of(cls, body: Body, clock: int) -> Self:
+        """The record of a typed body, at a Lamport time."""
+        fields = {name: value for name, value in asdict(body).items() if value is not None}
+        record = cls(kind=kind_of(type(body)), fields=fields, clock=clock)
+        vars(record)["body"] = body  # fills the cache
+        return record
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Close(Instruction):
+    @cached_property
+    def body(self) -> Body:
+        """The fields, as the struct of their kind in `record.schema`."""
+        return msgspec.convert(self.fields, KINDS[self.kind])
+
+
+class Close(Instruction, frozen=True, kw_only=True):
     """All is done: close the sockets and end."""
 
     reason: str

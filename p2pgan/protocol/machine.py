@@ -49,6 +49,7 @@ from p2pgan.protocol.saves import FINAL_TRIES, Saves
 from p2pgan.protocol.settings import NodeSettings
 from p2pgan.protocol.statistics import FAULTS, PeerMachineStatistics, PeerStatistics
 from p2pgan.protocol.vectors.exchanges import UNDECIDED, Exchanges, Gate
+from p2pgan.record import schema
 
 GATHER_TIMER: Final = "gather"
 DRAIN_TIMER: Final = "drain"
@@ -201,14 +202,14 @@ class Machine(Hooks, ABC):
             self._is_degraded = event.is_stalled
             if self._attachment is not None:
                 self._attachment.membership.set_degraded(event.is_stalled)
-            self._core.record("node_degraded", is_degraded=event.is_stalled)
+            self._core.log(schema.NodeDegraded(is_degraded=event.is_stalled))
 
     def _start(self, event: ev.Started) -> None:
         self._enter(Cause.STARTED)
         self._started_s = self._core.now
         self._saves.start(self._core.now)
-        self._core.record(
-            "node_started", pid=event.pid, address=event.address, control=event.control
+        self._core.log(
+            schema.NodeStarted(pid=event.pid, address=event.address, control=event.control)
         )
         if self._attachment is not None:
             self._attachment.start(event.address or "")
@@ -292,12 +293,12 @@ class Machine(Hooks, ABC):
 
     def _record_unsaved(self, event: ev.SavingFailed) -> None:
         self._saves.failed(event.text, self._core.now)
-        self._core.record("checkpoint_failed", reason=event.text)
+        self._core.log(schema.CheckpointFailed(reason=event.text))
 
     def _record_saved(self, event: ev.SavingDone) -> None:
         self._saves.done(self._core.now)
         if event.path:
-            self._core.record("checkpoint_saved", path=event.path, iterations=self._iterations)
+            self._core.log(schema.CheckpointSaved(path=event.path, iterations=self._iterations))
 
     # -- the end -----------------------------------------------------------------------------------
 
@@ -335,8 +336,8 @@ class Machine(Hooks, ABC):
             self._attachment.membership.stop()
         self._let_go()
         self._exchanges.close()
-        self._core.record(
-            "node_stopped", reason=self._reason, iterations=self._iterations, rounds=self._round
+        self._core.log(
+            schema.NodeStopped(reason=self._reason, iterations=self._iterations, rounds=self._round)
         )
         self._core.emit(do.Close(reason=self._reason, failure=self._failure, hint=self._hint))
 

@@ -2,10 +2,13 @@
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
-from typing import Final
+from typing import Final, Literal
+
+import msgspec
 
 from p2pgan.protocol.events import ScoringDone
 from p2pgan.protocol.links.links import Link
+from p2pgan.record.schema import Scores
 
 # --------------------------------------------------------------------------------------------------
 # Vectors counted, and why some were of no use: a closed set of reasons, in the order of the gate.
@@ -143,7 +146,22 @@ class ScoreStatistics:
     @classmethod
     def of(cls, event: ScoringDone, *, round: int, iterations: int) -> "ScoreStatistics":
         """What a piece of work has found, after so many rounds and iterations."""
-        return cls(round=round, iterations=iterations, **asdict(event))
+        return cls(round=round, iterations=iterations, **msgspec.structs.asdict(event))
+
+    def as_record(self, after: Literal["agree", "average"] | None = None) -> Scores:
+        """The body for the log; `after` names the last step, if it came before the scores."""
+        return Scores(
+            round=self.round,
+            iterations=self.iterations,
+            fid=self.fid,
+            ms=self.ms,
+            samples=self.samples,
+            after=after,
+            epsilon=self.epsilon,
+            fid_all=self.fid_all,
+            nodes_all=self.nodes_all,
+            images_all=self.images_all,
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,7 +16,7 @@ drop it themselves when they meet another boot.
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
@@ -37,6 +37,7 @@ from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.timers import Deadline
 from p2pgan.protocol.vectors.exchanges import Outgoing
 from p2pgan.protocol.vectors.receipts import OVERTAKEN, REPEATED
+from p2pgan.record import schema
 
 ANSWER_TIMER: Final = "answer"
 SILENCE_TIMER: Final = "silence"
@@ -296,7 +297,7 @@ class CoordinatorMachine(Machine):
         for worker in self._owing():
             if worker not in self._silent:
                 self._silent.add(worker)
-                self._core.record("peer_suspected", peer=worker)
+                self._core.log(schema.PeerSuspected(peer=worker))
 
     def _too_late(self) -> None:
         """The others' answers are enough: what is still owed will be dropped."""
@@ -319,7 +320,7 @@ class CoordinatorMachine(Machine):
                 continue
             debtor.forgive()
             self._silent.add(worker)
-            self._core.record("peer_lost", peer=worker, reason="silent")
+            self._core.log(schema.PeerLost(peer=worker, reason="silent"))
             self._given_up(worker)
         if ends_s:
             self._is_watching = True
@@ -391,11 +392,12 @@ class CoordinatorMachine(Machine):
 
     def _finish_round(self) -> None:
         self._round += 1
-        self._core.record(
-            "round_finished",
-            round=self._round,
-            iterations=self._iterations,
-            exchange_s=self._core.now - self._round_at_s,
+        self._core.log(
+            schema.RoundFinished(
+                round=self._round,
+                iterations=self._iterations,
+                exchange_s=self._core.now - self._round_at_s,
+            )
         )
 
     def _after_round(self, cause: Cause) -> None:
@@ -422,7 +424,7 @@ class CoordinatorMachine(Machine):
     def _scoring_done(self, event: ev.ScoringDone) -> None:
         if event.samples:  # else there was nothing to hold them against
             scores = ScoreStatistics.of(event, round=self._round, iterations=self._iterations)
-            self._core.record("scores", **asdict(scores))
+            self._core.log(scores.as_record())
             self._patience.note(event.fid)
         if self._reason:
             self._save(Cause.HALTED)

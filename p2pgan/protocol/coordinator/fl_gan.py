@@ -24,6 +24,7 @@ from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.messages import Chunk, Nets
 from p2pgan.protocol.phases import FEDERATED_COORDINATOR, FEDERATED_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Parcel
+from p2pgan.record import schema
 
 
 class FederatedCoordinator(CoordinatorMachine):
@@ -313,13 +314,14 @@ class FederatedWorker(WorkerMachine):
 
     def _finish_round(self, event: ev.TrainingDone) -> None:
         self._round = self._playing
-        self._core.record(
-            "round_finished",
-            round=self._round,
-            iterations=self._iterations,
-            loss_d=event.loss_d,
-            loss_g=event.loss_g,
-            train_s=event.train_s,
+        self._core.log(
+            schema.RoundFinished(
+                round=self._round,
+                iterations=self._iterations,
+                loss_d=event.loss_d,
+                loss_g=event.loss_g,
+                train_s=event.train_s,
+            )
         )
 
     def _packed(self, event: ev.Packed) -> None:

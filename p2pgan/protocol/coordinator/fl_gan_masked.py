@@ -12,8 +12,9 @@ asked twice in a round; an answer names the question that it is to.
 Source: Bonawitz et al. 2017, figure 4.
 """
 
-from dataclasses import replace
 from typing import Final
+
+from msgspec.structs import replace
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -25,6 +26,7 @@ from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.messages import Chunk, Nets
 from p2pgan.protocol.phases import MASKED_COORDINATOR, MASKED_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
+from p2pgan.record import schema
 
 UPDATE_SLOT: Final = 2
 """Of the question that masked updates answer; a question's number is its slot, and 0 the model's.
@@ -152,7 +154,7 @@ class MaskedCoordinator(FederatedCoordinator):
         super()._play_again()
 
     def _drop_round(self, reason: str) -> None:
-        self._core.record("sum_failed", round=self._round + 1, reason=reason)
+        self._core.log(schema.SumFailed(round=self._round + 1, reason=reason))
         self._exchanges.discard(self._averaging, "no_sum")
         self._averaging, self._slot = (), 0
         self._posed.clear()
@@ -224,7 +226,7 @@ class MaskedWorker(FederatedWorker):
         question, data = self._question, event.data
         assert question is not None
         if event.objection:
-            self._core.record("sum_failed", round=self._playing, reason=event.objection)
+            self._core.log(schema.SumFailed(round=self._playing, reason=event.objection))
             self._exchanges.refuse(self._coordinator, question, "unanswerable")
             return (), Parcel()
         answer = Parcel(slot=question.slot, answers=question.exchange, data=data)
@@ -235,5 +237,5 @@ class MaskedWorker(FederatedWorker):
         if len(data) != self._system.model_bytes:
             raise self._impossible(event)
         if event.number:
-            self._core.record("update_clipped", round=self._playing, values=event.number)
+            self._core.log(schema.UpdateClipped(round=self._playing, values=event.number))
         return MODEL_NETS, replace(answer, purpose="masked")

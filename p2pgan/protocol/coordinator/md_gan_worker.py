@@ -37,6 +37,7 @@ from p2pgan.protocol.messages import (
 from p2pgan.protocol.phases import SPLIT_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
 from p2pgan.protocol.vectors.receipts import REPEATED
+from p2pgan.record import schema
 
 MAX_ORDERS: Final = 64
 """Orders that wait; a coordinator has a handful under way to one worker."""
@@ -349,13 +350,14 @@ class SplitWorker(WorkerMachine):
             return
         self._round += 1
         losses_d, losses_g = zip(*self._losses, strict=True)
-        self._core.record(
-            "round_finished",
-            round=self._playing,
-            iterations=self._iterations,
-            loss_d=sum(losses_d) / len(losses_d),
-            loss_g=sum(losses_g) / len(losses_g),
-            train_s=self._train_s,
+        self._core.log(
+            schema.RoundFinished(
+                round=self._playing,
+                iterations=self._iterations,
+                loss_d=sum(losses_d) / len(losses_d),
+                loss_g=sum(losses_g) / len(losses_g),
+                train_s=self._train_s,
+            )
         )
         self._losses, self._train_s = [], 0.0
 

@@ -21,6 +21,7 @@ from p2pgan.protocol.links.links import Link, Outward, check_hello, disagreement
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_RUMORS, Hello, Inquire, Member, Message, Rumors
 from p2pgan.protocol.vectors.exchanges import Exchanges
+from p2pgan.record import schema
 
 SINGLE: Final = "its workers are those that it began with"
 """Why nobody may come, if there is no other reason."""
@@ -215,7 +216,7 @@ class Register(Roster):
             return
         self._added(hello.node)  # the others are told once it takes our word
         workers = len(self._neighborhood.links)
-        self._core.record("overlay_changed", nodes=workers + 1, edges=workers)
+        self._core.log(schema.OverlayChanged(nodes=workers + 1, edges=workers))
 
     def _admits(self, hello: Hello) -> bool:
         us, arrivals = self._core.us, self._arrivals

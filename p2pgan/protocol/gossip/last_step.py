@@ -24,6 +24,7 @@ from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_LISTED, News, Trained, Votes, Waits
 from p2pgan.protocol.settings import Settings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
+from p2pgan.record import schema
 
 SETTLE_TIMER: Final = "settle"
 
@@ -299,7 +300,7 @@ class LastStep:
         voter = self.settings.voter
         if voter is not None:
             score, origin, votes = voter.merit(voter.choice)
-            self._core.record("agreed", origin=origin, merit=score, votes=votes)
+            self._core.log(schema.Agreed(origin=origin, merit=score, votes=votes))
 
     def discard(self, reason: str) -> None:
         """Gives up all pairs that are held."""

@@ -11,7 +11,6 @@ When its iterations are made it scores, and takes the last step with the others,
 """
 
 from collections.abc import Mapping
-from dataclasses import asdict
 from typing import Final
 
 import msgspec
@@ -36,6 +35,7 @@ from p2pgan.protocol.saves import State, decoded
 from p2pgan.protocol.settings import Settings
 from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.vectors.exchanges import KEPT, Outgoing
+from p2pgan.record import schema
 
 ROUND_TIMER: Final = "round"
 
@@ -326,14 +326,15 @@ class PeerMachine(Machine):
 
     def _finish_round(self) -> None:
         self._round += 1
-        self._core.record(
-            "round_finished",
-            round=self._round,
-            iterations=self._iterations,
-            loss_d=self._trained.loss_d,
-            loss_g=self._trained.loss_g,
-            train_s=self._trained.train_s,
-            exchange_s=self._core.now - self._trained_at_s,
+        self._core.log(
+            schema.RoundFinished(
+                round=self._round,
+                iterations=self._iterations,
+                loss_d=self._trained.loss_d,
+                loss_g=self._trained.loss_g,
+                train_s=self._trained.train_s,
+                exchange_s=self._core.now - self._trained_at_s,
+            )
         )
         self._trained = ev.TrainingDone(iterations=0)
         if self._reason:
@@ -373,7 +374,7 @@ class PeerMachine(Machine):
         after = last.settings.name if last is not None and last.is_over else None
         round_ = self._round + (last.round if last is not None else 0)
         self._last_scores = ScoreStatistics.of(event, round=round_, iterations=self._iterations)
-        self._core.record("scores", after=after, **asdict(self._last_scores))
+        self._core.log(self._last_scores.as_record(after))
         is_between = self._iterations == self._round * self._settings.exchange_every
         if is_between and self._settings.is_scored(self._round) and not self._wants_pause:
             self._patience.note(event.fid)

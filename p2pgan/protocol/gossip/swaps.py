@@ -21,8 +21,10 @@ can be at both ends when they meet again.
 
 import zlib
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
+
+from msgspec.structs import replace
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
@@ -34,6 +36,7 @@ from p2pgan.protocol.messages import MAX_TRAIL, Readiness, SwapState
 from p2pgan.protocol.settings import Settings, SwapSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 from p2pgan.protocol.vectors.repeats import Doubts
+from p2pgan.record import schema
 
 ASK_TIMER: Final = "ask"
 PATIENCE_TIMER: Final = "patience"
@@ -395,7 +398,7 @@ class Swaps(Trade):
             if self.neighborhood.links[self._bond.peer].outward is Outward.READY:
                 self._set_timer(BOND_TIMER, self._swap.wait_s)
             else:
-                self.core.record("peer_lost", peer=self._bond.peer, reason="silent")
+                self.core.log(schema.PeerLost(peer=self._bond.peer, reason="silent"))
                 self._outlive("peer_lost")
 
     # -- the end -----------------------------------------------------------------------------------

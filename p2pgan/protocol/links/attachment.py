@@ -24,6 +24,7 @@ from p2pgan.protocol.messages import Hello, Inquire, Member, Message, Rumors, Ta
 from p2pgan.protocol.settings import Around
 from p2pgan.protocol.statistics import MemberStatistics
 from p2pgan.protocol.vectors.exchanges import Exchanges
+from p2pgan.record import schema
 
 NEVER_MET_S: Final = 30.0
 """How long after our beginning a neighbor that has never started is missed: nodes that are started
@@ -205,7 +206,7 @@ class Attachment:
         """A member has gone, or is reached elsewhere."""
         before, after = change.before, change.after
         if after.state == "dead" and (before is None or before.state not in GONE):
-            self._core.record("peer_lost", peer=after.node, reason="silent")
+            self._core.log(schema.PeerLost(peer=after.node, reason="silent"))
         self._redial(after.node)
 
     def _redial(self, peer: str) -> None:
@@ -236,11 +237,12 @@ class Attachment:
             assert row is not None, f"{peer} is in the overlay, and nobody knows it"
             self._dial(row)
         self._loose = self._dialled.keys() - {*ours}
-        self._core.record(
-            "overlay_changed",
-            nodes=len(self._view.neighbors),
-            edges=self._view.edges,
-            spectral_gap=self._view.spectral_gap,
+        self._core.log(
+            schema.OverlayChanged(
+                nodes=len(self._view.neighbors),
+                edges=self._view.edges,
+                spectral_gap=self._view.spectral_gap,
+            )
         )
 
     def _meet(self, peer: str) -> None:

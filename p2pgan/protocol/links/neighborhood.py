@@ -4,7 +4,7 @@ A part of the peer machine; `links` explains the rules.
 """
 
 from collections.abc import Callable, Collection
-from typing import Final
+from typing import Final, Literal
 
 from msgspec import UNSET
 
@@ -40,6 +40,7 @@ from p2pgan.protocol.messages import (
 )
 from p2pgan.protocol.statistics import OTHER
 from p2pgan.protocol.timers import Alarms
+from p2pgan.record import schema
 
 # --------------------------------------------------------------------------------------------------
 # When a neighbor is to be greeted again: one timer for all of them.
@@ -234,7 +235,7 @@ class Neighborhood:
         link = self.link_of(peer)
         if link.outward is Outward.READY:
             told = "left" if link.left else reason
-            self._core.record("peer_lost", peer=peer, reason=told)
+            self._core.log(schema.PeerLost(peer=peer, reason=told))
         link.outward = Outward.DOWN
         self._note(link)
         if link.faults < MAX_FAULTS:
@@ -303,7 +304,7 @@ class Neighborhood:
         self._note(link)
         if is_taken:
             self._greetings.drop(link.peer)
-            self._core.record("peer_joined", peer=link.peer)
+            self._core.log(schema.PeerJoined(peer=link.peer))
         return is_taken
 
     def refused(self, link: Link, refuse: Refuse, *, is_new: bool = False) -> None:
@@ -434,14 +435,16 @@ class Neighborhood:
         )
         self._core.emit(Reply(route=route, message=message))
 
-    def _record_refusal(self, node: str, code: str, by: str, text: str = "") -> None:
+    def _record_refusal(
+        self, node: str, code: str, by: Literal["us", "them"], text: str = ""
+    ) -> None:
         known = code if code in REFUSAL_CODES else OTHER
         self.refusals[known] = self.refusals.get(known, 0) + 1
         key = (node, code, by)
         if key not in self._recorded and len(self._recorded) < MAX_REFUSALS_RECORDED:
             self._recorded.add(key)
-            more = {"detail": text} if text.startswith(OTHER_NETWORKS) else {}
-            self._core.record("peer_refused", peer=node, reason=code, by=by, **more)
+            detail = text if text.startswith(OTHER_NETWORKS) else None
+            self._core.log(schema.PeerRefused(peer=node, reason=code, by=by, detail=detail))
 
     def validate(self) -> None:
         """Asserts the invariants of the class, for all links that have changed."""

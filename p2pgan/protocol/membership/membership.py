@@ -37,6 +37,7 @@ from p2pgan.protocol.membership.table import (
 )
 from p2pgan.protocol.messages import MAX_COUNT, Ask, Member, Ping, Pong, Rumors, Talk
 from p2pgan.protocol.settings import MembershipSettings
+from p2pgan.record import schema
 
 TIMERS: Final = frozenset({PROBE_TIMER, ANSWER_TIMER, SUSPICION_TIMER, RUMOR_TIMER})
 """Names of all timers of the membership."""
@@ -258,7 +259,7 @@ class Membership:
     def _note_degraded(self, peer: str, is_degraded: bool) -> None:
         if is_degraded != (peer in self._degraded):
             (self._degraded.add if is_degraded else self._degraded.discard)(peer)
-            self._core.record("peer_degraded", peer=peer, is_degraded=is_degraded)
+            self._core.log(schema.PeerDegraded(peer=peer, is_degraded=is_degraded))
 
     # -- rows --------------------------------------------------------------------------------------
 
@@ -333,7 +334,7 @@ class Membership:
             if is_new:
                 self._suspicions.begin(node)
                 by = teller or self._core.us.node
-                self._core.record("peer_suspected", peer=node, by=by)
+                self._core.log(schema.PeerSuspected(peer=node, by=by))
             self._weigh(after, is_heard=bool(is_new and teller))
             return
         self._suspicions.end(node)
@@ -341,7 +342,7 @@ class Membership:
             self._probes.gone(node)
             self._degraded.discard(node)
         elif was in ("suspect", "dead"):
-            self._core.record("peer_recovered", peer=node, state=was)
+            self._core.log(schema.PeerRecovered(peer=node, state=was))
 
     def _weigh(self, row: Member, *, is_heard: bool) -> None:
         """How long a suspect has left; if we only hear of it, we look ourselves."""

@@ -38,6 +38,7 @@ from p2pgan.protocol.messages import MAX_RUMORS, Member, Summand, Summing
 from p2pgan.protocol.settings import SumSettings
 from p2pgan.protocol.timers import Alarms
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
+from p2pgan.record import schema
 from p2pgan.types import SUMMANDS_MIN
 
 SUM_TIMER: Final = "sum"
@@ -419,7 +420,7 @@ class CommonSum:
         self.totals[number] = Total(nodes=tuple(sorted(nodes)), data=data)
         for node in nodes:
             self._parts.pop(part_of(number, node), None)
-        self._core.record("statistics_shared", nodes=len(self.totals[number].nodes))
+        self._core.log(schema.StatisticsShared(nodes=len(self.totals[number].nodes)))
 
     # -- sums on their way -------------------------------------------------------------------------
 

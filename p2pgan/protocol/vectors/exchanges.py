@@ -6,8 +6,7 @@ acknowledgment (its receiver has recorded it), or a `vector_dropped` with a reas
 
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from typing import Any, Final, Protocol
+from typing import Final, Protocol, TypedDict
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival, Assembler, VectorError
@@ -15,7 +14,10 @@ from p2pgan.protocol.instructions import Reply, SendVector
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.messages import Chunk, Nets, Purpose, VectorAck
 from p2pgan.protocol.statistics import Traffic
+from p2pgan.protocol.structs import Value
 from p2pgan.protocol.vectors.receipts import Decisions, Latest, Met, Window
+from p2pgan.record import schema
+from p2pgan.types import Net
 
 QUIET: Final[frozenset[Purpose]] = frozenset({"batches", "feedback", "relay", "shares"})
 """What is sent in every iteration, or about masks. Only a refusal is recorded, or told to the
@@ -50,8 +52,7 @@ DETACHED: Final = "detached"
 """Why a vector is not taken from a member that has been no neighbor for a while."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Outgoing:
+class Outgoing(Value, frozen=True, kw_only=True):
     """A vector that we sent and that its receiver has not acknowledged."""
 
     peer: str
@@ -63,9 +64,10 @@ class Outgoing:
     origin: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Parcel:
+class Parcel(Value, frozen=True, kw_only=True):
     """What a vector is sent for, and what goes with it."""
+
+    PAYLOAD = "data"
 
     purpose: Purpose = "mix"
     origin: str = ""
@@ -74,7 +76,7 @@ class Parcel:
     weight: float = 0.0
     answers: str = ""
     trail: tuple[int, ...] = ()
-    data: bytes = field(default=b"", repr=False)
+    data: bytes = b""
     """Empty: our own networks."""
 
 
@@ -200,7 +202,7 @@ class Exchanges:
                 self._limit_outstanding(peer)
                 self._unanswered[peer][exchange] = out
             self._begun.append(exchange)
-            self._record("vector_sent", out)
+            self._log(schema.VectorSent(**_about(peer, out), bytes=size))
         self._core.emit(
             SendVector(
                 peer=peer,
@@ -290,19 +292,27 @@ class Exchanges:
     def judged(self, arrival: Arrival, *, score: float) -> None:
         """An arrival was scored on our own shard."""
         self.traffic[arrival.peer].judged += 1
-        self._core.record("vector_judged", **_fields(arrival), score=score)
+        about = _about(arrival.peer, arrival)
+        self._log(schema.VectorJudged(**about, bytes=len(arrival.data), score=score))
 
     def mixed(self, arrival: Arrival, *, weight: float, round: int, base: str = "") -> None:
         """An arrival went into our own networks in `round`; with a base, by difference. Or one of
         ours did that has come back: it has no data."""
-        fields = {**_fields(arrival), "weight": weight, "staleness_rounds": round - arrival.round}
-        if math.isnan(weight):  # a user's mixer has made no mean
-            del fields["weight"]
+        about, staleness = _about(arrival.peer, arrival), round - arrival.round
+        share = None if math.isnan(weight) else weight  # NaN: a user's mixer made no mean
         if not arrival.data:
-            self._core.record("vector_returned", **fields)
+            self._log(schema.VectorReturned(**about, weight=share, staleness_rounds=staleness))
             return
         self.traffic[arrival.peer].mixed += 1
-        self._core.record("vector_mixed", **fields, **({"base": base} if base else {}))
+        self._log(
+            schema.VectorMixed(
+                **about,
+                weight=share,
+                staleness_rounds=staleness,
+                bytes=len(arrival.data),
+                base=base or None,
+            )
+        )
 
     def discard(self, arrivals: tuple[Arrival, ...], reason: str) -> None:
         """Arrivals that were received, but will not be mixed."""
@@ -495,7 +505,7 @@ class Exchanges:
         traffic.received_bytes += len(arrival.data)
         if arrival.purpose in QUIET:
             return
-        self._record("vector_received", arrival)
+        self._log(schema.VectorReceived(**_about(arrival.peer, arrival), bytes=len(arrival.data)))
         self._decide(link, arrival.exchange, arrival.purpose, "")
         self._ack(route, arrival.exchange, "")
 
@@ -503,7 +513,7 @@ class Exchanges:
         self._rejected[link.peer] = chunk.exchange
         self.traffic[link.peer].drop(reason)
         if reason != DETACHED:  # no fault, so nothing would end it: it could fill our log
-            self._core.record("vector_dropped", **_fields_of(link.peer, chunk), reason=reason)
+            self._core.log(_dropped(link.peer, chunk, chunk.total_bytes, reason))
         self._decide(link, chunk.exchange, chunk.purpose, reason)
         self._ack(route, chunk.exchange, reason)
 
@@ -512,8 +522,8 @@ class Exchanges:
         if assembler.head.purpose in LASTING:
             return  # its sender accounts for it, and sends it again unless it is told not to
         self.traffic[assembler.peer].drop(INCOMPLETE)
-        fields = _fields_of(assembler.peer, assembler.head)
-        self._core.record("vector_dropped", **fields, reason=INCOMPLETE)
+        head = assembler.head
+        self._core.log(_dropped(assembler.peer, head, head.total_bytes, INCOMPLETE))
 
     def _ack(self, route: bytes, exchange: str, reason: str) -> None:
         clock = self._core.tick()
@@ -522,11 +532,12 @@ class Exchanges:
 
     def _drop(self, vector: Outgoing | Arrival, reason: str) -> None:
         self.traffic[vector.peer].drop(reason)
-        self._record("vector_dropped", vector, reason=reason)
+        size = vector.bytes if isinstance(vector, Outgoing) else len(vector.data)
+        self._log(_dropped(vector.peer, vector, size, reason))
 
-    def _record(self, kind: str, vector: Outgoing | Arrival, **more: str) -> None:
-        if vector.purpose not in UNTOLD:
-            self._core.record(kind, **_fields(vector), **more)
+    def _log(self, body: schema.VectorBody) -> None:
+        if body.purpose not in UNTOLD:
+            self._core.log(body)
 
     def held_bytes(self) -> int:
         """Bytes of vectors in memory, whole and unfinished."""
@@ -582,18 +593,29 @@ def _counter(exchange: str, prefix: str) -> int | None:
     return int(digits) if well_formed and len(digits) < 20 else None
 
 
-def _fields(vector: Outgoing | Arrival) -> dict[str, Any]:
-    size = vector.bytes if isinstance(vector, Outgoing) else len(vector.data)
-    return _told(vector.peer, vector, size)
+class _About(TypedDict):
+    """The fields that every record of a vector has."""
+
+    peer: str
+    round: int
+    nets: list[Net]
+    exchange: str
+    purpose: str | None
+    origin: str | None
 
 
-def _fields_of(peer: str, chunk: Chunk) -> dict[str, Any]:
-    return _told(peer, chunk, chunk.total_bytes)
+def _about(peer: str, vector: Outgoing | Arrival | Chunk) -> _About:
+    return {
+        "peer": peer,
+        "round": vector.round,
+        "nets": list(vector.nets),
+        "exchange": vector.exchange,
+        "purpose": vector.purpose if vector.purpose in NAMED else None,
+        "origin": vector.origin if vector.purpose == "swap" else None,
+    }
 
 
-def _told(peer: str, vector: Outgoing | Arrival | Chunk, size: int) -> dict[str, Any]:
-    told: dict[str, Any] = {"purpose": vector.purpose} if vector.purpose in NAMED else {}
-    if vector.purpose == "swap":
-        told["origin"] = vector.origin
-    of_it = {"round": vector.round, "nets": list(vector.nets), "exchange": vector.exchange}
-    return told | {"peer": peer, **of_it, "bytes": size}
+def _dropped(
+    peer: str, vector: Outgoing | Arrival | Chunk, size: int, reason: str
+) -> schema.VectorDropped:
+    return schema.VectorDropped(**_about(peer, vector), bytes=size, reason=reason)
