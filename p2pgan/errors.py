@@ -90,7 +90,7 @@ class CheckpointError(P2PGanError):
     """Saved weights are missing, corrupt or of another model."""
 
 
-class CheckFailed(P2PGanError):  # noqa: N818 - it is no error of whoever runs it
+class CheckFailed(P2PGanError):  # noqa: N818 - the user is not at fault
     """What must never happen has happened in virtual time, or a machine that is told the same once
     more answers something else: a mistake of ours.
 

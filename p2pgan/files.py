@@ -122,7 +122,7 @@ def remove_parts(folder: Path) -> None:
 
 
 def _keep(path: Path, previous: Path, reached: Reached) -> None:
-    """Gives a file a second name, in the place of whatever has it. Without links it loses the first
+    """Gives a file a second name, replacing any file so named. Without links it loses the first
     one for a moment, in which the second is there."""
     link = previous.with_name(f".{previous.name}.{os.getpid()}.part")
     try:
