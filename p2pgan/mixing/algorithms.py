@@ -1,5 +1,6 @@
 """The algorithms, each a value: which networks travel together, and who hears from whom."""
 
+import math
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -8,10 +9,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.mixing.draws import Arrivals, Draw, everyone, matching, permutation, push
-from p2pgan.mixing.families import HOSTILE, OPTIONAL, TRAITS, Family, Traits
+from p2pgan.mixing.families import HOSTILE, OPTIONAL, TRAITS, Family, SystemName, Traits
 from p2pgan.mixing.own_calls import OwnCode
-from p2pgan.mixing.weights import Merging
-from p2pgan.types import Net
+from p2pgan.mixing.weights import Averaging, Merging, SumWeights, weighting
+from p2pgan.types import NETS, Net
 from p2pgan.user_code import Registry, is_own
 
 NO_PERMUTATION = "daemons exchange at their own pace and cannot agree on a permutation"
@@ -68,6 +69,21 @@ class Algorithm:
         return TRAITS[self.family]
 
     @property
+    def system(self) -> SystemName:
+        """The set of roles that its nodes play."""
+        return self.traits.system
+
+    @cached_property
+    def kinds(self) -> set[str]:
+        """The names by which rows of `run.compatibility` refer to it."""
+        special = {
+            "apart": len(self.groups) > 1,
+            "own draw": self.has_own_draw,
+            "own mixer": self.has_own_mixer,
+        }
+        return {self.family, *(kind for kind, holds in special.items() if holds)}
+
+    @property
     def has_own_draw(self) -> bool:
         """Whether a user's function says who sends to whom."""
         return self.own is not None and self.own.algorithm.draw is not None
@@ -115,6 +131,44 @@ class Algorithm:
             return 1
         return config.swap.every if net in self.swapped else config.swap.average_every
 
+    def due(self, round_: int, config: RunConfig) -> tuple[tuple[Net, ...], ...]:
+        """The groups that are sent after a round (counted from 1)."""
+        is_due = round_ >= self.rounds_alone(config) and round_ % self.period("G", config) == 0
+        return self.groups if is_due else ()
+
+    def swaps_due(self, round_: int, config: RunConfig) -> tuple[Net, ...]:
+        """The networks that change places after a round."""
+        return tuple(net for net in self.swapped if round_ % self.period(net, config) == 0)
+
+    def rounds_alone(self, config: RunConfig) -> int:
+        """The round after which nodes first send; 0 if they need not train alone first."""
+        share = config.replay.alone if self.sends_images else 0
+        return math.ceil(share * config.iterations / (config.exchange_every or 1))
+
+    def images_sent(self, config: RunConfig) -> int:
+        """Generated images that a node sends at an exchange."""
+        return config.replay.images if self.sends_images else 0
+
+    def has_error_feedback(self, net: Net, config: RunConfig) -> bool:
+        """Whether rounding errors are added to the next message. A swapped network has none: the
+        next one that the node sends is another."""
+        return config.codec.feedback and net not in self.swapped
+
+    @property
+    def last_step_groups(self) -> tuple[tuple[Net, ...], ...]:
+        """The groups of `final=average`, which also follows a run without exchanges."""
+        return self.groups or (NETS,)
+
+    def weighting(
+        self, config: ExchangeConfig, samples: int | None = None
+    ) -> Averaging | SumWeights | None:
+        """A new node's weights; `samples` are the images that it counts by, if it does."""
+        return weighting(self.merging, config, samples)
+
+    def mixes_linearly(self, config: RunConfig) -> bool:
+        """Whether an exchange is a product `W X` with weights that follow from the draw."""
+        return config.robust.is_trusting and not self.has_own_mixer
+
     @property
     def sends_images(self) -> bool:
         """Whether generated images are exchanged, and no networks."""
@@ -131,6 +185,13 @@ class Algorithm:
     def is_federated(self) -> bool:
         """Whether the coordinator makes a mean of whole networks, of some of the nodes or all."""
         return self.has_coordinator and not self.is_split
+
+    def last_step_draw(self, config: RunConfig) -> Draw:
+        """The draw of the last step in lockstep. Votes go from node to node, since a coordinator
+        has no data to vote with."""
+        if self.has_coordinator and config.final == "agree":
+            return push(config.exchange.fanout)
+        return self.draw(config.exchange, lockstep=True)
 
     def draw(self, config: ExchangeConfig, *, lockstep: bool, taken: Arrivals = ()) -> Draw:
         """The draw of each group's exchange.

@@ -9,6 +9,9 @@ Family = Literal[
     "sum-weights", "push-sum", "pairwise", "federated", "split",
 ]  # fmt: skip
 
+SystemName = Literal["peers", "federated", "split"]
+"""The set of roles that nodes play (`p2pgan.node.roles`)."""
+
 Trade = Literal["push", "mass", "pair", "swap", "images"]
 """How a peer's vectors get to others (`protocol.gossip.trades`)."""
 
@@ -41,16 +44,22 @@ class Traits(NamedTuple):
     """What counts as read too where there is a last step."""
     daemons_read: tuple[str, ...] = ()
     """What only daemons read."""
+    system: SystemName = "peers"
+    is_tuned: bool = True
+    """Whether `run.defaults` has measured settings for it, beyond learning rates on digits."""
 
 
 TRAITS: Final[Mapping[Family, Traits]] = {
     "alone": Traits(_NODES, last_step_reads=(*PERIODS, *_DRAW, *_VECTORS, "exchange.")),
     "pooled": Traits((), last_step_reads=()),
     "average": Traits((*_PUSH, "exchange.staleness")),
-    "swap": Traits((*_NETWORKS, *_DRAW, "exchange.staleness", "swap."), "swap"),
-    "feedback": Traits((*_PUSH, "exchange.staleness", *_JUDGES, "judges.asked")),
+    "swap": Traits((*_NETWORKS, *_DRAW, "exchange.staleness", "swap."), "swap", is_tuned=False),
+    "feedback": Traits((*_PUSH, "exchange.staleness", *_JUDGES, "judges.asked"), is_tuned=False),
     "images": Traits(
-        (*_NODES, *PERIODS, *HOSTILE, *_DRAW, "codec.", "replay."), "images", "images"
+        (*_NODES, *PERIODS, *HOSTILE, *_DRAW, "codec.", "replay."),
+        "images",
+        "images",
+        is_tuned=False,
     ),
     "sum-weights": Traits(_PUSH, carries_weights=True),
     "push-sum": Traits(_PUSH, "mass", "mass", carries_weights=True),
@@ -58,10 +67,13 @@ TRAITS: Final[Mapping[Family, Traits]] = {
     "federated": Traits(
         (*_NETWORKS, "fl.fraction", "fl.weighting", "fl.momentum", "fl.step_size"),
         daemons_read=("fl.", "coordinator."),
+        system="federated",
     ),
     "split": Traits(
         ("partition", *PERIODS, *HOSTILE, *_JUDGES, "judges.reminding", "md.", "coordinator."),
         last_step_reads=(),
         daemons_read=("fl.", "coordinator."),
+        system="split",
+        is_tuned=False,
     ),
 }

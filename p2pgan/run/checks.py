@@ -27,6 +27,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.run import compatibility
 from p2pgan.run.plan import RunPlan, for_classes
 from p2pgan.run.refusals import refuse
+from p2pgan.run.systems import system_of
 from p2pgan.types import NETS, Net
 
 JUDGED_IMAGES_MIN = 2
@@ -40,6 +41,30 @@ TRIED_ROUNDS = 8
 
 POSITIONS_MAX = 2**24
 """Whole numbers below it are exact in float32."""
+
+
+def check_settings(
+    config: RunConfig,
+    chosen: Algorithm,
+    pair: Model,
+    overlay: Overlay,
+    shards: Sequence[np.ndarray],
+) -> None:
+    """Refuses settings that do not go together, once model, overlay and shards are known."""
+    if chosen.reads("final"):
+        check_judges(config, overlay, shards)
+    if chosen.reads("md.discriminators"):
+        check_parties(config, pair, len(overlay.nodes), config.batch_size or 1)
+    refuse(compatibility.TRAINING, config, chosen)
+    check_together(config, chosen, pair)
+    check_rules(config, chosen, len(overlay.nodes))
+    check_weighting(config, chosen)
+    check_attack(config, chosen)
+    check_codec(config, chosen)
+    check_images(config, chosen)
+    check_members(config, chosen, overlay.nodes)
+    check_arrivals(config, chosen, overlay)
+    check_tracking(config, chosen)
 
 
 def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int) -> None:
@@ -101,7 +126,7 @@ def check_enough(config: RunConfig, dataset: Dataset, batch_size: int) -> None:
             got=f"`{batch_size}`",
             at="--batch-size",
         )
-    if config.nodes is not None and config.nodes > most:
+    if (system_of(config).shards or 0) > most:
         raise DataError(
             expected=f"at most {most} nodes, for {len(dataset.images)} images and batches of "
             f"{batch_size}",
@@ -220,11 +245,6 @@ def _other_models(config: RunConfig) -> list[Model]:
     return [for_classes(model(name), config) for name in config.md.models]
 
 
-def check_training(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses a loss, augmentation or projection that does not go with the rest."""
-    refuse(compatibility.TRAINING, config, chosen)
-
-
 def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
     """Refuses what discriminators cannot judge together, where they are to. With `gossip-feedback`
     they always do.
@@ -236,12 +256,14 @@ def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
     Raises:
         ConfigError: naming the key.
     """
-    rule = config.judges.rule
-    if not chosen.asks and (rule == "mean" or not chosen.is_split):
-        return
-    where = f"`{chosen.name}`" if chosen.asks else f"`judges.rule={rule}`"
     refuse(compatibility.TOGETHER, config, chosen)
-    for own in (pair, *(_other_models(config) if chosen.is_split else ())):
+    if chosen.reads("judges.asked"):
+        where, others = f"`{chosen.name}`", []
+    elif chosen.reads("judges.rule") and config.judges.rule != "mean":
+        where, others = f"`judges.rule={config.judges.rule}`", _other_models(config)
+    else:
+        return
+    for own in (pair, *others):
         if own.discriminator.couples_samples:
             expected = f"a model whose discriminator looks at each image alone, with {where}"
             hint = "`mlp-digits`, `mlp-mnist` and `cnn-mnist-ch4` have one"
@@ -259,15 +281,9 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
         ConfigError: naming the key.
     """
     refuse(compatibility.RULES, config, chosen)
-    for key, text in _robust_rules(config).items():
-        if chosen.is_federated:
-            check_rows(text, key, count(config.fl.fraction, nodes), "workers in a round")
-        elif chosen.is_split:
-            discriminators = config.md.discriminators or nodes
-            judges = discriminators // batch_count(
-                config.md.batches, discriminators, config.md.logarithm
-            )
-            check_rows(text, key, judges, "discriminators that judge the same batch")
+    if quorum := system_of(config, chosen).quorum(nodes):
+        for key, text in _robust_rules(config).items():
+            check_rows(text, key, *quorum)
 
 
 def _robust_rules(config: RunConfig) -> dict[str, str]:

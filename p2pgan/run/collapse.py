@@ -11,7 +11,6 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import EVERYONE
-from p2pgan.types import COORDINATOR
 
 IMAGES: Final = 32
 """That are looked at of each generator."""
@@ -36,10 +35,10 @@ def collapse_warnings(design: RunPlan, directory: RunDirectory, iterations: int)
     """
     if not isinstance(design, Experiment):
         return []
-    has_hub = design.algorithm.has_coordinator and directory.checkpoint(COORDINATOR).is_file()
+    hubs = [hub for hub in design.system.hubs if directory.checkpoint(hub).is_file()]
     found = {
         node: variety(design.scoring.part_of_all(load(path, design.model).generator, node, IMAGES))
-        for node in ((COORDINATOR,) if has_hub else design.generators)
+        for node in hubs or design.generators
         if node not in design.attackers and (path := directory.checkpoint(node)).is_file()
     }
     least = COLLAPSED * variety(design.scoring.real_images(IMAGES))
@@ -51,11 +50,4 @@ def collapse_warnings(design: RunPlan, directory: RunDirectory, iterations: int)
         lines.append(f"nodes that diverged (no finite score): {names_text(diverged)}")
     if collapsed := [node for node, value in found.items() if value < least]:
         lines.append(f"collapsed, making nearly one image only: {names_text(collapsed)}")
-    return [*lines, _remedy(design)] if lines else []
-
-
-def _remedy(design: RunPlan) -> str:
-    fl = design.config.fl
-    if design.algorithm.is_federated and fl.step_size + fl.momentum > 1:
-        return f"the coordinator steps beyond the mean: try `fl.step_size={1 - fl.momentum:g}`"
-    return "a lower `train.learning_rate_g` and `train.learning_rate_d` may help"
+    return [*lines, design.system.collapse_hint] if lines else []

@@ -253,6 +253,11 @@ LINKS: Final = (
             "crashes, freezes, partitions, latencies and bandwidths are fine"),
 )
 
+PATIENCE: Final = (
+    Refusal(ALL - _COORDINATED, "score.patience",
+            "0 in virtual time, where peers do not see their scores"),
+)
+
 STAND_IN: Final = (
     Refusal({"pooled", *_COORDINATED}, _ALWAYS,
             "an algorithm without a coordinator, such as `gossip`",
@@ -298,7 +303,7 @@ TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
                        *CODEC, *IMAGES,
                        *VOTES, *GATE, *TRACKING, *PRIVACY),
     "in daemons and in virtual time": OWN_PACE,
-    "in virtual time": LINKS,
+    "in virtual time": (*LINKS, *PATIENCE),
     "in virtual time without networks (`--train`)": STAND_IN,
     "in several processes (`torchrun`)": RANKS,
     "at a coordinator without its workers' images": WITHOUT_IMAGES,

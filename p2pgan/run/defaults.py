@@ -36,17 +36,6 @@ from p2pgan.types import NETS
 Shell = Literal["all nodes", "one node"]
 """What a command starts: `simulate` and `up` all nodes, `node start` one beside other machines."""
 
-SEARCHED: Final = (
-    "standalone",
-    "centralised",
-    "gossip",
-    "gossip-ind",
-    "fl-gan",
-    "gosgd",
-    "push-sum",
-    "ad-psgd",
-)
-"""Algorithms that get all settings, as a user's does. Others get rates and moments on digits."""
 
 DIGITS: Final = tuple("0123456789")
 """The classes of a public data set, for a model that has no outputs for them."""
@@ -94,7 +83,7 @@ def best_settings(
     start = {key: value for key, value in _of_start(config).items() if key not in given}
     if not _is_searched(config, shell):
         return start
-    if config.algorithm not in SEARCHED and "algorithm" not in own_code(config):
+    if not algorithm(config.algorithm).traits.is_tuned:
         return start | _rates(with_settings(config, start), given, shell)
     config, given = with_settings(config, start), {*given, *start}
     best = _sized(config, shell, data_dir)

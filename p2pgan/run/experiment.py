@@ -17,7 +17,6 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.robust import DATA_KINDS
-from p2pgan.config.toml import common_settings
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
@@ -41,13 +40,10 @@ from p2pgan.run.shared_scores import (
     SharedReference,
     everybody,
 )
+from p2pgan.run.systems import OWN_WITH_COORDINATOR as OWN_WITH_COORDINATOR
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity, is_own
-
-OWN_WITH_COORDINATOR = ("coordinator", "dataset", "allow_disconnected")
-"""Beside `config.LOCAL_KEYS`: how the coordinator and its workers wait for each other, the path of
-a data set, of which the name counts, and what is asked of an overlay where all run is a star."""
 
 
 @dataclass(frozen=True)
@@ -79,8 +75,8 @@ class Experiment(RunPlan):
             [self.codecs[net] for net in NETS],  # other bytes
             config.final,  # to who takes another last step, its messages are faults
         )
-        if self.algorithm.sends_images:
-            agreed += (config.replay.images,)
+        if images := self.algorithm.images_sent(config):
+            agreed += (images,)
         if config.train.projection:
             agreed += ("projection",)
         if config.train.tracking:
@@ -91,11 +87,7 @@ class Experiment(RunPlan):
             agreed += (identity(config.train.loss),)
         rules = [config.robust.rule(net)[1] for net in NETS]
         agreed += tuple(identity(rule) for rule in rules if is_own(rule))
-        if self.algorithm.has_coordinator:  # workers do what one model is made of
-            common = common_settings(config)
-            for key in OWN_WITH_COORDINATOR:
-                common.pop(key)
-            agreed += (self.dataset.name, self.nodes, sorted(common.items()))
+        agreed += self.system.agreed(self.dataset.name, self.nodes)
         parts = (
             identity(self.model.name),
             self.model.digest(),
@@ -242,21 +234,21 @@ class Experiment(RunPlan):
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
         """Where these nodes have their generated images, if they learn from any."""
-        config, sends = self.config, self.algorithm.sends_images
-        if not (sends or self.replays):
+        config, sent = self.config, self.algorithm.images_sent(self.config)
+        if not (sent or self.replays):
             return None
         replay, classes = config.replay, np.arange(max(1, self.model.classes))
-        images = replay.images
-        if not sends:  # no more than there is use for until the next exchange
+        images = sent
+        if not sent:  # no more than there is use for until the next exchange
             iterations = self.exchange_every * self.period("G")
             steps = iterations * config.train.discriminator_steps
             shown = steps * (config.batch_size or 1) * (replay.share or 0.0)
-            images = min(images, math.ceil(shown))
+            images = min(replay.images, math.ceil(shown))
         stores = [
             Store(
                 origin_of(node),
                 # Whoever has trained alone knows no other classes.
-                self.lessons.labels[self.shards[node]] if sends else classes,
+                self.lessons.labels[self.shards[node]] if sent else classes,
                 stream(config.seed, node, "store"),
             )
             for node in nodes
@@ -314,7 +306,7 @@ class Experiment(RunPlan):
     @property
     def price(self) -> Price:
         """What iterations cost, where there is differential privacy."""
-        return Price.of(self.config, is_split=self.algorithm.is_split)
+        return Price.of(self.config)
 
     def latents(self, nodes: Sequence[str]) -> LatentSource:
         """Latents of these nodes, each one's streams at their start."""
@@ -338,7 +330,7 @@ class Experiment(RunPlan):
     def scoring(self) -> Scoring:
         """All measures of the run. The methods below are those that `RunPlan` asks for."""
         return Scoring(
-            plan=self,
+            plan=replace(self),  # a copy: a reference cycle would keep the images alive
             dataset=self.dataset,
             whole=self.whole,
             shards=self.shards,

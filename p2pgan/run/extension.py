@@ -1,6 +1,5 @@
 """A run that is trained on, to more iterations than it began with."""
 
-import math
 from collections.abc import Iterable
 from typing import Final
 
@@ -10,9 +9,11 @@ from msgspec.structs import replace
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, merge, nested, read_settings, value_of
 from p2pgan.errors import ConfigError
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
+from p2pgan.user_code import is_own
 
 KEYS: Final = ("iterations", "replay.alone", "privacy.budget")
 """What changes in `run.toml`."""
@@ -28,8 +29,9 @@ def extended(config: RunConfig, total: int) -> RunConfig:
     if total <= config.iterations:
         return config
     replay, every = config.replay, config.exchange_every or 1
-    if config.algorithm == "gossip-samples" and replay.alone:
-        rounds = math.ceil(replay.alone * config.iterations / every)
+    if not is_own(config.algorithm) and (
+        rounds := algorithm(config.algorithm).rounds_alone(config)
+    ):
         replay = replace(replay, alone=((rounds - 1) * every + 0.5) / total)  # it is rounded up
     return replace(config, iterations=total, replay=replay)
 

@@ -14,7 +14,6 @@ from p2pgan.record.schema import RunStarted, Shard
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.summary import run_started
-from p2pgan.types import COORDINATOR
 
 SLOW_SCORERS: Final = ("inception", "resnet18")
 """A daemon that scored real images with them at its start would keep its peers waiting."""
@@ -44,10 +43,10 @@ def first_record(
         data = design.dataset
         known = design.own_classes or design.class_names or LABELS.get(data.name)
         names = list(known or map(str, range(data.classes)))
-    is_worker = design.algorithm.has_coordinator and node != COORDINATOR
+    is_worker = node is not None and not design.system.is_owner(node)
     is_scored = node is None or not (is_worker or design.config.scorer in SLOW_SCORERS)
     is_scored = is_scored and not design.config.privacy.is_on  # ε would not cover it
-    scored = () if design.algorithm.has_coordinator and time else nodes
+    scored = design.system.peers(nodes) if time else nodes
     real_fid = _real_fid(design, scored) if is_scored and design.scoring.can_score else None
     return msgspec.structs.replace(record, shards=shards, class_names=names, real_fid=real_fid)
 

@@ -4,7 +4,6 @@ Machines are made from this alone, so that they can be run with and without netw
 """
 
 import hashlib
-import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -21,7 +20,6 @@ from p2pgan.errors import OverlayError
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.stores import packet_bytes
-from p2pgan.mixing import fl_gan as federated
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.attacks import Liar, attackers
 from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
@@ -29,8 +27,9 @@ from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.run.shared_scores import SharedReference
+from p2pgan.run.systems import System, system_of
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.types import COORDINATOR, NETS, Net
+from p2pgan.types import NETS, Net
 
 DISTANCE = "distance"
 """The scorer of nodes that have no networks: how far they are from what they could reach together.
@@ -88,7 +87,7 @@ class RunPlan(ABC):
         if wanted == "auto":
             has_own = self.config.dataset.partition(":")[0] in (OWN, SITES)
             is_usual = has_own and self.config.robust.is_trusting
-            return is_usual and self.algorithm.may_count_samples
+            return is_usual and self.algorithm.reads("exchange.weighting")
         return wanted == "samples"
 
     def counted(self, node: str) -> int | None:
@@ -159,6 +158,10 @@ class RunPlan(ABC):
         names = repr(self.class_names).encode()
         return hashlib.blake2b(names, digest_size=8).hexdigest()
 
+    @cached_property
+    def system(self) -> System:
+        return system_of(self.config, self.algorithm)
+
     @property
     def nodes(self) -> tuple[str, ...]:
         return self.overlay.nodes
@@ -178,15 +181,12 @@ class RunPlan(ABC):
     def round_nodes(self) -> int:
         """Nodes that train in a round: all, those that FL-GAN's coordinator selects, or those with
         one of MD-GAN's discriminators."""
-        nodes = len(self.nodes)
-        if self.algorithm.is_federated:
-            return federated.count(self.config.fl.fraction, nodes)
-        return (self.config.md.discriminators if self.algorithm.is_split else None) or nodes
+        return self.system.round_nodes(len(self.nodes))
 
     @property
     def generators(self) -> tuple[str, ...]:
         """Who has a generator: all nodes, or the coordinator alone."""
-        return (COORDINATOR,) if self.algorithm.is_split else self.nodes
+        return self.system.generators(self.nodes)
 
     @cached_property
     def attackers(self) -> frozenset[str]:
@@ -252,7 +252,7 @@ class RunPlan(ABC):
         config = self.config.codec
         return {
             net: Codec.of(
-                "float32" if self.algorithm.is_split else config.format,
+                self.system.codec_format,
                 network.parameters,
                 network.size,
                 self.config.train.beta1 > 0 if self.moments(net) == "travel" else None,
@@ -269,7 +269,7 @@ class RunPlan(ABC):
 
     def sender(self, net: Net) -> Sender:
         """What writes a network for others, and remembers what it has left out."""
-        has_feedback = self.config.codec.feedback and net not in self.algorithm.swapped
+        has_feedback = self.algorithm.has_error_feedback(net, self.config)
         trained = self.model.networks[net].parameters if has_feedback else 0
         return Sender(self.codecs[net], trained)
 
@@ -281,18 +281,18 @@ class RunPlan(ABC):
     def replays(self) -> bool:
         """Whether a node fills its store of generated images anew after every exchange, with such
         of its own generator."""
-        return bool(self.config.replay.share) and any(self.algorithm.groups)
+        return bool(self.config.replay.share and self.algorithm.mixed)
 
     @property
     def images_bytes(self) -> int:
         """Size of the generated images that a node sends at an exchange; 0 where it sends none."""
-        is_sent = self.algorithm.sends_images
-        return packet_bytes(self.model, self.config.replay.images) if is_sent else 0
+        images = self.algorithm.images_sent(self.config)
+        return packet_bytes(self.model, images) if images else 0
 
     @property
     def rounds_alone(self) -> int:
         """After so many rounds images are first sent, where they are."""
-        return math.ceil(self.config.replay.alone * self.config.iterations / self.exchange_every)
+        return self.algorithm.rounds_alone(self.config)
 
     @cached_property
     def rehearsed_rounds(self) -> int:
@@ -333,18 +333,7 @@ def overlay_of(config: RunConfig, chosen: Algorithm) -> Overlay:
     Raises:
         OverlayError: if there is no such overlay, or not of so many nodes.
     """
-    rng = stream(config.seed, EVERYONE, "overlay")
-    if chosen.is_pooled:
-        return resolve("complete", 1, rng, allow_disconnected=False)
-    if not chosen.has_coordinator or is_family(config.overlay):
-        return resolve(
-            config.overlay, config.nodes, rng, allow_disconnected=config.allow_disconnected
-        )
-    found = resolve(config.overlay, None, rng, allow_disconnected=True)
-    if COORDINATOR in found.nodes:
-        workers = found.without(COORDINATOR)
-        return workers if config.nodes is None else workers.first(config.nodes)
-    return resolve(config.overlay, config.nodes, rng, allow_disconnected=config.allow_disconnected)
+    return system_of(config, chosen).overlay()
 
 
 def classes_of(overlay: str) -> tuple[str, ...]:

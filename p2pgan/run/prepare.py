@@ -13,30 +13,19 @@ from p2pgan.data.datasets import OWN, MissingDataError, kind_of
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.errors import ConfigError
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import USUAL_MODEL, Model, fitting_model, model
+from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
 from p2pgan.gan.scoring.sums import bytes_of, images_min
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run.checks import (
-    check_arrivals,
-    check_attack,
-    check_codec,
     check_enough,
     check_fits,
-    check_images,
-    check_judges,
-    check_members,
-    check_parties,
     check_privacy,
-    check_rules,
     check_scorer,
     check_secure,
-    check_together,
+    check_settings,
     check_told,
-    check_tracking,
-    check_training,
-    check_weighting,
 )
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
@@ -56,6 +45,7 @@ from p2pgan.run.images import (
 from p2pgan.run.plan import classes_of, model_of, overlay_of
 from p2pgan.run.private_data import with_noise
 from p2pgan.run.shared_scores import most_nodes
+from p2pgan.run.systems import system_of
 from p2pgan.seeds import EVERYONE, stream
 
 
@@ -85,11 +75,7 @@ def prepare(
     config, overlay, images = gather(config, chosen, data_dir, say)
     pair = model_of(config)
     shards = [training for training, _ in images.sites.values()]
-    if not chosen.is_split:  # there is one generator, and no last step
-        check_judges(config, overlay, shards)
-    else:
-        check_parties(config, pair, len(overlay.nodes), batch_size)
-    _check_settings(config, chosen, pair, overlay)
+    check_settings(config, chosen, pair, overlay, shards)
     train = config.train
     if pair.outline:  # the name of a user's networks does not tell their rate
         train = msgspec.structs.replace(
@@ -97,7 +83,7 @@ def prepare(
             learning_rate_g=train.learning_rate_g or float(pair.learning_rate),
             learning_rate_d=train.learning_rate_d or float(pair.learning_rate),
         )
-    if not any(chosen.groups):  # nobody drifts away from anybody
+    if not chosen.reads("train.tracking"):  # without a mean, there is no drift to correct
         train = msgspec.structs.replace(train, tracking=False, proximal=0.0)
     resolved = msgspec.structs.replace(
         config,
@@ -110,7 +96,7 @@ def prepare(
     if config.privacy.is_on:
         check_privacy(resolved, pair)
         if shards:  # else nobody here adds any
-            resolved = with_noise(resolved, min(map(len, shards)), is_split=chosen.is_split)
+            resolved = with_noise(resolved, min(map(len, shards)))
     experiment = Experiment(
         resolved,
         chosen,
@@ -216,13 +202,11 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
         pair = pair.with_classes(images.dataset.classes)
     assert config.batch_size is not None
     check_fits(pair, images.dataset, config, config.batch_size)
-    if not chosen.is_pooled:
-        check_enough(config, images.dataset, config.batch_size)
+    check_enough(config, images.dataset, config.batch_size)
     overlay = overlay_of(config, chosen)
     check_secure(config, chosen, len(overlay.nodes))
     rng = stream(config.seed, EVERYONE, "partition")
-    scheme = "iid" if chosen.is_pooled else config.partition  # one node holds the union either way
-    shards = partition(scheme, images.dataset.labels, len(overlay.nodes), rng)
+    shards = partition(system_of(config).partition, images.dataset.labels, len(overlay.nodes), rng)
     check_shards(shards, config.batch_size, overlay.nodes)
     sites = {node: (shard, None) for node, shard in zip(overlay.nodes, shards, strict=True)}
     return config, overlay, replace(images, sites=sites)
@@ -297,20 +281,6 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
         check_shards([last], config.batch_size or 1, [node])
         shards[node] = last
     return replace(experiment, shards=shards, tests=tests)
-
-
-def _check_settings(config: RunConfig, chosen: Algorithm, pair: Model, overlay: Overlay) -> None:
-    """Refuses settings that do not go together, whatever the images are."""
-    check_training(config, chosen)
-    check_together(config, chosen, pair)
-    check_rules(config, chosen, len(overlay.nodes))
-    check_weighting(config, chosen)
-    check_attack(config, chosen)
-    check_codec(config, chosen)
-    check_images(config, chosen)
-    check_members(config, chosen, overlay.nodes)
-    check_arrivals(config, chosen, overlay)
-    check_tracking(config, chosen)
 
 
 def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndarray]) -> int:

@@ -18,6 +18,7 @@ from p2pgan.data.batches import PoissonSampler
 from p2pgan.data.datasets import Dataset, scaled
 from p2pgan.gan.blocks import Batch
 from p2pgan.gan.privacy import Spending, Terms, epsilon, noise_for
+from p2pgan.run.systems import system_of
 from p2pgan.seeds import stream
 
 
@@ -92,9 +93,11 @@ class Price:
     """Whether they all see the same batch, as in MD-GAN."""
 
     @classmethod
-    def of(cls, config: RunConfig, *, is_split: bool) -> "Price":
+    def of(cls, config: RunConfig, *, is_split: bool | None = None) -> "Price":
         """That of a run; its batch size is resolved."""
         assert config.batch_size is not None
+        if is_split is None:
+            is_split = system_of(config).steps_per_batch > 1
         return cls(config.privacy, config.batch_size, config.train.discriminator_steps, is_split)
 
     def spending(self, shard: int, iterations: int) -> Spending:
@@ -121,13 +124,13 @@ class Price:
         return noise_for(self.privacy.epsilon, delta, rate, iterations * self.steps)
 
 
-def with_noise(config: RunConfig, shard: int, *, is_split: bool) -> RunConfig:
+def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -> RunConfig:
     """The configuration with the noise that `privacy.epsilon` asks for in its place, if it does.
 
     Args:
         config: its batch size is resolved.
         shard: images of the smallest.
-        is_split: whether it is MD-GAN.
+        is_split: as in `Price`; `None`: as the algorithm has it.
     Raises:
         ConfigError: if no noise is enough.
     """

@@ -50,13 +50,7 @@ class Refusal(NamedTuple):
 
     def concerns(self, chosen: Algorithm) -> bool:
         """Whether the row is about that algorithm."""
-        has: dict[Kind, bool] = {
-            chosen.family: True,
-            "apart": len(chosen.groups) > 1,
-            "own draw": chosen.has_own_draw,
-            "own mixer": chosen.has_own_mixer,
-        }
-        return any(has.get(kind) for kind in self.kinds)
+        return not chosen.kinds.isdisjoint(self.kinds)
 
     def refused(self, config: RunConfig) -> list[str]:
         """The keys that meet the first condition, if all conditions hold; else none."""

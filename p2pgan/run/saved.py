@@ -27,7 +27,6 @@ from p2pgan.gan.plain import plain_generator
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
@@ -36,6 +35,7 @@ from p2pgan.run.images import Say, unheard
 from p2pgan.run.plan import model_of
 from p2pgan.run.prepare import prepare
 from p2pgan.run.summary import quality_summary
+from p2pgan.run.systems import system_of
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import identity, is_own, one_line
 
@@ -144,10 +144,8 @@ class Run:
     def saved_nodes(self) -> list[str]:
         """Nodes with saved networks, in overlay order, then newcomers; if a coordinator has, it
         alone: its generator is the run's."""
-        name = self.config.algorithm
-        has_coordinator = not is_own(name) and algorithm(name).has_coordinator
-        if has_coordinator and self._file(COORDINATOR).is_file():
-            return [COORDINATOR]
+        if hubs := [hub for hub in system_of(self.config).hubs if self._file(hub).is_file()]:
+            return hubs
         told = self.directory.path.glob(f"nodes/*/{self.directory.overlay_json.name}")
         nodes = dict.fromkeys([*self.overlay.nodes, *sorted(path.parent.name for path in told)])
         return [node for node in nodes if self._file(node).is_file()]
@@ -256,7 +254,7 @@ class Run:
         score = msgspec.structs.replace(score, final_samples=samples)
         prepared = self._prepared(data_dir, score, data)
         measured = {
-            node: prepared(node).quality(self.checkpoint(node).generator, node)
+            node: prepared(node).scoring.quality(self.checkpoint(node).generator, node)
             for node in self.saved_nodes
         }
         return measured, quality_summary(prepared(self.saved_nodes[0]), measured) or {}

@@ -289,10 +289,9 @@ class Ensemble:
     @classmethod
     def of(cls, design: RunPlan, directory: RunDirectory) -> "Ensemble | None":
         """Those who have saved; `None`: there are no generators, or one alone."""
-        paths = {node: directory.checkpoint(node) for node in design.honest}
+        paths = {node: directory.checkpoint(node) for node in design.system.peers(design.honest)}
         saved = {node: path for node, path in paths.items() if path.is_file()}
-        has_several = len(saved) > 1 and not design.algorithm.has_coordinator
-        return cls(design, saved) if isinstance(design, Experiment) and has_several else None
+        return cls(design, saved) if isinstance(design, Experiment) and len(saved) > 1 else None
 
     def scores(self) -> dict[str, float]:
         """On `score.samples` images."""

@@ -11,8 +11,19 @@ from p2pgan.config.toml import config_from, flat
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.node.roles import check_algorithm
-from p2pgan.run.defaults import KEYS, SEARCHED, best_settings, with_settings
+from p2pgan.run.defaults import KEYS, best_settings, with_settings
 from p2pgan.run.prepare import prepare
+
+SEARCHED = (
+    "standalone",
+    "centralised",
+    "gossip",
+    "gossip-ind",
+    "fl-gan",
+    "gosgd",
+    "push-sum",
+    "ad-psgd",
+)
 
 
 def best(shell="all nodes", **tables):

@@ -1,0 +1,245 @@
+"""Who plays which part in a run: equal peers, one node with all data, FL-GAN or MD-GAN.
+
+What differs between these systems is a method here, so callers need not ask which one is running.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import ClassVar, Final, NamedTuple
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import common_settings
+from p2pgan.mixing import fl_gan, md_gan
+from p2pgan.mixing.algorithms import Algorithm, algorithm
+from p2pgan.mixing.families import Family
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.resolve import is_family, resolve
+from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import COORDINATOR, NETS, Net
+from p2pgan.user_code import is_own
+
+OWN_WITH_COORDINATOR = ("coordinator", "dataset", "allow_disconnected")
+"""Keys beside `LOCAL_KEYS` in which a coordinator and its workers may differ: timeouts, the path
+of the data set (its name counts), and a demand on the overlay that a star always meets."""
+
+Nodes = tuple[str, ...]
+
+
+class Quorum(NamedTuple):
+    """The vectors of which a coordinator makes one: their number, and their source in words."""
+
+    size: int
+    source: str
+
+
+@dataclass(frozen=True)
+class System:
+    """Equal peers on an overlay, each with both networks. Subclasses say what differs."""
+
+    config: RunConfig
+
+    hubs: ClassVar[Nodes] = ()
+    """Members that are in the run beside the nodes with shards."""
+    consensus_nets: ClassVar[tuple[Net, ...]] = NETS
+    """Networks that nodes hold between rounds, and that have a consensus distance therefore."""
+
+    def overlay(self) -> Overlay:
+        """The overlay of the nodes with shards; `OverlayError` if there is none of that size."""
+        return self._resolved(self.config.nodes, allow_disconnected=self.config.allow_disconnected)
+
+    def with_hubs(self, overlay: Overlay) -> Overlay:
+        """The overlay of all members, given that of the nodes with shards."""
+        return overlay
+
+    def without_hubs(self, overlay: Overlay) -> Overlay:
+        """The overlay of the nodes that began the run, given that of all members."""
+        return overlay
+
+    @property
+    def shards(self) -> int | None:
+        """Into how many shards the data set is cut; `None`: the overlay decides."""
+        return self.config.nodes
+
+    @property
+    def partition(self) -> str:
+        """How the data set is cut."""
+        return self.config.partition
+
+    def round_nodes(self, nodes: int) -> int:
+        """How many of the nodes train in a round."""
+        return nodes
+
+    def generators(self, nodes: Nodes) -> Nodes:
+        """The members that train a generator."""
+        return nodes
+
+    def peers(self, nodes: Iterable[str]) -> Nodes:
+        """Those of the nodes that have a model of their own, and work for no coordinator."""
+        return tuple(nodes)
+
+    def owners(self, nodes: Iterable[str]) -> Nodes:
+        """The members whose models are the run's result. As daemons, they alone score, count the
+        run's iterations and resume from checkpoints."""
+        return (*self.hubs, *self.peers(nodes))
+
+    def is_owner(self, node: str) -> bool:
+        """Whether a member is among the `owners`."""
+        return node in self.owners([node])
+
+    def quorum(self, nodes: int) -> Quorum | None:
+        """What a robust rule gets to choose from; `None`: the draw decides."""
+        del nodes
+        return None
+
+    def agreed(self, data_name: str, nodes: Nodes) -> tuple[object, ...]:
+        """What the handshake compares beside the layout of vectors."""
+        del data_name, nodes
+        return ()
+
+    @property
+    def codec_format(self) -> str:
+        """The number format of networks on the wire."""
+        return self.config.codec.format
+
+    @property
+    def step_gain(self) -> float:
+        """How many times further than local training a round can move a network."""
+        return 1.0
+
+    @property
+    def steps_per_batch(self) -> int:
+        """Discriminator steps that see the same real batch."""
+        return 1
+
+    @property
+    def closed_because(self) -> str:
+        """Why no node can join the run once it has begun; empty if nodes can."""
+        return ""
+
+    @property
+    def collapse_hint(self) -> str:
+        """What to try when generators have collapsed or diverged."""
+        return "a lower `train.learning_rate_g` and `train.learning_rate_d` may help"
+
+    def _resolved(self, nodes: int | None, *, allow_disconnected: bool) -> Overlay:
+        rng = stream(self.config.seed, EVERYONE, "overlay")
+        return resolve(self.config.overlay, nodes, rng, allow_disconnected=allow_disconnected)
+
+
+class Centralised(System):
+    """One node with all the data."""
+
+    shards = 1
+    partition = "iid"
+
+    def overlay(self) -> Overlay:
+        rng = stream(self.config.seed, EVERYONE, "overlay")
+        return resolve("complete", 1, rng, allow_disconnected=False)
+
+
+class Star(System):
+    """Workers around a coordinator, which owns the only model."""
+
+    hubs = (COORDINATOR,)
+
+    def overlay(self) -> Overlay:
+        if not is_family(self.config.overlay):
+            found = self._resolved(None, allow_disconnected=True)
+            if COORDINATOR in found.nodes:
+                return self.without_hubs(found)
+        return super().overlay()
+
+    def with_hubs(self, overlay: Overlay) -> Overlay:
+        """The star, with the coordinator's address and key from the overlay file."""
+        found = self._resolved(None, allow_disconnected=True)
+        about = found.graph.nodes[COORDINATOR] if COORDINATOR in found.nodes else None
+        return overlay.with_hub(COORDINATOR, about)
+
+    def without_hubs(self, overlay: Overlay) -> Overlay:
+        workers = overlay.without(COORDINATOR)
+        return workers if self.config.nodes is None else workers.first(self.config.nodes)
+
+    def peers(self, nodes: Iterable[str]) -> Nodes:
+        del nodes
+        return ()
+
+    def agreed(self, data_name: str, nodes: Nodes) -> tuple[object, ...]:
+        """Nearly all settings, since the workers train one model."""
+        common = common_settings(self.config).items()
+        return data_name, nodes, sorted(s for s in common if s[0] not in OWN_WITH_COORDINATOR)
+
+
+class FlGan(Star):
+    """The coordinator averages the networks of some workers in every round."""
+
+    consensus_nets = ()
+
+    def round_nodes(self, nodes: int) -> int:
+        return fl_gan.count(self.config.fl.fraction, nodes)
+
+    def quorum(self, nodes: int) -> Quorum:
+        return Quorum(self.round_nodes(nodes), "workers in a round")
+
+    @property
+    def step_gain(self) -> float:
+        return max(1.0, self.config.fl.step_size / (1 - self.config.fl.momentum))
+
+    @property
+    def closed_because(self) -> str:
+        if self.config.fl.secure:
+            return "with `fl.secure=true` masks are agreed on among those who have begun the run"
+        return ""
+
+    @property
+    def collapse_hint(self) -> str:
+        fl = self.config.fl
+        if fl.step_size + fl.momentum > 1:
+            return f"the coordinator steps beyond the mean: try `fl.step_size={1 - fl.momentum:g}`"
+        return super().collapse_hint
+
+
+class MdGan(Star):
+    """The coordinator trains the only generator, and the workers hold discriminators."""
+
+    consensus_nets = ("D",)
+    codec_format = "float32"
+
+    def round_nodes(self, nodes: int) -> int:
+        return self.config.md.discriminators or nodes
+
+    def generators(self, nodes: Nodes) -> Nodes:
+        del nodes
+        return self.hubs
+
+    def quorum(self, nodes: int) -> Quorum:
+        md, discriminators = self.config.md, self.round_nodes(nodes)
+        batches = md_gan.batch_count(md.batches, discriminators, md.logarithm)
+        return Quorum(discriminators // batches, "discriminators that judge the same batch")
+
+    @property
+    def steps_per_batch(self) -> int:
+        return self.config.train.discriminator_steps
+
+    @property
+    def closed_because(self) -> str:
+        if self.config.judges.rule != "mean" and not self.config.md.moves:
+            return "discriminators that stay count by the shards that all have agreed on"
+        return ""
+
+
+_SYSTEMS: Final[Mapping[Family, type[System]]] = {
+    "pooled": Centralised,
+    "federated": FlGan,
+    "split": MdGan,
+}
+
+
+def system_of(config: RunConfig, chosen: Algorithm | None = None) -> System:
+    """The system of a run. That of a user's algorithm is known without its code.
+
+    Raises:
+        ConfigError: for an unknown algorithm.
+    """
+    if is_own(config.algorithm):
+        return System(config)
+    return _SYSTEMS.get((chosen or algorithm(config.algorithm)).family, System)(config)
