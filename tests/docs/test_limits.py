@@ -16,7 +16,7 @@ from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Message
 
 PACKAGE: Final = Path(p2pgan.__file__).parent
-PAGE: Final = (PACKAGE.parent / "docs/concepts/limits.md").read_text(encoding="utf-8")
+PAGE: Final = (PACKAGE.parent / "docs/reference/limits.md").read_text(encoding="utf-8")
 
 ROW: Final = re.compile(r"\| .+? \| ([\d.,]+)[^|]* \| .+ \| `([a-z_.]+)\.([A-Z_]+)` \|")
 ROWS: Final = [row.groups() for line in PAGE.splitlines() if (row := ROW.fullmatch(line))]
