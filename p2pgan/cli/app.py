@@ -7,40 +7,69 @@ version answer at once.
 import errno
 import os
 import sys
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from p2pgan import __version__
-from p2pgan.cli import compare, dashboard, data, export, logs, node, results, simulate, topology, up
-from p2pgan.cli import machine as doctor
-from p2pgan.cli import machine as keys
-from p2pgan.cli.whole_numbers import CheckedGroup
+from p2pgan.cli import (
+    compare,
+    config,
+    dashboard,
+    data,
+    export,
+    keys,
+    logs,
+    machine,
+    node,
+    recipes,
+    results,
+    runs,
+    simulate,
+    topology,
+    up,
+)
+from p2pgan.cli.completion import rejoined
+from p2pgan.cli.group import group
+from p2pgan.cli.terminal import say
 from p2pgan.errors import CheckFailed, P2PGanError
 
 EXIT_FAILED = 1
 
-app = typer.Typer(
+TRAIN, RESULTS, PREPARE, DEPLOY = "Train", "Results", "Prepare", "Several machines"
+
+_PACKAGE = Path(__file__).parents[1]
+_MANUAL = (_PACKAGE if (_PACKAGE / "docs").is_dir() else _PACKAGE.parent) / "docs"
+"""A wheel has the manual inside the package, a checkout beside it."""
+
+app = group(
+    "Train one generative model of many nodes' data by gossip between peers.",
     name="p2pgan",
-    cls=CheckedGroup,
-    no_args_is_help=True,
+    epilog=f"\b\nA first run: p2pgan simulate quickstart\nThe manual: {_MANUAL}",
     context_settings={"help_option_names": ["-h", "--help"]},
     pretty_exceptions_enable=False,
-    rich_markup_mode=None,
 )
-app.command()(simulate.simulate)
-app.command()(compare.compare)
-app.command()(up.up)
-app.add_typer(node.app, name="node")
-app.add_typer(topology.app, name="topology")
-app.add_typer(logs.app, name="logs")
-app.command()(dashboard.dashboard)
-app.command()(export.export)
-app.command()(results.sample)
-app.command()(results.score)
-app.add_typer(data.app, name="data")
-app.add_typer(keys.app, name="keys")
-app.command()(doctor.doctor)
+app.command(rich_help_panel=TRAIN)(simulate.simulate)
+app.command(rich_help_panel=TRAIN)(compare.compare)
+app.command(rich_help_panel=TRAIN)(up.up)
+
+app.command(rich_help_panel=RESULTS)(runs.runs)
+app.command(rich_help_panel=RESULTS)(dashboard.dashboard)
+app.command(rich_help_panel=RESULTS)(results.sample)
+app.command(rich_help_panel=RESULTS)(results.score)
+app.command(rich_help_panel=RESULTS)(export.export)
+app.add_typer(logs.app, name="logs", rich_help_panel=RESULTS)
+
+app.command(rich_help_panel=PREPARE)(recipes.recipes)
+app.command(rich_help_panel=PREPARE)(config.config)
+app.add_typer(data.app, name="data", rich_help_panel=PREPARE)
+app.add_typer(topology.app, name="overlay", rich_help_panel=PREPARE)
+app.add_typer(topology.app, name="topology", hidden=True)
+
+app.command(rich_help_panel=DEPLOY)(machine.doctor)
+app.add_typer(keys.app, name="keys", rich_help_panel=DEPLOY)
+app.add_typer(node.app, name="node", rich_help_panel=DEPLOY)
 
 
 def _print_version(wanted: bool) -> None:
@@ -56,20 +85,21 @@ def _options(
         typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version."),
     ] = False,
 ) -> None:
-    """Train one generative model of everybody's data by gossip between peers."""
+    """The options before a command."""
 
 
 def main() -> None:
     """Runs the command line; our errors become one line on stderr and exit status 1."""
     # Threads of OpenMP that wait by spinning slow small models down up to a hundredfold beside
-    # another program of several threads (docs/log.md). Read when torch is loaded, so set before.
+    # another program of several threads. Read when torch is loaded, so set before.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
+    os.environ.update(rejoined(os.environ))
     try:
         app(prog_name="p2pgan")  # also when it runs as `python -m p2pgan`
     except P2PGanError as error:
         if isinstance(error, CheckFailed):
-            typer.echo(error.story, err=True)
-        typer.echo(f"p2pgan: {error}", err=True)
+            say(error.story)
+        say(f"p2pgan: {error}")
         sys.exit(EXIT_FAILED)
     except BrokenPipeError:
         # The reader of our output has gone, as `head` does; nothing is left to say.
@@ -78,9 +108,7 @@ def main() -> None:
     except OSError as error:
         if error.errno != errno.ENOSPC or error.filename is not None:
             raise
-        typer.echo(
-            f"p2pgan: expected room for the output, got {error.strerror} - at stdout", err=True
-        )
+        say(f"p2pgan: expected room for the output, got {error.strerror} - at stdout")
         # What is still buffered would be refused once more at exit, with a traceback.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         sys.exit(EXIT_FAILED)

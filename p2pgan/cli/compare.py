@@ -9,8 +9,11 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pgan.cli.options import Sources, TrackOption, with_sources
+from p2pgan.cli.completion import assignments, values_of
+from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.options import JsonOption, Sources, TrackOption, data_dir, with_sources
 from p2pgan.cli.recipes import RecipeArgument, recipe_named
+from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value
 from p2pgan.errors import ConfigError
@@ -35,6 +38,7 @@ def compare(
             metavar="A,B,…",
             help="Algorithms, your own as FILE.py:NAME, or variants of the recipe.  "
             "[default: standalone,fl-gan,gossip,gossip-ind,centralised]",
+            autocompletion=values_of("algorithm"),
         ),
     ] = None,
     nodes: Annotated[
@@ -51,27 +55,25 @@ def compare(
         list[str] | None,
         typer.Option(
             metavar="KEY=V,V,…",
-            help="One more axis: values of a key, apart by commas; by semicolons if there is one.",
+            help="One more axis; repeatable. Put semicolons between values that hold commas.",
+            autocompletion=assignments,
         ),
     ] = None,
     out: Annotated[
         Path | None,
         typer.Option(help="Directory, new or to be continued.  [default: runs/compare[-RECIPE]]"),
     ] = None,
-    json: Annotated[
-        bool, typer.Option("--json", help="Print the table as one JSON document.")
-    ] = False,
+    json: JsonOption = False,
     draw_only: Annotated[
         bool,
-        typer.Option("--draw-only", help="Train nothing; tables and figures of what is there."),
+        typer.Option("--draw-only", help="Only redo tables and figures."),
     ] = False,
     track: TrackOption = None,
 ) -> None:
-    """Train a grid of runs, then make one table and figures of them all.
+    """Train a grid of runs and compare them in tables and figures.
 
-    Runs that are there are not run again: the same command goes on after an interrupt. With axes
-    alone a comparison is extended: its settings, and the axes not named, are as they are there.
-    One node is the centralised algorithm.
+    Finished runs are kept, so the same command continues after an interrupt. Given axes alone, it
+    extends a comparison and keeps its other settings. One node means `centralised`.
 
     Example: p2pgan compare --algorithms standalone,gossip,fl-gan --nodes 2,10 --seeds 3
     """
@@ -91,19 +93,19 @@ def compare(
         grid = grid_of(base, sources.given(), usual, axes)
         base = fresh_base(base, grid, sources, directory)
         if left_out := without_a_run(grid):
-            typer.echo(left_out, err=True)
+            say(left_out)
         interrupted = _train(base, grid, directory, track)
     results = write_results(directory)
     if results.mixed:
-        typer.echo(f"runs of different code: {'; '.join(results.mixed)}", err=True)
+        say(f"runs of different code: {'; '.join(results.mixed)}")
     for line in results.damaged:
-        typer.echo(line, err=True)
+        say(line)
     if json:
         sys.stdout.write(results.json)
     else:
         typer.echo("\n".join([results.overview, *map(str, results.paths)]))
     if interrupted:
-        raise typer.Exit(130)
+        raise typer.Exit(EXIT_INTERRUPTED)
 
 
 Axes = tuple[str | None, str | None, int | None, Sequence[str]]
@@ -111,15 +113,17 @@ Axes = tuple[str | None, str | None, int | None, Sequence[str]]
 
 
 def _check_nothing_said(sources: Sources, axes: Axes, track: list[str] | None) -> None:
-    """Refuses what drawing does not heed; the environment may be meant for others."""
+    """Refuses settings beside `--draw-only`, except those in the environment."""
     told = [f"--{key.replace('_', '-')}" for key, v in sources.options.items() if v is not None]
     told += ["--config"] * (sources.file is not None) + ["--set"] * bool(sources.assignments)
     names = ("--algorithms", "--nodes", "--seeds", "--vary", "--track")
     told += [name for name, value in zip(names, (*axes, track), strict=True) if value]
     if told:
-        raise typer.BadParameter(
-            f"draws what is there, and takes no settings: leave out {', '.join(told)}.",
-            param_hint="--draw-only",
+        raise ConfigError(
+            expected="no settings, since nothing is trained",
+            got="some",
+            at="--draw-only",
+            hint=f"leave out {', '.join(told)}",
         )
 
 
@@ -179,7 +183,6 @@ def _train(
     base: RunConfig, grid: "Grid", directory: "ComparisonDirectory", track: list[str] | None
 ) -> bool:
     """Runs what is missing, telling about it on stderr; whether it was interrupted."""
-    from p2pgan.cli.options import data_dir
     from p2pgan.cli.simulate import place_from
     from p2pgan.comparison.play import compare as run
     from p2pgan.library.grid_progress import grid_progress

@@ -2,29 +2,28 @@
 
 import os
 from collections.abc import Sequence
+from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2pgan.cli.runs import resolved, run_paths
+from p2pgan.cli.terminal import say
 from p2pgan.errors import ConfigError
 from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
     from p2pgan.daemon.mirror import Mirror
-from importlib.util import find_spec
-
-# --------------------------------------------------------------------------------------------------
-# Members of a run on other machines, as `logs fetch` and `dashboard` ask them.
 
 KeysOption = Annotated[
     Path | None,
-    typer.Option(help="Folder with our key pair and the members' public keys, if they have any."),
+    typer.Option(help="Folder with your key pair and the members' public keys."),
 ]
 
 
 def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
-    """What copies the logs of a run.
+    """The mirror that copies the logs of a run on other machines.
 
     Raises:
         ConfigError: if the folder has not exactly one key pair.
@@ -43,7 +42,7 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
                 hint=f"`p2pgan keys new watcher --out {shell_word(keys)}` makes one",
             )
         ring = Keyring(keys, owner)
-    return Mirror(members, ring, lambda line: typer.echo(line, err=True))
+    return Mirror(members, ring, say)
 
 
 def dashboard(
@@ -51,7 +50,8 @@ def dashboard(
         list[Path] | None,
         typer.Argument(
             metavar="RUN...",
-            help="Runs, live or finished; folders of runs or of `compare`. None: `runs`.",
+            help="Runs, comparisons, or folders of them.  [default: runs]",
+            autocompletion=run_paths,
         ),
     ] = None,
     *,
@@ -59,16 +59,16 @@ def dashboard(
         list[str] | None,
         typer.Option(
             metavar="ADDRESS",
-            help="A run on other machines: any member; may be repeated. As `p2pgan logs fetch`.",
+            help="Any member of a remote run, as in `logs fetch`; repeatable.",
         ),
     ] = None,
     keys: KeysOption = None,
     host: Annotated[
         str,
-        typer.Option(help="Address of this machine to listen on; 0.0.0.0: all, for others too."),
+        typer.Option(help="Where to listen; 0.0.0.0 admits other machines."),
     ] = "127.0.0.1",
     port: Annotated[
-        int, typer.Option(min=0, max=65535, help="0: that of last time, or any that is free.")
+        int, typer.Option(min=0, max=65535, help="0: the last one used, or any free one.")
     ] = 0,
     url: Annotated[
         str | None,
@@ -80,20 +80,16 @@ def dashboard(
     ] = None,
     allow_host: Annotated[
         list[str] | None,
-        typer.Option(
-            metavar="NAME", help="Another name in the browser, or *.DOMAIN; may be repeated."
-        ),
+        typer.Option(metavar="NAME", help="Another accepted host name, or *.DOMAIN; repeatable."),
     ] = None,
     new_token: Annotated[
         bool, typer.Option("--new-token", help="Replace the token that is kept between starts.")
     ] = False,
     open_it: Annotated[bool, typer.Option("--open", help="Open it in the browser.")] = False,
 ) -> None:
-    """Watch runs in the browser: progress, samples, scores, failures; live, or any moment again.
+    """Watch runs in the browser, live or afterwards.
 
-    Prints the address to open, and answers until Ctrl-C.
-
-    Example: p2pgan dashboard
+    Shows progress, samples, scores and failures. Prints its address and serves until Ctrl-C.
 
     Example: p2pgan dashboard runs/demo
 
@@ -102,11 +98,11 @@ def dashboard(
     from threading import Thread
 
     _check_installed()
+    from p2pgan.comparison.search import default_path
     from p2pgan.dashboard.access import Access, host_names
-    from p2pgan.dashboard.catalog import default_path
     from p2pgan.dashboard.server import serve
 
-    watched = list(runs or ())
+    watched = [resolved(run) for run in runs or ()]
     if not watched and not member:
         watched.append(default_path())
     _check_address(host, port, url, prefix)
@@ -142,7 +138,7 @@ def _check_address(host: str, port: int, url: str | None, prefix: str | None) ->
 
 
 def _warn(line: str) -> None:
-    typer.echo(f"warning: {line}", err=True)
+    say(f"warning: {line}")
 
 
 def _kept_file() -> Path:
@@ -152,7 +148,7 @@ def _kept_file() -> Path:
 
 
 def _check_installed() -> None:
-    """Does nothing if the server's packages are there.
+    """Checks that the server's packages are there.
 
     Raises:
         ConfigError: if not.

@@ -1,6 +1,5 @@
 """`p2pgan data`: which data sets are there, fetching them, and how they would be cut."""
 
-import json
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
@@ -9,7 +8,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.cli.options import check_free, data_dir
+from p2pgan.cli.completion import values_of
+from p2pgan.cli.group import group
+from p2pgan.cli.options import PARTITION_HELP, ForceOption, JsonOption, check_free, data_dir
+from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import DataError
 
 if TYPE_CHECKING:
@@ -19,14 +21,14 @@ if TYPE_CHECKING:
     from p2pgan.data.download import Progress, State
     from p2pgan.data.partition import Indices, Shard
 
-app = typer.Typer(help="Data sets and how they are cut into shards.", no_args_is_help=True)
+app = group("List, download and partition data sets.")
 
-Json = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
+Json = JsonOption
 
 
 @app.command("list")
 def list_datasets(as_json: Json = False) -> None:
-    """Show each data set: whether it is there and undamaged, and how many images it has.
+    """Verify the data sets and count their images.
 
     Example: p2pgan data list
     """
@@ -37,15 +39,24 @@ def list_datasets(as_json: Json = False) -> None:
     states = [verify(name, folder) for name in DATASETS]
     if as_json:
         document = {"data_dir": str(folder), "datasets": [asdict(state) for state in states]}
-        typer.echo(json.dumps(document, indent=2))
+        print_json(document)
     else:
         typer.echo(f"data directory: {folder}")
         typer.echo("\n".join(_state_line(state) for state in states))
 
 
 @app.command()
-def download(name: Annotated[str, typer.Argument(help="`mnist` or `cifar10`.")]) -> None:
-    """Fetch a data set from public mirrors, checked, going on where an earlier attempt stopped.
+def download(
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="NAME", help="mnist or cifar10.", autocompletion=values_of("dataset")
+        ),
+    ],
+) -> None:
+    """Fetch and verify a data set from public mirrors.
+
+    An interrupted download is continued.
 
     Example: p2pgan data download mnist
     """
@@ -61,12 +72,15 @@ def download(name: Annotated[str, typer.Argument(help="`mnist` or `cifar10`.")])
 
 @app.command()
 def partition(
-    dataset: Annotated[str, typer.Option(help="The data set, as in a run.")] = "digits",
+    dataset: Annotated[
+        str, typer.Option(help="The data set, as in a run.", autocompletion=values_of("dataset"))
+    ] = "digits",
     spec: Annotated[
         str,
         typer.Option(
             "--partition",
-            help="`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`.",
+            help=PARTITION_HELP,
+            autocompletion=values_of("partition"),
         ),
     ] = "iid",
     nodes: Annotated[int, typer.Option("--nodes", "-n", min=1, help="Number of shards.")] = 10,
@@ -78,9 +92,9 @@ def partition(
         Path | None, typer.Option(help="Also draw the shards: .png, .svg or .pdf.")
     ] = None,
     as_json: Json = False,
-    force: Annotated[bool, typer.Option("--force", help="Replace an existing picture.")] = False,
+    force: ForceOption = False,
 ) -> None:
-    """Show what each node would hold in a run with these settings.
+    """Show which images each node of a run would hold.
 
     Example: p2pgan data partition --dataset mnist --partition by-class --nodes 10
     """
@@ -96,12 +110,12 @@ def partition(
     if kind_of(dataset) == SITES:
         names, data, shards = _of_sites(dataset)
     else:
-        reading = Reading(say=lambda line: typer.echo(line, err=True))
+        reading = Reading(say=say)
         data = load(dataset, data_dir(), image_shape=(1, 32, 32), seed=seed, reading=reading)
         shards = cuts.partition(spec, data.labels, nodes, stream(seed, EVERYONE, "partition"))
         names = [str(node) for node in range(nodes)]
     if data.note:
-        typer.echo(f"data: {data.note}", err=True)
+        say(f"data: {data.note}")
     described = cuts.describe(shards, data.labels, data.classes, names)
     if batch_size is not None:
         cuts.check_shards(shards, batch_size, [shard.node for shard in described])
@@ -114,7 +128,7 @@ def partition(
             "seed": seed,
             "nodes": [asdict(shard) for shard in described],
         }
-        typer.echo(json.dumps(document, indent=2))
+        print_json(document)
     else:
         typer.echo("\n".join(_shard_lines(described, data.classes)))
         if out is not None:
@@ -126,9 +140,7 @@ def _of_sites(dataset: str) -> "tuple[list[str], Dataset, list[Indices]]":
     from p2pgan.config.run import RunConfig
     from p2pgan.run.images import own_images
 
-    images = own_images(
-        RunConfig(dataset=dataset), (1, 8, 8), lambda line: typer.echo(line, err=True)
-    )
+    images = own_images(RunConfig(dataset=dataset), (1, 8, 8), say)
     shards = [training for training, _ in images.sites.values()]
     return list(images.sites), images.dataset, shards
 

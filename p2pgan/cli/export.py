@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from p2pgan.cli.options import ForceOption
 from p2pgan.cli.results import CheckpointOption, ModelOption, NodeOption, RunArgument, open_run
 from p2pgan.user_code import is_own
 
@@ -28,12 +29,12 @@ def export(
         ),
     ] = None,
     model: ModelOption = None,
-    force: Annotated[bool, typer.Option("--force", help="Replace existing files.")] = False,
+    force: ForceOption = False,
 ) -> None:
-    """Save a generator as a file that needs no p2pgan, and print three lines of Python to use it.
+    """Save a generator as a file that needs no p2pgan.
 
-    What it is, such as its classes and scores, stands beside it in FILE.json. Remarks go to stderr,
-    one of them about training images that it makes again, if those are here.
+    Prints three lines of Python that use it; FILE.json holds its classes and scores. Warns if it
+    reproduces training images that are on this machine.
 
     Example: p2pgan export runs/demo --out generator.pt2
     """

@@ -2,40 +2,42 @@
 
 import time
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 import typer
 
+from p2pgan.cli.completion import record_kinds, values_of
 from p2pgan.cli.dashboard import KeysOption, mirror_of
-from p2pgan.cli.options import TRACKERS_HELP, Sources
-from p2pgan.cli.results import ModelOption
+from p2pgan.cli.group import group
+from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.options import TRACKERS_HELP, ForceOption, JsonOption, Sources, check_free
+from p2pgan.cli.results import ModelOption, RunArgument
+from p2pgan.cli.runs import RunAndId, latest_run, run_argument
+from p2pgan.cli.terminal import RecordPrinter, print_json, print_lines, print_text
 from p2pgan.config.toml import keys_without_code
 from p2pgan.errors import ConfigError
-from p2pgan.inspect.exchanges import By, Nets, What
 from p2pgan.types import Net
 
-app = typer.Typer(help="Inspect the log of a run.", no_args_is_help=True)
+app = group("Inspect, export and fetch the log of a run.")
 
-Run = Annotated[
-    Path,
-    typer.Argument(metavar="RUN", help="A run directory, its zip or tar, or a single log."),
-]
-AsJson = Annotated[bool, typer.Option("--json", help="Print one JSON document instead of text.")]
+OVERVIEW, DETAILS, ELSEWHERE = "Overview", "Details", "Other tools and machines"
+
+Run = Annotated[Path, run_argument("A run directory, its zip or tar, or a single log.")]
+AsJson = JsonOption
 
 
-@app.command()
+@app.command(rich_help_panel=OVERVIEW)
 def summary(
     run: Run,
     every_node: Annotated[
-        bool, typer.Option("--nodes", help="A row for each node, however many there are.")
+        bool, typer.Option("--nodes", help="List every node, however many.")
     ] = False,
     as_json: AsJson = False,
 ) -> None:
-    """What a run came to: what to look into, scores, what became of vectors, and each node.
+    """Show warnings, scores, the fate of vectors, and each node.
 
     Example: p2pgan logs summary runs/demo
     """
-    from p2pgan.cli.terminal import print_text
     from p2pgan.inspect.overview import summary_text
     from p2pgan.inspect.summary import summarise
     from p2pgan.protocol.statistics import MEANINGS
@@ -43,26 +45,29 @@ def summary(
 
     result = summarise(open_log(run))
     if as_json:
-        _print_json(result.to_dict())
+        print_json(result.to_dict())
     else:
         print_text(summary_text(result, every_node=every_node, reasons=MEANINGS))
 
 
-@app.command()
+@app.command(rich_help_panel=OVERVIEW)
 def tail(
     run: Run,
     follow: Annotated[
-        bool, typer.Option("--follow", "-f", help="Go on with what is written, until Ctrl-C.")
+        bool, typer.Option("--follow", "-f", help="Keep following until Ctrl-C.")
     ] = False,
     node: Annotated[
-        list[str] | None, typer.Option(metavar="ID", help="Only this node; may be repeated.")
+        list[str] | None, typer.Option(metavar="ID", help="Only this node; repeatable.")
     ] = None,
     kind: Annotated[
-        list[str] | None, typer.Option(metavar="KIND", help="Only this kind; may be repeated.")
+        list[str] | None,
+        typer.Option(
+            metavar="KIND", autocompletion=record_kinds, help="Only this kind; repeatable."
+        ),
     ] = None,
     peer: Annotated[
         list[str] | None,
-        typer.Option(metavar="ID", help="Only what is about this peer; may be repeated."),
+        typer.Option(metavar="ID", help="Only about this peer; repeatable."),
     ] = None,
     exchange: Annotated[
         str, typer.Option(metavar="EXCHANGE", help="Only the vector with this id.")
@@ -76,22 +81,21 @@ def tail(
         ),
     ] = None,
     last: Annotated[
-        int, typer.Option(metavar="N", min=0, help="So many records at most; 0: all.")
+        int, typer.Option(metavar="N", min=0, help="Most records to show; 0: all.")
     ] = 20,
     plain: Annotated[
-        bool, typer.Option("--plain", help="Kinds and fields as they stand in the log, not words.")
+        bool, typer.Option("--plain", help="Raw kinds and fields, not sentences.")
     ] = False,
     as_json: Annotated[
         bool, typer.Option("--json", help="One JSON document; with --follow one a record.")
     ] = False,
 ) -> None:
-    """The last records of all nodes, merged by time, a line each.
+    """Show the last records of all nodes, merged by time.
 
-    What several neighbors say of a node is told once, unless you ask for a node, kind or peer.
+    Equal reports of several neighbors appear once, unless you filter by node, kind or peer.
 
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
-    from p2pgan.cli.terminal import RecordPrinter
     from p2pgan.inspect.tail import Filter, Since, last_records
     from p2pgan.inspect.tail import follow as following
     from p2pgan.inspect.words import Narrator
@@ -110,7 +114,7 @@ def tail(
     if not follow:
         records, clock = last_records(log, wanted, last, retell)
         if as_json:
-            _print_json([record.to_dict() for record in records])
+            print_json([record.to_dict() for record in records])
         else:
             printer.show(records, clock)
         return
@@ -118,25 +122,26 @@ def tail(
         for records, clock in following(log, wanted, time.sleep, last, retell):
             printer.show(records, clock)
     except KeyboardInterrupt:
-        raise typer.Exit(130) from None
+        raise typer.Exit(EXIT_INTERRUPTED) from None
 
 
-@app.command()
+@app.command(rich_help_panel=DETAILS)
 def exchanges(
     run: Run,
     what: Annotated[
-        What,
+        Literal["count", "sent", "dropped", "bytes", "staleness"],
         typer.Option(
             help="What a matrix shows: vectors that arrived, were sent or dropped; bytes that "
             "arrived; mean staleness in rounds."
         ),
     ] = "count",
     by: Annotated[
-        By | None,
-        typer.Option(help="A row for each edge or node, or a matrix.", show_default="what fits"),
+        Literal["matrix", "edge", "node"] | None,
+        typer.Option(help="A row for each edge or node, or a matrix.  [default: what fits]"),
     ] = None,
     nets: Annotated[
-        Nets | None, typer.Option(help="Only vectors with this network, or with both at once.")
+        Literal["G", "D", "both"] | None,
+        typer.Option(help="Only vectors with this network, or with both at once."),
     ] = None,
     rounds: Annotated[
         str | None,
@@ -144,7 +149,7 @@ def exchanges(
     ] = None,
     as_json: AsJson = False,
 ) -> None:
-    """Who sent what to whom, and what was dropped.
+    """Count the vectors sent and dropped between nodes.
 
     Example: p2pgan logs exchanges runs/demo --what bytes --nets G
     """
@@ -159,7 +164,7 @@ def exchanges(
         typer.echo(exchanges_text(counted, what, by))
         return
     matrix = matrix_of(counted, what)
-    _print_json(
+    print_json(
         {
             "what": what,
             "nets": nets,
@@ -174,9 +179,9 @@ def exchanges(
     )
 
 
-@app.command()
+@app.command(rich_help_panel=DETAILS)
 def traffic(run: Run, as_json: AsJson = False) -> None:
-    """What was sent, by kind of message: measured beside the formulas' prediction.
+    """Show measured and predicted traffic by kind of message.
 
     Example: p2pgan logs traffic runs/demo
     """
@@ -198,12 +203,12 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
     if as_json:
         kinds = {row.kind: row.to_dict() for row in rows}
         cut_off = sorted(measured.cut_off)
-        _print_json({"kinds": kinds, "communication": each.to_dict(), "cut_off": cut_off})
+        print_json({"kinds": kinds, "communication": each.to_dict(), "cut_off": cut_off})
     else:
         typer.echo(traffic_text(rows, each.to_dict(), measured.cut_off))
 
 
-@app.command()
+@app.command(rich_help_panel=DETAILS)
 def mixing(
     run: Run,
     rounds: Annotated[
@@ -215,7 +220,7 @@ def mixing(
     ] = None,
     as_json: AsJson = False,
 ) -> None:
-    """Whose training is in whose networks, how fast it spreads, and how near nodes come by that.
+    """Show how each node's training spreads and nodes converge.
 
     Example: p2pgan logs mixing runs/demo --rounds 1:10
     """
@@ -227,16 +232,16 @@ def mixing(
     window = TRAINING if rounds is None else rounds_of(rounds)
     found = mixing_of(open_log(run), window, NETS if nets is None else (nets,))
     if as_json:
-        _print_json([group.to_dict() for group in found])
+        print_json([group.to_dict() for group in found])
     else:
         typer.echo(mixing_text(found))
 
 
-@app.command()
+@app.command(rich_help_panel=DETAILS)
 def discriminators(run: Run, as_json: AsJson = False) -> None:
-    """Which classes the discriminator of each node knows, and which it has forgotten.
+    """Show which classes each discriminator knows or forgot.
 
-    Runs say it with `--set score.discriminators=true`.
+    Needs a run with `--set score.discriminators=true`.
 
     Example: p2pgan logs discriminators runs/demo
     """
@@ -248,12 +253,12 @@ def discriminators(run: Run, as_json: AsJson = False) -> None:
     for record in records_of(open_log(run)):
         found.add(record)
     if as_json:
-        _print_json({"looks": found.looks})
+        print_json({"looks": found.looks})
     else:
         typer.echo(recognition_text(found))
 
 
-@app.command()
+@app.command(rich_help_panel=ELSEWHERE)
 def graph(
     run: Run,
     out: Annotated[Path, typer.Option(help="File to write.", show_default=False)],
@@ -261,14 +266,13 @@ def graph(
         Literal["gexf", "graphml", "dot", "cytoscape", "json"] | None,
         typer.Option(help="What to write.  [default: by the suffix]"),
     ] = None,
-    force: Annotated[bool, typer.Option("--force", help="Replace an existing file.")] = False,
+    force: ForceOption = False,
     as_json: AsJson = False,
 ) -> None:
-    """The overlay with what happened on it, for Gephi, Cytoscape, Graphviz and others.
+    """Write the annotated overlay for Gephi, Cytoscape, Graphviz.
 
     Example: p2pgan logs graph runs/demo --out demo.gexf
     """
-    from p2pgan.cli.options import check_free
     from p2pgan.errors import RecordError
     from p2pgan.inspect.exports.graph import graph_of
     from p2pgan.inspect.text import count_text
@@ -281,12 +285,12 @@ def graph(
     write(overlay, out, chosen)
     nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()
     if as_json:
-        _print_json({"path": str(out), "format": chosen, "nodes": nodes, "edges": edges})
+        print_json({"path": str(out), "format": chosen, "nodes": nodes, "edges": edges})
     else:
         typer.echo(f"{out}: {count_text(nodes, 'node')}, {count_text(edges, 'edge')}")
 
 
-@app.command()
+@app.command(rich_help_panel=ELSEWHERE)
 def export(
     run: Run,
     format: Annotated[
@@ -301,7 +305,7 @@ def export(
     ],
     as_json: AsJson = False,
 ) -> None:
-    """The records as tables, as a timeline for Perfetto, or as curves for TensorBoard.
+    """Write tables, a Perfetto timeline or TensorBoard curves.
 
     Example: p2pgan logs export runs/demo --format chrome-trace --out demo.trace.json
     """
@@ -311,25 +315,28 @@ def export(
 
     count, noun = write(open_log(run), format, out)
     if as_json:
-        _print_json({"path": str(out), "format": format, "count": count, "of": noun})
+        print_json({"path": str(out), "format": format, "count": count, "of": noun})
     else:
         typer.echo(f"{out}: {count_text(count, noun)}")
 
 
-@app.command()
+@app.command(rich_help_panel=ELSEWHERE)
 def track(
     run: Run,
-    to: Annotated[list[str], typer.Option(metavar="TRACKER", help=TRACKERS_HELP)],
+    to: Annotated[
+        list[str],
+        typer.Option(metavar="TRACKER", help=TRACKERS_HELP, autocompletion=values_of("tracker")),
+    ],
     follow: Annotated[
-        bool, typer.Option("--follow", "-f", help="Go on with what is written, until the run ends.")
+        bool, typer.Option("--follow", "-f", help="Keep following until the run ends.")
     ] = False,
     node: Annotated[
         str, typer.Option(metavar="ID", help="Only this daemon, as `node start --track` sends it.")
     ] = "",
 ) -> None:
-    """Send a run, finished or under way, to TensorBoard, Weights & Biases or MLflow.
+    """Send a run to TensorBoard, Weights & Biases or MLflow.
 
-    A run that the tracker has already is continued.
+    The run may be under way; one that the tracker knows is continued.
 
     Example: p2pgan logs track runs/demo --to tensorboard --follow
     """
@@ -352,33 +359,32 @@ def track(
     try:
         send(source, targets, typer.echo, follow=follow)
     except KeyboardInterrupt:
-        raise typer.Exit(130) from None
+        raise typer.Exit(EXIT_INTERRUPTED) from None
 
 
-@app.command()
+@app.command(cls=RunAndId, rich_help_panel=DETAILS)
 def node(
     run: Run,
     node: Annotated[str, typer.Argument(metavar="ID", help="The node.")],
     as_json: AsJson = False,
 ) -> None:
-    """The story of one node: what it did, whom it met, and what others said of it at the time.
+    """Tell what one node did, whom it met, what peers said of it.
 
     Example: p2pgan logs node runs/demo 3
     """
     import msgspec
 
-    from p2pgan.cli.terminal import print_lines
     from p2pgan.inspect.story import story_lines, story_of
     from p2pgan.record.rundir import open_log
 
     story = story_of(open_log(run), node)
     if as_json:
-        _print_json(msgspec.to_builtins(story))
+        print_json(msgspec.to_builtins(story))
     else:
         print_lines(story_lines(story))
 
 
-@app.command()
+@app.command(cls=RunAndId, rich_help_panel=DETAILS)
 def path(
     run: Run,
     exchange: Annotated[
@@ -386,31 +392,34 @@ def path(
     ],
     as_json: AsJson = False,
 ) -> None:
-    """The way of one vector: sent, received, mixed or dropped, and why.
+    """Trace one vector: sent, received, mixed or dropped, and why.
 
     Example: p2pgan logs path runs/demo 3.78ad7a14.19
     """
     import msgspec
 
-    from p2pgan.cli.terminal import print_text
     from p2pgan.inspect.path import way_of, way_text
     from p2pgan.protocol.statistics import MEANINGS
     from p2pgan.record.rundir import open_log
 
     way = way_of(open_log(run), exchange)
     if as_json:
-        _print_json(msgspec.to_builtins(way))
+        print_json(msgspec.to_builtins(way))
     else:
         print_text(way_text(way, MEANINGS))
 
 
-@app.command()
+@app.command(rich_help_panel=OVERVIEW)
 def diff(
-    run: Run,
-    other: Annotated[Path, typer.Argument(metavar="RUN", help="Another run.")],
+    run: Annotated[
+        Path | None, run_argument("The first run.  [default: the latest but one]", is_filled=False)
+    ],
+    other: Annotated[
+        Path | None, run_argument("The second.  [default: the latest other]", is_filled=False)
+    ],
     as_json: AsJson = False,
 ) -> None:
-    """Two runs side by side: settings that differ, results, and which node was the first to differ.
+    """Compare two runs: settings, results, first node to differ.
 
     Example: p2pgan logs diff runs/demo runs/demo-2
     """
@@ -419,33 +428,34 @@ def diff(
     from p2pgan.inspect.difference import compare, difference_text
     from p2pgan.record.rundir import open_log
 
-    difference = compare(open_log(run), open_log(other))
+    other = other or latest_run(besides=run)
+    difference = compare(open_log(run or latest_run(besides=other)), open_log(other))
     if as_json:
-        _print_json(msgspec.to_builtins(difference))
+        print_json(msgspec.to_builtins(difference))
     else:
         typer.echo(difference_text(difference))
 
 
-@app.command()
+@app.command(rich_help_panel=DETAILS)
 def replay(
-    run: Annotated[Path, typer.Argument(metavar="RUN", help="A run directory.")],
+    run: RunArgument,
     node: Annotated[
         str | None, typer.Option(metavar="ID", help="Only this node; else all with a tape.")
     ] = None,
     as_json: AsJson = False,
     model: ModelOption = None,
     algorithm: Annotated[
-        str | None, typer.Option(metavar="FILE.py:NAME", help="The same for its algorithm.")
+        str | None,
+        typer.Option(metavar="FILE.py:NAME", help="Your copy of the run's own algorithm."),
     ] = None,
     code: Annotated[
         list[str] | None,
         typer.Option("--set", metavar="KEY=FILE.py:NAME", help="The same for a loss or a rule."),
     ] = None,
 ) -> None:
-    """Tell machines once more what they were told, and check that they answer the same.
+    """Replay recorded inputs and check that nodes act the same.
 
-    Daemons write tapes with `--set daemon.tape_mb=100`. Runs in virtual time need none: they are
-    played again as a whole.
+    Daemons need `--set daemon.tape_mb=100`; virtual-time runs are repeated whole, without tapes.
 
     Example: p2pgan logs replay runs/demo --node 3
     """
@@ -463,7 +473,7 @@ def replay(
 
         count = check_replay(run, node)
         if as_json:
-            _print_json({"records": count})
+            print_json({"records": count})
         else:
             typer.echo(f"the same {count:,} records")
         return
@@ -475,10 +485,10 @@ def replay(
         if not as_json:
             typer.echo(str(one))
     if as_json:
-        _print_json({"tapes": played})
+        print_json({"tapes": played})
 
 
-@app.command()
+@app.command(rich_help_panel=OVERVIEW)
 def report(
     run: Run,
     out: Annotated[
@@ -489,7 +499,9 @@ def report(
     ] = None,
     as_json: AsJson = False,
 ) -> None:
-    """A run as one HTML page that opens anywhere: overlay, curves, exchanges, images, failures.
+    """Write a run as one self-contained HTML page.
+
+    It has the overlay, curves, exchanges, images and failures.
 
     Example: p2pgan logs report runs/demo --out demo.html
     """
@@ -501,16 +513,16 @@ def report(
 
     out = out or (run if run.is_dir() else run.parent) / "report.html"
     if out.suffix.lower() not in (".html", ".htm"):
-        raise typer.BadParameter(f"expected a name that ends in `.html`, got `{out}`")
+        raise ConfigError(expected="a name that ends in `.html`", got=f"`{out}`", at="--out")
     page = page_of(open_log(run), datetime.now(UTC), MEANINGS)
     write_text_atomic(out, page)
     if as_json:
-        _print_json({"path": str(out)})
+        print_json({"path": str(out)})
     else:
         typer.echo(out)
 
 
-@app.command()
+@app.command(rich_help_panel=ELSEWHERE)
 def fetch(
     members: Annotated[
         list[str],
@@ -518,16 +530,17 @@ def fetch(
     ],
     keys: KeysOption = None,
     out: Annotated[
-        Path | None, typer.Option(help="Run directory, new or of an earlier copy.  [runs/RUN-copy]")
+        Path | None,
+        typer.Option(help="Run directory, new or of an earlier copy.  [default: runs/RUN-copy]"),
     ] = None,
     follow: Annotated[
-        bool, typer.Option("--follow", "-f", help="Go on with what is written, until Ctrl-C.")
+        bool, typer.Option("--follow", "-f", help="Keep following until Ctrl-C.")
     ] = False,
 ) -> None:
-    """Copy the logs of a run on other machines into a run directory here.
+    """Copy the logs of a run on other machines.
 
-    One member of a gossip run says who the others are; of a run with a coordinator, name them all.
-    Each lends its log to whom its `daemon.readers` names.
+    Name one member of a gossip run, or all of a run with a coordinator. Each must list you in
+    `daemon.readers`.
 
     Example: p2pgan logs fetch tcp://10.0.0.3:5550 --keys watcher --follow
     """
@@ -538,10 +551,4 @@ def fetch(
             mirror.follow()
         except KeyboardInterrupt:
             mirror.close()
-            raise typer.Exit(130) from None
-
-
-def _print_json(value: Any) -> None:
-    from p2pgan.record.rundir import to_json
-
-    typer.echo(to_json(value), nl=False)
+            raise typer.Exit(EXIT_INTERRUPTED) from None

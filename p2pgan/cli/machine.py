@@ -1,23 +1,22 @@
 """`p2pgan doctor`: whether this machine, and those of the neighbors, are fit for a node."""
 
-import sys
 import time
 from collections.abc import Iterator
 from dataclasses import asdict
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from p2pgan.cli.options import JsonOption, data_dir
+from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import ConfigError
-from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
     from p2pgan.daemon.doctor import Finding, Place
 
 AGAIN_S: Final = 1.0
-"""Between two attempts to reach who did not answer."""
+"""Between two attempts to reach a silent neighbor."""
 
 REACH_S: Final = 3.0
 """A machine that answers at all answers by then."""
@@ -41,17 +40,15 @@ def doctor(
         Path | None, typer.Option(help="Folder with the node's key pair, as `node start` takes it.")
     ] = None,
     out: Annotated[Path, typer.Option(help="Where runs will be written.")] = Path("runs"),
-    json: Annotated[bool, typer.Option("--json", help="Print one JSON document.")] = False,
+    json: JsonOption = False,
 ) -> None:
-    """Try out what a node needs: versions, limits, disk, data, and ports both ways.
+    """Check versions, limits, disk, data and ports for a node.
 
-    Exit status 1 if something would keep a node from running. A neighbor that does not answer is a
-    warning: it may not have started yet. For ports both ways, run it for two neighbors at the same
-    time, each on its machine.
+    Exits with 1 if a node could not run; a silent neighbor is only a warning. To test ports both
+    ways, run it on two neighbors at once.
 
     Example: p2pgan doctor --overlay two.json --id 0 --listen 60
     """
-    from p2pgan.cli.options import data_dir
     from p2pgan.daemon import doctor as findings_of
 
     place = _place(overlay, id, keys)
@@ -88,7 +85,7 @@ def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | N
     from p2pgan.daemon.doctor import Place
     from p2pgan.overlay import files
 
-    return Place.of(files.read(overlay), id, keys, partial(typer.echo, err=True))
+    return Place.of(files.read(overlay), id, keys, say)
 
 
 def _ports(place: "Place", listen_s: float) -> Iterator["Finding"]:
@@ -113,62 +110,9 @@ def _ports(place: "Place", listen_s: float) -> Iterator["Finding"]:
 
 def _print(findings: list["Finding"], *, as_json: bool) -> None:
     if as_json:
-        from p2pgan.record.rundir import to_json
-
-        sys.stdout.write(to_json({"findings": [asdict(finding) for finding in findings]}))
+        print_json({"findings": [asdict(finding) for finding in findings]})
         return
     width = max(len(finding.check) for finding in findings)
     for finding in findings:
         hint = f" (hint: {finding.hint})" if finding.hint else ""
         typer.echo(f"{finding.verdict:8} {finding.check:{width}}  {finding.found}{hint}")
-
-
-# --------------------------------------------------------------------------------------------------
-# `p2pgan keys`: the keys by which daemons know each other.
-
-app = typer.Typer(
-    no_args_is_help=True, help="Make the keys by which daemons encrypt, and know each other."
-)
-
-
-@app.callback()
-def _keys() -> None:
-    """Has `new` be a command of its own, though there is no other."""
-
-
-@app.command()
-def new(
-    nodes: Annotated[
-        list[str] | None,
-        typer.Argument(metavar="ID", help="Ids of nodes.  [the host's name, and more]"),
-    ] = None,
-    out: Annotated[Path, typer.Option(help="Folder for `--keys`, new or with others.")] = Path(
-        "keys"
-    ),
-    json: Annotated[bool, typer.Option("--json", help="Print one JSON document.")] = False,
-) -> None:
-    """Make a CURVE key pair for a node, or for several.
-
-    The secret stays in the folder, for its owner's eyes alone. What lies in `authorized_keys` there
-    is for everybody: a node lets in whose public key it has.
-
-    Example: p2pgan keys new 0 1 --out keys
-    """
-    from p2pgan.daemon.joining import any_name
-    from p2pgan.daemon.network.keys import AUTHORIZED, check_new, create
-    from p2pgan.record.rundir import to_json
-
-    wanted = dict.fromkeys(nodes or [any_name()])
-    for node in wanted:  # all of them first: a refusal leaves nothing behind
-        check_new(out, node)
-    made = {node: create(out, node).public for node in wanted}
-    if json:
-        sys.stdout.write(to_json({"folder": str(out), "public_keys": made}))
-        return
-    for node, public in made.items():
-        typer.echo(f"{node}  {public}")
-    typer.echo(
-        f"give what is in {out / AUTHORIZED} to all other nodes, and start this one with "
-        f"`--keys {shell_word(out)}`",
-        err=True,
-    )

@@ -1,58 +1,59 @@
 """`p2pgan node`: questions to running daemons, and the command that starts one."""
 
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
 import typer
 
+from p2pgan.cli.group import group
+from p2pgan.cli.options import JsonOption
+from p2pgan.cli.runs import latest_run, run_option
 from p2pgan.cli.start import start
+from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import ConfigError, ProtocolError, TransportError
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from p2pgan.daemon.control import Answer, Request
 
-app = typer.Typer(no_args_is_help=True, help="Run one daemon, or talk to running ones.")
+app = group("Start one daemon, or query and control running ones.")
 app.command()(start)
 
 
 RunOption = Annotated[
-    Path | None, typer.Option("--run", help="Run directory: ask every node in its logs.")
+    Path | None,
+    run_option("All daemons of this run.  [default for status, peers and scores: the latest]"),
 ]
 ControlOption = Annotated[
-    str | None, typer.Option("--control", help="Control address of one node, as it printed it.")
+    str | None,
+    typer.Option("--control", help="One daemon, by the control address that it printed."),
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
 
 
 @app.command()
 def status(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """How nodes are doing.
+    """Show each daemon's phase, progress and vectors.
 
-    Example: p2pgan node status --run runs/gossip-digits-n5-s0
+    Example: p2pgan node status --run runs/demo
     """
     from p2pgan.daemon.control import StatusRequest
 
-    answers = _ask_all(_controls(run, control), StatusRequest())
+    answers = _ask_all(_queried(run, control), StatusRequest())
     vectors = ("sent", "received", "dropped")
     columns = ("node", "phase", "round", "iterations", "ready", "alive", *vectors, "keys")
     rows = [_at_a_glance(answer) for answer in answers]
     for answer in answers:
         if answer.get("save_problem"):
-            typer.echo(f"node `{answer['node']}` cannot save: {answer['save_problem']}", err=True)
+            say(f"node `{answer['node']}` cannot save: {answer['save_problem']}")
         if answer.get("records_lost"):
-            typer.echo(
-                f"node `{answer['node']}` has lost {answer['records_lost']} records", err=True
-            )
+            say(f"node `{answer['node']}` has lost {answer['records_lost']} records")
         _tell_faults(f"node `{answer.get('node')}`", answer)
         for gap in answer.get("gaps", ()):
-            typer.echo(f"node `{answer['node']}`: {gap}", err=True)
+            say(f"node `{answer['node']}`: {gap}")
         if answer.get("turned_away"):
-            typer.echo(
+            say(
                 f"node `{answer['node']}` has turned away callers whose key it does not know, "
-                f"{answer['turned_away']} times",
-                err=True,
+                f"{answer['turned_away']} times"
             )
     _print(answers, columns, as_json=json, rows=rows)
 
@@ -84,24 +85,23 @@ def _link(row: dict[str, Any]) -> str | None:
 
 
 def _tell_faults(who: str, answer: dict[str, Any]) -> None:
-    """Why vectors were refused, by us or by peers, that no honest node sends; all other reasons are
-    in `--json`."""
+    """Reports refused vectors that no honest node sends; `--json` has all other reasons."""
     from p2pgan.protocol.statistics import FAULTS
 
     reasons = answer.get("dropped_reasons", {})
     if told := ", ".join(f"{reasons[name]} `{name}`" for name in FAULTS if name in reasons):
-        typer.echo(f"{who}: vectors that cannot be used: {told}", err=True)
+        say(f"{who}: vectors that cannot be used: {told}")
 
 
 @app.command()
 def peers(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """The links of nodes to their neighbors.
+    """Show each daemon's links to its neighbors.
 
     Example: p2pgan node peers --control ipc:///run/user/1000/p2pgan/4711-0a1b2c3d.sock
     """
     from p2pgan.daemon.control import PeersRequest
 
-    answers = _ask_all(_controls(run, control), PeersRequest())
+    answers = _ask_all(_queried(run, control), PeersRequest())
     vectors = ("sent", "received", "mixed", "judged", "dropped")
     columns = ["node", "peer", "state", *vectors, "faults", "keys"]
     rows: list[dict[str, Any]] = []
@@ -123,19 +123,19 @@ def scores(
     run: RunOption = None,
     control: ControlOption = None,
     now: Annotated[
-        bool, typer.Option("--now", help="Have them score again; ask later for what came of it.")
+        bool, typer.Option("--now", help="Score again; ask later for the result.")
     ] = False,
     json: JsonOption = False,
 ) -> None:
-    """What the generators of nodes were worth when they were scored last.
+    """Show each daemon's latest scores.
 
-    Example: p2pgan node scores --run runs/gossip-digits-n5-s0
+    Example: p2pgan node scores --run runs/demo
     """
     from p2pgan.daemon.control import ScoresRequest
 
-    answers = _ask_all(_controls(run, control), ScoresRequest(now=now))
+    answers = _ask_all(_queried(run, control), ScoresRequest(now=now))
     if now and any("error" not in answer for answer in answers):
-        typer.echo("scoring was asked for; these are the latest until then: ask again", err=True)
+        say("scoring was asked for; these are the latest until then: ask again")
     rows = [
         {**answer, **{key: _two_digits(answer.get(key)) for key in ("fid", "fid_all", "ms")}}
         for answer in answers
@@ -151,56 +151,63 @@ def _two_digits(score: float | None) -> str | None:
 
 @app.command()
 def pause(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """Have nodes train no more for now; they go on answering, and take vectors.
+    """Pause training; daemons still answer and take vectors.
 
-    Example: p2pgan node pause --run runs/gossip-digits-n5-s0
+    Example: p2pgan node pause --run runs/demo
     """
     from p2pgan.daemon.control import PauseRequest
 
-    _wish(_controls(run, control), PauseRequest(), "pauses", as_json=json)
+    _command(_controls(run, control), PauseRequest(), "pauses", as_json=json)
 
 
 @app.command()
 def resume(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """Have nodes that pause go on where they were.
+    """Continue training after a pause.
 
-    Example: p2pgan node resume --run runs/gossip-digits-n5-s0
+    Example: p2pgan node resume --run runs/demo
     """
     from p2pgan.daemon.control import ResumeRequest
 
-    _wish(_controls(run, control), ResumeRequest(), "goes on", as_json=json)
+    _command(_controls(run, control), ResumeRequest(), "goes on", as_json=json)
 
 
 @app.command()
 def checkpoint(
     run: RunOption = None, control: ControlOption = None, json: JsonOption = False
 ) -> None:
-    """Have nodes save soon, and go on.
+    """Save soon and keep training.
 
-    Example: p2pgan node checkpoint --run runs/gossip-digits-n5-s0
+    Example: p2pgan node checkpoint --run runs/demo
     """
     from p2pgan.daemon.control import CheckpointRequest
 
-    _wish(_controls(run, control), CheckpointRequest(), "saves soon", as_json=json)
+    _command(_controls(run, control), CheckpointRequest(), "saves soon", as_json=json)
 
 
 @app.command()
 def stop(run: RunOption = None, control: ControlOption = None, json: JsonOption = False) -> None:
-    """Ask nodes to stop in good order: they save and leave.
+    """Save and leave the run.
 
-    Example: p2pgan node stop --run runs/gossip-digits-n5-s0
+    Example: p2pgan node stop --run runs/demo
     """
     from p2pgan.daemon.control import StopRequest
 
-    _wish(_controls(run, control), StopRequest(), "stops", as_json=json)
+    _command(_controls(run, control), StopRequest(), "stops", as_json=json)
 
 
-def _wish(controls: dict[str, str], wish: "Request", granted: str, *, as_json: bool) -> None:
-    """Tells nodes what is wanted of them; shows what they make of it."""
-    answers = _ask_all(controls, wish)
+def _command(controls: dict[str, str], request: "Request", granted: str, *, as_json: bool) -> None:
+    """Sends a request to daemons and prints their answers."""
+    answers = _ask_all(controls, request)
     for answer in answers:
         answer.setdefault("answer", granted)
     _print(answers, ("node", "answer"), as_json=as_json)
+
+
+def _queried(run: Path | None, control: str | None) -> dict[str, str]:
+    """As `_controls`, by default of the latest run. Commands that steer daemons never guess."""
+    if run is None and control is None:
+        run = latest_run(of_daemons=True)
+    return _controls(run, control)
 
 
 def _controls(run: Path | None, control: str | None) -> dict[str, str]:
@@ -210,6 +217,7 @@ def _controls(run: Path | None, control: str | None) -> dict[str, str]:
             expected="one of `--run DIR` and `--control ADDRESS`",
             got="neither" if run is None else "both",
             at="p2pgan node",
+            hint="`--run latest` is the latest run" if run is None else "",
         )
     return {"": control} if control is not None else _logged_controls(run)
 
@@ -237,8 +245,7 @@ def _logged_controls(run: Path | None) -> dict[str, str]:
 
 
 def _ask_all(controls: dict[str, str], question: "Request") -> list[dict[str, Any]]:
-    """The answers, all asked side by side; a node that does not answer, or cannot do what is wanted
-    of it, has an `error`."""
+    """Asks all daemons in parallel. The answer of a silent or declining one has an `error`."""
     from concurrent.futures import ThreadPoolExecutor
 
     with ThreadPoolExecutor(max_workers=16) as pool:
@@ -272,19 +279,17 @@ def _print(
     as_json: bool,
     rows: list[dict[str, Any]] | None = None,
 ) -> None:
-    """A table or one JSON document; silence of a node is a failure. One whose id nobody knows
-    has no row."""
-    from p2pgan.record.rundir import to_json
+    """Prints a table or JSON, and fails if a node is silent. A node of unknown id has no row."""
 
     if as_json:
-        sys.stdout.write(to_json({"nodes": answers}))
+        print_json({"nodes": answers})
     else:
         rows = [row for row in (answers if rows is None else rows) if row["node"]]
         if rows:
             _print_table(rows, columns)
     silent = [answer for answer in answers if "error" in answer]
     for answer in silent:
-        typer.echo(f"p2pgan: {answer['error']}", err=True)
+        say(f"p2pgan: {answer['error']}")
     if silent:
         raise typer.Exit(1)
 

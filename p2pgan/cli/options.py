@@ -14,6 +14,7 @@ from typing import Annotated, Any, Literal
 
 import typer
 
+from p2pgan.cli.completion import assignments, values, values_of
 from p2pgan.library.paths import check_free as check_free
 from p2pgan.library.paths import data_dir as data_dir
 from p2pgan.library.sources import ENVIRONMENT_PREFIX as ENVIRONMENT_PREFIX
@@ -23,78 +24,82 @@ from p2pgan.library.sources import Sources as Sources
 from p2pgan.library.sources import toml_value as toml_value
 
 
-def _option(kind: Any, help: str, *names: str, default: str | None = None) -> Any:
+def _option(kind: Any, help: str, *names: str, default: str = "") -> Any:
     """An option that may be left out; `default` says what the configuration then holds."""
     ending = f"  [default: {default}]" if default else ""
     return Annotated[kind | None, typer.Option(*names, help=help + ending)]
 
 
+def _named(key: str, help: str, default: str) -> Any:
+    """An option whose values are completed; `{}` in its help lists them."""
+    text = f"{help.format(', '.join(values(key)))}  [default: {default}]"
+    return Annotated[str | None, typer.Option(help=text, autocompletion=values_of(key))]
+
+
+OVERLAY_HELP = "A family (ring, watts-strogatz:4,0.1) or name of `p2pgan overlay list`, or a file."
+PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
+
 RUN_OPTIONS: dict[str, Any] = {
-    "algorithm": _option(
-        str,
-        "standalone, centralised, gossip, gossip-ind, gossip-swap, gossip-feedback, "
-        "gossip-samples, gosgd, push-sum, ad-psgd, fl-gan, md-gan, or your own as FILE.py:NAME.",
-        default="gossip",
-    ),
-    "nodes": _option(int, "Number of nodes.", "--nodes", "-n", default="the file's, or 10"),
-    "overlay": _option(
-        str,
-        "A family (ring, watts-strogatz:4,0.1, …), a ready file's name, or a path.",
-        default="complete",
-    ),
+    "algorithm": _named("algorithm", "{}, or your own as FILE.py:NAME.", "gossip"),
+    "nodes": _option(int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"),
+    "overlay": _named("overlay", OVERLAY_HELP, "complete"),
     "allow_disconnected": _option(
         bool, "Accept an overlay in several pieces.", "--allow-disconnected"
     ),
-    "dataset": _option(
-        str, "digits, mnist, cifar10, or folder:PATH for any folder of images.", default="digits"
+    "dataset": _named(
+        "dataset", "{}, folder:PATH (any images), or sites:PATH (a subfolder per node).", "digits"
     ),
-    "partition": _option(
-        str, "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA.", default="iid"
-    ),
-    "model": _option(
-        str,
-        "mlp-digits, mlp-mnist, cnn-mnist-ch4, cnn-mnist, cnn-cifar10, cnn-celeba, or for short "
-        "runs mlp-mnist-small, cnn-mnist-small, cnn-cifar10-small; res-32, res-64, res-128, each "
-        "also with -gray, res-28-gray; or your own as FILE.py:NAME.",
-        default="the data set's usual one",
-    ),
-    "start_from": _option(str, "A checkpoint whose networks all nodes begin with.", "--from"),
+    "partition": _named("partition", PARTITION_HELP, "iid"),
+    "model": _named("model", "{}, or your own as FILE.py:NAME.", "by the data set"),
+    "start_from": _option(str, "Start all nodes from this checkpoint.", "--from"),
     "iterations": _option(int, "Generator steps per node.", "--iterations", "-i", default="3000"),
     "exchange_every": _option(
         int, "Iterations between exchanges.", default="20; gossip-swap 1, gossip-feedback 5"
     ),
-    "exchange_epochs": _option(float, "The same in passes over the shard."),
-    "batch_size": _option(int, "Images per step.", default="the model's usual number"),
+    "exchange_epochs": _option(float, "The same in passes over a node's images."),
+    "batch_size": _option(int, "Images per step.", default="by the model"),
     "final": _option(
         Literal["none", "agree", "average"],
-        "A last step: adopt the best pair found by gossip, or average by gossip until equal.",
+        "A last step by gossip: adopt the best networks, or average until all are equal.",
         default="none",
     ),
     "seed": _option(int, "Decides every random draw.", default="0"),
     "device": _option(Literal["auto", "cpu", "cuda"], "Where to train.", default="auto"),
     "keys": _option(
         str,
-        "Daemons' keys: a folder of `p2pgan keys new`, none, or auto: `up` makes them.",
+        "Daemons' keys: a folder of `p2pgan keys new`, none, or auto (`up` makes them).",
         default="auto",
     ),
 }
 """Options named as the configuration's keys."""
 
-CONFIG_OPTION = _option(Path, "TOML file with any of these and more.", "--config")
+CONFIG_OPTION = _option(Path, "A TOML file of settings.", "--config")
 SET_OPTION = Annotated[
     list[str] | None,
     typer.Option(
-        "--set", metavar="KEY=VALUE", help="Any key of the configuration, such as train.loss=hinge."
+        "--set",
+        metavar="KEY=VALUE",
+        help="Any setting of `p2pgan config`, such as train.loss=hinge; repeatable.",
+        autocompletion=assignments,
     ),
 ]
 
+JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
+ForceOption = Annotated[bool, typer.Option("--force", help="Replace existing files.")]
+PicturesOption = Annotated[bool, typer.Option(help="Draw samples, score curves and the overlay.")]
+NewRunOption = Annotated[
+    Path | None, typer.Option(help="Run directory, new or empty.  [default: a new one in runs/]")
+]
+
 TRACKERS_HELP = (
-    "tensorboard[:FOLDER], wandb[:PROJECT] or mlflow[:EXPERIMENT]; may be repeated. "
+    "tensorboard[:FOLDER], wandb[:PROJECT] or mlflow[:EXPERIMENT]; repeatable. "
     "wandb+samples and mlflow+samples send generated images too."
 )
 TrackOption = Annotated[
     list[str] | None,
-    typer.Option(metavar="TRACKER", help=f"Log while it runs to {TRACKERS_HELP}"),
+    typer.Option(
+        metavar="TRACKER", help=f"Log live to {TRACKERS_HELP}", autocompletion=values_of("tracker")
+    ),
 ]
 
 
@@ -124,8 +129,8 @@ def _with_sources(options: Mapping[str, Any], command: Callable[..., None]) -> C
     @functools.wraps(command)
     def wrapped(**arguments: Any) -> None:
         given = {key: arguments.pop(key) for key in options}
-        file, assignments = arguments.pop("config"), arguments.pop("set")
-        command(Sources(given, file, assignments or [], os.environ), **arguments)
+        file, assigned = arguments.pop("config"), arguments.pop("set")
+        command(Sources(given, file, assigned or [], os.environ), **arguments)
 
     shared = [
         inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotation)

@@ -1,10 +1,13 @@
-"""Recipes on the command line: the argument that names one, and the list of all."""
+"""`p2pgan recipes`, and the argument that names a recipe."""
 
-import sys
 from typing import Annotated
 
 import typer
 
+from p2pgan.cli.completion import built_in, recipe_names
+from p2pgan.cli.options import JsonOption
+from p2pgan.cli.terminal import print_json
+from p2pgan.library.recipes import described
 from p2pgan.library.recipes import recipe_layers as recipe_layers
 from p2pgan.library.recipes import recipe_named as recipe_named
 from p2pgan.library.recipes import usual_nodes as usual_nodes
@@ -14,30 +17,38 @@ RecipeArgument = Annotated[
     typer.Argument(
         metavar="RECIPE",
         show_default=False,
-        help="Named settings, which `--list` of simulate shows, or a file of your own.",
+        help="Named settings of `p2pgan recipes`, or a TOML file like them.",
+        autocompletion=recipe_names,
     ),
 ]
 
 
-def print_recipes(*, as_json: bool) -> None:
-    """What recipes there are and how large each is, on stdout."""
-    from p2pgan.comparison.recipes import names, recipe
-    from p2pgan.inspect.text import count_text
-    from p2pgan.record.rundir import to_json
+def recipes(recipe: RecipeArgument = None, as_json: JsonOption = False) -> None:
+    """List the ready-made experiments, or print one to edit.
 
-    told = []
-    for found in map(recipe, names()):
-        told.append({**found.about_it(), "simulated_nodes": usual_nodes(found.config)})
+    Example: p2pgan recipes quickstart
+    """
+    found = recipe_named(recipe)
+    if found is None:
+        print_recipes(as_json=as_json)
+    elif as_json:
+        print_json(described(found))
+    else:
+        typer.echo(found.path.read_bytes(), nl=False)
+
+
+def print_recipes(*, as_json: bool) -> None:
+    """Prints the built-in recipes and the size of each."""
     if as_json:
-        sys.stdout.write(to_json(told))
+        print_json(built_in()["recipes"])
         return
-    for about in told:
+    for about in built_in()["recipes"]:
         nodes = ", ".join(map(str, about["nodes"]))
         model = about["model"] or f"the usual model of {about['dataset']}"
         name = about["name"]
         typer.echo(f"{name}: {about['about']}")
         typer.echo(
             f"    {model}, {about['iterations']:,} iterations; "
-            f"{count_text(about['simulated_nodes'], 'node')} in `p2pgan simulate {name}`; "
+            f"{about['simulated_nodes']} nodes in `p2pgan simulate {name}`; "
             f"{about['runs']} runs of {nodes} nodes in `p2pgan compare {name}`"
         )

@@ -1,4 +1,4 @@
-"""`p2pgan sample` and `p2pgan score`: what the saved generators of a run can do."""
+"""`p2pgan sample`, `score` and `export`: using the saved generators of a run."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -6,6 +6,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2pgan.cli.completion import values_of
+from p2pgan.cli.options import ForceOption, JsonOption
+from p2pgan.cli.runs import run_argument
+from p2pgan.cli.terminal import say
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError
 from p2pgan.run.admission import admit
@@ -14,18 +18,20 @@ if TYPE_CHECKING:
     from p2pgan.gan.sampler import Sampler
     from p2pgan.run.saved import Run
 
-RunArgument = Annotated[Path, typer.Argument(metavar="RUN", help="A run directory.")]
+RunArgument = Annotated[Path, run_argument("A run directory.")]
 ModelOption = Annotated[
     str | None,
     typer.Option(
         metavar="FILE.py:FUNCTION",
-        help="Your copy of the networks, if the run has trained networks of its own.",
+        help="Your copy of the run's own networks, if it has any.",
     ),
 ]
 CheckpointOption = Annotated[
     str,
     typer.Option(
-        metavar="last|best", help="Each node's latest networks, or those with its best score."
+        metavar="last|best",
+        autocompletion=lambda: ["last", "best"],
+        help="Each node's latest networks, or those with its best score.",
     ),
 ]
 NodeOption = Annotated[str | None, typer.Option(help="Whose generator.  [default: the best score]")]
@@ -35,8 +41,8 @@ EverybodyOption = Annotated[
 OutOption = Annotated[
     Path,
     typer.Option(
-        help="A folder for PNG images, FILE.npy (float32 [K, C, H, W]), FILE.png: all images side "
-        "by side, or FILE.gif: the same in motion, from latent to latent."
+        help="A folder of PNG files, FILE.npy (float32 [K, C, H, W]), FILE.png (a grid) or "
+        "FILE.gif (an animated grid)."
     ),
 ]
 ClassOption = Annotated[
@@ -44,8 +50,7 @@ ClassOption = Annotated[
     typer.Option(
         "--class",
         metavar="NAME",
-        help="The class of all images, if the generator knows any.  [default: a folder has a "
-        "subfolder for each, with equally many; a file has any]",
+        help="Only this class.  [default: equal subfolders in a folder, any class in a file]",
     ),
 ]
 InterpolateOption = Annotated[
@@ -53,32 +58,31 @@ InterpolateOption = Annotated[
     typer.Option(
         min=2,
         metavar="LATENTS",
-        help="Move each image through so many latents and back to the first; for FILE.gif, or "
-        "FILE.npy with an axis of frames in front.  [default: 4 for FILE.gif]",
+        help="Loop through this many latents, into FILE.gif or FILE.npy (frames first).  "
+        "[default: 4 for FILE.gif]",
     ),
 ]
 QualityOption = Annotated[
     bool,
     typer.Option(
         "--quality",
-        help="Measure precision, recall, classes, nearest training images and the share that the "
-        "scorer is sure of as well; on 10,000 images unless the run or `--samples` says otherwise.",
+        help="Also precision, recall, classes, nearest training images and the share that the "
+        "scorer is sure of; on 10,000 images unless the run or --samples sets a number.",
     ),
 ]
 UtilityOption = Annotated[
     bool,
     typer.Option(
         "--utility",
-        help="Train a small classifier on the real training images and another on as many "
-        "generated ones, and test both on real images.",
+        help="Train one classifier on real and one on as many generated images; test both on "
+        "real ones.",
     ),
 ]
 CopiesOption = Annotated[
     bool,
     typer.Option(
         "--copies",
-        help="Whether images were learned by heart: count generated ones that lie nearer to a "
-        "training image than held-out ones do.",
+        help="Count memorised images: nearer to a training image than held-out ones are.",
     ),
 ]
 PictureOption = Annotated[
@@ -91,7 +95,7 @@ DataOption = Annotated[
     str | None,
     typer.Option(
         metavar="PATH",
-        help="Images of your own to score against.  [the run's, or those of its nodes]",
+        help="Images of your own to score against.  [default: the run's, or those of its nodes]",
     ),
 ]
 
@@ -101,7 +105,7 @@ def open_run(path: Path, model: str | None, checkpoint: str) -> "Run":
     from p2pgan.run.saved import Run
 
     opened = Run.open(path, admit("model", model)).at_checkpoint(checkpoint)
-    return replace(opened, say=lambda line: typer.echo(line, err=True))
+    return replace(opened, say=say)
 
 
 def sample(
@@ -112,7 +116,7 @@ def sample(
     checkpoint: CheckpointOption = "last",
     out: OutOption,
     count: Annotated[
-        int | None, typer.Option(min=1, help="K: number of images.  [default: 64; in motion 16]")
+        int | None, typer.Option(min=1, help="K: number of images.  [default: 64; animated 16]")
     ] = None,
     only: ClassOption = None,
     truncation: Annotated[
@@ -121,16 +125,13 @@ def sample(
     ] = 1.0,
     interpolate: InterpolateOption = None,
     frames: Annotated[
-        int | None, typer.Option(min=1, help="From one latent to the next.  [default: 20]")
+        int | None, typer.Option(min=1, help="Frames between two latents.  [default: 20]")
     ] = None,
     model: ModelOption = None,
     seed: Annotated[int, typer.Option(help="Decides the latents.")] = 0,
-    force: Annotated[
-        bool,
-        typer.Option("--force", help="Replace an existing file; in a folder, those of equal name."),
-    ] = False,
+    force: ForceOption = False,
 ) -> None:
-    """Save images of a node's generator or of all, or an animation.
+    """Save generated images, or an animation.
 
     Example: p2pgan sample runs/demo --count 10000 --out samples
     """
@@ -148,9 +149,11 @@ def sample(
     _check_place(out, is_folder=not kind, force=force)
     count = count or (sampling.ANIMATED if is_animated else 64)
     if kind and count > SAMPLES_MAX:
-        raise typer.BadParameter(
-            f"{count} is more than {SAMPLES_MAX:,}, the most in a file; a folder takes more.",
-            param_hint="--count",
+        raise ConfigError(
+            expected=f"at most {SAMPLES_MAX:,} images in a file",
+            got=f"`{count}`",
+            at="--count",
+            hint="a folder takes more",
         )
     opened = open_run(run, model, checkpoint)
     label = None if only is None else label_of(opened, only)
@@ -215,7 +218,9 @@ def score(
     *,
     samples: Annotated[
         int | None,
-        typer.Option(min=2, max=SAMPLES_MAX, help="Images per generator.  [as in the run]"),
+        typer.Option(
+            min=2, max=SAMPLES_MAX, help="Images per generator.  [default: as in the run]"
+        ),
     ] = None,
     quality: QualityOption = False,
     utility: UtilityOption = False,
@@ -227,19 +232,27 @@ def score(
     data: DataOption = None,
     scorer: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="As `score.scorer`, such as `resnet18`.  [the run's]"),
+        typer.Option(
+            metavar="NAME",
+            help="See `p2pgan config score.scorer`.  [default: the run's]",
+            autocompletion=values_of("score.scorer"),
+        ),
     ] = None,
     device: Annotated[
-        str | None, typer.Option(help="auto, cpu or cuda.  [the run's, if this machine has it]")
+        str | None,
+        typer.Option(
+            help="auto, cpu or cuda.  [default: the run's, if this machine has it]",
+            autocompletion=values_of("device"),
+        ),
     ] = None,
     model: ModelOption = None,
-    force: Annotated[bool, typer.Option("--force", help="Replace an existing picture.")] = False,
-    json: Annotated[bool, typer.Option("--json", help="Print one JSON document.")] = False,
+    force: ForceOption = False,
+    json: JsonOption = False,
 ) -> None:
-    """Score the saved generators of a run, one row per node.
+    """Score the saved generators of a run, a row per node.
 
-    `--utility` and `--copies` measure what `p2pgan sample` would make, with its `--node` and
-    `--everybody`; `--samples` is then the number of all generated images.
+    --utility and --copies measure the images that `p2pgan sample` would make with the same --node
+    or --everybody; --samples is then their total.
 
     Example: p2pgan score runs/demo --samples 10000 --quality
     """

@@ -10,17 +10,17 @@ from rich.console import Console
 from rich.table import Table
 
 from p2pgan.cli.show import fixed_text, says
+from p2pgan.cli.terminal import print_json
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.tables import quality_head
 from p2pgan.inspect.text import printable
 from p2pgan.library.generators import COPIES_WARNING
-from p2pgan.record.rundir import to_json
 
 
 def print_document(document: Mapping[str, Any], whose: str, *, as_json: bool) -> None:
     """Prints a table for each part; `whose` names the generators of `utility` and `copies`."""
     if as_json:
-        sys.stdout.write(to_json(document))
+        print_json(document)
         return
     tables = {"scores": _scores, "quality": _quality, "utility": _utility, "copies": _copies}
     for place, name in enumerate(name for name in tables if name in document):

@@ -1,7 +1,6 @@
-"""What a run shows a person: progress on stderr while it goes, results on stdout at its end."""
+"""Results for a reader: the summary at the end of a run, and the tables of `p2pgan score`."""
 
 import math
-import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -9,6 +8,7 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
+from p2pgan.cli.terminal import print_json
 from p2pgan.config.scorers import RANDOM, RESNET, WITHOUT_CLASSES
 from p2pgan.inspect.tables import least_share_text, quality_head
 from p2pgan.inspect.text import bytes_text, count_text
@@ -17,7 +17,7 @@ from p2pgan.library.progress import STOPPING as STOPPING
 from p2pgan.library.progress import RoundBar as RoundBar
 from p2pgan.library.progress import print_line, split_line
 from p2pgan.library.progress import round_progress as round_progress
-from p2pgan.record.rundir import RunDirectory, to_json
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import DISTANCE
 from p2pgan.run.saved import Run
 
@@ -49,7 +49,7 @@ def print_results(
     """The summary on stdout, as one JSON document or for people; pictures drawn before."""
     drawn = Run.open(directory.path).draw_pictures() if with_pictures else []
     if as_json:
-        sys.stdout.write(to_json(summary))
+        print_json(summary)
         return
     console = Console()
     for line in _settings_lines(summary):
@@ -130,7 +130,7 @@ def _scores_table(summary: Mapping[str, Any]) -> Table:
 
 
 def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str]:
-    """What images of all nodes are worth, with as many from each."""
+    """The scores of images pooled equally from all nodes."""
     if together is None:
         return []
     figures = [
@@ -160,20 +160,20 @@ def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _unheld_lines(summary: Mapping[str, Any]) -> list[str]:
-    """What no method could have learned, and is missed by the scores all the same."""
+    """Classes that no node holds, which lower the scores of any method."""
     names = ", ".join(map(str, summary["unheld"]))
     return [f"no node has images of these classes, which real data has: {names}"] if names else []
 
 
 def _hostile_lines(summary: Mapping[str, Any]) -> list[str]:
-    """Whose scores are not among the others."""
+    """The hostile nodes, which the scores leave out."""
     hostile = summary["hostile"]
     names = ", ".join(f"`{node}`" for node in hostile)
     return [f"of the honest nodes; hostile: {names}"] if hostile else []
 
 
 def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
-    """By what the scores are, and what to make of them where no classifier knows the images."""
+    """The scorer, with a caveat if it was not trained on these images."""
     name = summary["scorer"]
     if name == DISTANCE:
         return []
@@ -205,7 +205,7 @@ def fixed_text(figure: float | None, form: str) -> str:
 
 
 def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
-    """What the run has cost whose images it has seen, if anything bounds it."""
+    """The privacy spent, if the run has a bound."""
     privacy = summary["privacy"]
     if privacy is None:
         return []

@@ -9,8 +9,19 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import msgspec
 import typer
 
-from p2pgan.cli.options import Sources, TrackOption, with_sources
+from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.options import (
+    JsonOption,
+    NewRunOption,
+    PicturesOption,
+    Sources,
+    TrackOption,
+    data_dir,
+    with_sources,
+)
 from p2pgan.cli.recipes import RecipeArgument, print_recipes, recipe_layers
+from p2pgan.cli.runs import run_option
+from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, keys_without_code, merge, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
@@ -42,18 +53,10 @@ TrainOption = Annotated[
     ),
 ]
 ReplayOption = Annotated[
-    Path | None,
-    typer.Option(
-        metavar="RUN",
-        help="Play a run in virtual time once more, and compare the logs. It decides all else.",
-    ),
+    Path | None, run_option("Repeat a virtual-time run with its settings, and compare the logs.")
 ]
 ResumeOption = Annotated[
-    Path | None,
-    typer.Option(
-        metavar="RUN",
-        help="Go on with a stopped simulation. With `-i TOTAL`, a finished one is trained on.",
-    ),
+    Path | None, run_option("Continue a stopped run; with `-i TOTAL` also a finished one.")
 ]
 
 
@@ -62,26 +65,17 @@ def simulate(
     sources: Sources,
     recipe: RecipeArgument = None,
     *,
-    list_: Annotated[
-        bool, typer.Option("--list", help="Only say which recipes there are.")
-    ] = False,
+    list_: Annotated[bool, typer.Option("--list", help="As `p2pgan recipes`.")] = False,
     clock: ClockOption = "lockstep",
     train: TrainOption = None,
     replay: ReplayOption = None,
     resume: ResumeOption = None,
-    out: Annotated[
-        Path | None,
-        typer.Option(help="Run directory, new or empty.  [default: a new one in runs/]"),
-    ] = None,
-    json: Annotated[
-        bool, typer.Option("--json", help="Print the summary as one JSON document.")
-    ] = False,
-    pictures: Annotated[
-        bool, typer.Option(help="Draw samples, score curves and the overlay.")
-    ] = True,
+    out: NewRunOption = None,
+    json: JsonOption = False,
+    pictures: PicturesOption = True,
     track: TrackOption = None,
 ) -> None:
-    """Train an overlay of nodes on one machine or several.
+    """Simulate many nodes that train together.
 
     RECIPE names settings that the options refine. Under `torchrun` its processes share the nodes.
 
@@ -131,7 +125,7 @@ def _resume(
         _check_one_process(place)
     is_first = place is None or place.rank == 0
     for note in run.notes if is_first else ():
-        typer.echo(note, err=True)
+        say(note)
     if not run.is_over:
         _play(run.config, run.clock, run.directory, place, tracking, json=json, pictures=pictures)
     elif is_first:
@@ -155,7 +149,6 @@ def _play(
 
         run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
         return
-    from p2pgan.cli.options import data_dir
     from p2pgan.cli.show import print_results, round_progress
     from p2pgan.sim.parallel.ranks import joined
     from p2pgan.sim.run import simulate as run
@@ -173,16 +166,16 @@ def _play(
         directory, summary = finished.directory, finished.summary
         if ranks.is_first:
             print_results(directory, summary, as_json=json, with_pictures=pictures)
-        # Whoever ends with a status would have `torchrun` end the one that still draws.
+        # A process that exits early would have `torchrun` end the one that still draws.
         ranks.agree(False)
     if summary["interrupted"]:
         if ranks.is_first and not json and directory.state.is_file():
             typer.echo(f"go on with: p2pgan simulate --resume {shell_word(directory.path)}")
-        raise typer.Exit(130)
+        raise typer.Exit(EXIT_INTERRUPTED)
 
 
 def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:
-    """With what `--train` says, which only virtual time can do."""
+    """The configuration with `--train`, which needs virtual time."""
     check_clock(config, clock)
     if train is None:
         return config
@@ -229,7 +222,7 @@ def place_from(environment: Mapping[str, str]) -> "Place | None":
     rank, count, local_rank, local_count = (
         _int_from(environment, name) for name in PROCESS_VARIABLES
     )
-    _int_from(environment, "MASTER_PORT")  # which torch reads, and tells nobody that it is missing
+    _int_from(environment, "MASTER_PORT")  # torch does not report its absence
     if rank >= count:
         raise ConfigError(expected=f"a number below {count}", got=f"`{rank}`", at="RANK")
     return Place(rank=rank, count=count, local_rank=local_rank, local_count=local_count)

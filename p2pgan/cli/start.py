@@ -6,8 +6,9 @@ from typing import Annotated
 
 import typer
 
+from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.options import Sources, TrackOption, with_sources
-from p2pgan.cli.terminal import ended_by_interrupt
+from p2pgan.cli.terminal import say
 from p2pgan.library.wish import Role as Role
 from p2pgan.library.wish import Wish as Wish
 
@@ -15,14 +16,14 @@ HttpOption = Annotated[
     str | None,
     typer.Option(
         metavar="[HOST:]PORT",
-        help="Answer /healthz, /readyz and /metrics there.  [daemon.http: nowhere]",
+        help="Answer /healthz, /readyz and /metrics there (daemon.http).",
     ),
 ]
 
 
 AddressOption = Annotated[
     str | None,
-    typer.Option(help="Where to listen, such as tcp://0.0.0.0:5550.  [the overlay's]"),
+    typer.Option(help="Where to listen, such as tcp://0.0.0.0:5550.  [default: the overlay's]"),
 ]
 
 
@@ -32,11 +33,11 @@ def start(
     *,
     id: Annotated[
         str | None,
-        typer.Option("--id", help="Which node of the overlay this is.  [coordinator]"),
+        typer.Option("--id", help="Which node of the overlay this is.  [default: coordinator]"),
     ] = None,
     role: Annotated[
         Role,
-        typer.Option(help="coordinator, worker (any other node), or auto: what the id says."),
+        typer.Option(help="auto: by the id. All nodes but the coordinator are workers."),
     ] = Role.auto,
     data: Annotated[
         str | None,
@@ -54,21 +55,20 @@ def start(
     ] = None,
     join: Annotated[
         str | None,
-        typer.Option(
-            help="Come to a run that is under way: the address of a member, or of its coordinator."
-        ),
+        typer.Option(help="Join a run under way, by the address of a member or its coordinator."),
     ] = None,
     run: Annotated[
-        str | None, typer.Option(help="Name of the run.  [made of settings and overlay]")
+        str | None, typer.Option(help="Name of the run.  [default: made of settings and overlay]")
     ] = None,
     out: Annotated[
-        Path | None, typer.Option(help="Run directory; nodes of one run can share it.  [runs/RUN]")
+        Path | None,
+        typer.Option(help="Run directory; nodes of one run can share it.  [default: runs/RUN]"),
     ] = None,
     resume: Annotated[
         bool,
         typer.Option(
             "--resume",
-            help="Go on after an earlier start: in its log, and from its checkpoint.",
+            help="Continue the node's log from its checkpoint.",
         ),
     ] = False,
     insecure: Annotated[
@@ -79,11 +79,10 @@ def start(
     ] = False,
     track: TrackOption = None,
 ) -> None:
-    """Run one daemon in the foreground until it is done; Ctrl-C stops it in good order, a second
-    one at once.
+    """Run one daemon in the foreground.
 
-    With --join, settings come from the run, and weights from a neighbor. With --keys, a folder with
-    one key pair says which node this is. With --resume, settings are those of the run.
+    Ctrl-C saves and stops, a second one aborts. --join takes settings from the run and weights from
+    a neighbor, --resume the run's settings. A --keys folder with one key pair decides the id.
 
     Example: p2pgan node start --overlay three.json --keys keys --data ./scans
 
@@ -97,15 +96,15 @@ def start(
         from p2pgan.library.tracking import Tracking
 
         tracking = Tracking(track, "--track")
-        plan, experiment = plan_node(sources, wish, join, _say)
+        plan, experiment = plan_node(sources, wish, join, _report_start)
         with tracking.of_node(plan.directory, plan.node):
-            status = process.run_node(plan, lambda line: typer.echo(line, err=True), experiment)
+            status = process.run_node(plan, say, experiment)
     process.leave_process(status)
 
 
-def _say(line: str) -> None:
-    """For whoever has started the node; to systemd, each line is a sign of life."""
+def _report_start(line: str) -> None:
+    """Prints a line, and tells systemd that the start is progressing."""
     from p2pgan.daemon.watchers import Notifier
 
-    typer.echo(line, err=True)
+    say(line)
     Notifier(os.environ).starting()

@@ -1,26 +1,23 @@
-"""Lines of a log on a terminal: colored by how much they matter, plain everywhere else."""
+"""Printing: remarks, JSON, columns, and the lines of a log, colored on a terminal only."""
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from p2pgan.inspect.overview import WARNING
-from p2pgan.inspect.tail import line_of
-from p2pgan.inspect.text import Clock
-from p2pgan.inspect.words import Weight, line_in_words, weigh
-from p2pgan.record.schema import Record, encode
+import typer
+
+from p2pgan.cli.interrupts import ended_by_interrupt as ended_by_interrupt
+from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from rich.console import Console
-import os
-import signal
-from collections.abc import Iterator
-from contextlib import contextmanager
-from types import FrameType
-from typing import NoReturn
 
-STYLES: Final[dict[Weight, str]] = {
+    from p2pgan.inspect.text import Clock
+    from p2pgan.inspect.words import Weight
+    from p2pgan.record.schema import Record
+
+STYLES: Final[dict["Weight", str]] = {
     "warning": "bold yellow",
     "news": "bold",
     "progress": "",
@@ -29,14 +26,35 @@ STYLES: Final[dict[Weight, str]] = {
 """By weight of a record. Nothing is told by color alone."""
 
 
+def say(line: str) -> None:
+    """Prints a remark on stderr."""
+    typer.echo(line, err=True)
+
+
+def print_json(document: Any) -> None:
+    """Prints the one document of `--json`."""
+    from p2pgan.record.rundir import to_json
+
+    sys.stdout.write(to_json(document))
+
+
+def print_columns(rows: Iterable[Sequence[object]]) -> None:
+    """Prints aligned columns, with a dash for `None`. No cell is cut or wrapped."""
+    cells = [["-" if cell is None else printable(str(cell)) for cell in row] for row in rows]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    typer.echo("\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in cells))
+
+
 def print_text(text: str) -> None:
     """Prints text whose warnings stand out."""
+    from p2pgan.inspect.overview import WARNING
+
     print_lines(
         (line, "warning" if line.startswith(WARNING) else "progress") for line in text.splitlines()
     )
 
 
-def print_lines(lines: Iterable[tuple[str, Weight]]) -> None:
+def print_lines(lines: Iterable[tuple[str, "Weight"]]) -> None:
     """Prints lines, each with its weight; without colors where `NO_COLOR` says so, or where no
     terminal reads them."""
     console = _console()
@@ -58,7 +76,7 @@ def print_lines(lines: Iterable[tuple[str, Weight]]) -> None:
 
 @cache
 def _console() -> "Console | None":
-    """The terminal; `None`: there is none, and nobody waits for `rich`."""
+    """The terminal, or `None`, which spares the import of `rich`."""
     if not sys.stdout.isatty():
         return None
     from rich.console import Console
@@ -77,13 +95,12 @@ class RecordPrinter:
     def __init__(self, *, plain: bool, as_json: bool) -> None:
         self._plain, self._as_json = plain, as_json
 
-    def show(self, records: Iterable[Record], clock: Clock) -> None:
-        """Prints some.
+    def show(self, records: Iterable["Record"], clock: "Clock") -> None:
+        """Prints records, with their times by this clock."""
+        from p2pgan.inspect.tail import line_of
+        from p2pgan.inspect.words import line_in_words, weigh
+        from p2pgan.record.schema import encode
 
-        Args:
-            records: in the order of time.
-            clock: that tells it.
-        """
         if self._as_json:
             for record in records:
                 sys.stdout.write(f"{encode(record.to_dict()).decode()}\n")
@@ -92,33 +109,3 @@ class RecordPrinter:
             print_lines((line_of(record, clock), weigh(record)) for record in records)
         else:
             print_lines((line_in_words(record, clock), weigh(record)) for record in records)
-
-
-# --------------------------------------------------------------------------------------------------
-# Ctrl-C while there is nothing yet that could be ended in good order.
-#
-# Light to import itself, so that it can come before whatever is slow.
-
-EXIT_INTERRUPTED: Final = 130
-"""What shells say of a command that SIGINT has ended."""
-
-
-@contextmanager
-def ended_by_interrupt() -> Iterator[None]:
-    """While entered, SIGINT ends the process at once and without a word, unless it is ignored.
-
-    An exception would not do: libraries that are being imported make others of it.
-    """
-    if signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
-        yield  # whoever has set a handler knows better
-        return
-    signal.signal(signal.SIGINT, _end)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-def _end(number: int, frame: FrameType | None) -> NoReturn:
-    del number, frame
-    os._exit(EXIT_INTERRUPTED)

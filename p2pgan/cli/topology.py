@@ -1,46 +1,67 @@
-"""`p2pgan topology`: make, show, measure, draw and convert overlays."""
+"""`p2pgan overlay`: make, show, measure, draw and convert overlays."""
 
-import json
+import textwrap
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.cli.options import check_free
+from p2pgan.cli.completion import built_in, values_of
+from p2pgan.cli.group import group
+from p2pgan.cli.options import OVERLAY_HELP, ForceOption, JsonOption, check_free
+from p2pgan.cli.terminal import print_json
 from p2pgan.errors import OverlayError
-from p2pgan.inspect.text import count_text, printable
+from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from p2pgan.overlay.graph import Overlay
 
-app = typer.Typer(
-    name="topology",
-    help="Make, show, measure, draw and convert overlays.",
-    no_args_is_help=True,
-    rich_markup_mode=None,
-)
+app = group("Make, inspect and convert overlays, the graphs of peers.")
 
 SpecArgument = Annotated[
     str,
     typer.Argument(
         metavar="SPEC",
-        help="A family (ring, watts-strogatz:4,0.1), a ready file's name, or a path.",
+        help=OVERLAY_HELP,
+        autocompletion=values_of("overlay"),
         show_default=False,
     ),
 ]
 OutArgument = Annotated[Path, typer.Argument(metavar="OUT", help="File to write.")]
 NodesOption = Annotated[
     int | None,
-    typer.Option("--nodes", "-n", min=1, help="Number of nodes.  [default: the file's, or 10]"),
+    typer.Option(
+        "--nodes", "-n", min=1, help="Number of nodes.  [default: the overlay file's, or 10]"
+    ),
 ]
 SeedOption = Annotated[int, typer.Option(help="Seed of random families.")]
 FormatOption = Annotated[
     str | None,
-    typer.Option(help="json, graphml, gexf, edges, dot or cytoscape.  [default: by the suffix]"),
+    typer.Option(
+        help="json, graphml, gexf, edges, dot or cytoscape.  [default: by the suffix]",
+        autocompletion=values_of("overlay format"),
+    ),
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON document instead.")]
-ForceOption = Annotated[bool, typer.Option("--force", help="Replace an existing file.")]
+
+
+@app.command("list")
+def list_overlays(as_json: JsonOption = False) -> None:
+    """List the families and the ready-made overlays.
+
+    Example: p2pgan overlay list
+    """
+    listed = built_in()["overlays"]
+    if as_json:
+        print_json(listed)
+        return
+    families = [
+        (" or ".join([f["usage"], *f["aliases"]]), f["description"]) for f in listed["families"]
+    ]
+    for title, rows in (("family:", families), ("\nready file:", listed["files"].items())):
+        typer.echo(title)
+        for name, description in rows:
+            typer.echo(f"  {name}\n{textwrap.indent(textwrap.fill(description, 74), ' ' * 6)}")
 
 
 @app.command()
@@ -70,20 +91,20 @@ def new(
         ),
     ] = False,
     allow_disconnected: Annotated[
-        bool, typer.Option("--allow-disconnected", help="Accept more than one piece.")
+        bool, typer.Option("--allow-disconnected", help="Accept an overlay in several pieces.")
     ] = False,
-    listed: Annotated[bool, typer.Option("--list", help="List families and ready files.")] = False,
+    listed: Annotated[bool, typer.Option("--list", help="As `p2pgan overlay list`.")] = False,
     as_json: JsonOption = False,
     force: ForceOption = False,
 ) -> None:
-    """Make an overlay, or list what there is to choose from.
+    """Make an overlay.
 
-    Example: p2pgan topology new watts-strogatz:4,0.1 --nodes 20 --seed 7 --out my-overlay.json
+    Example: p2pgan overlay new watts-strogatz:4,0.1 --nodes 20 --seed 7 --out my-overlay.json
 
-    Example: p2pgan topology new complete --hosts 10.0.0.3,10.0.0.4,10.0.0.5 --out three.json
+    Example: p2pgan overlay new complete --hosts 10.0.0.3,10.0.0.4,10.0.0.5 --out three.json
     """
     if listed:
-        _list(as_json)
+        list_overlays(as_json)
         return
     if not spec:
         raise typer.BadParameter("give one, or --list", param_hint="SPEC")
@@ -132,13 +153,13 @@ def show(
 ) -> None:
     """List the nodes with their neighbors and addresses.
 
-    Example: p2pgan topology show small-world-10
+    Example: p2pgan overlay show small-world-10
     """
     overlay = _resolve(spec, nodes, seed)
     if as_json:
         from p2pgan.overlay.files import to_node_link
 
-        _echo_json(to_node_link(overlay))
+        print_json(to_node_link(overlay))
         return
     _echo_overlay(overlay)
     between = ", " if any(" " in node for node in overlay.nodes) else " "
@@ -164,7 +185,7 @@ def stats(
 ) -> None:
     """Measure how well an overlay spreads news.
 
-    Example: p2pgan topology stats ring --nodes 50
+    Example: p2pgan overlay stats ring --nodes 50
     """
     from p2pgan.overlay.analysis import stats as measure
     from p2pgan.seeds import EVERYONE, stream
@@ -172,7 +193,7 @@ def stats(
     overlay = _resolve(spec, nodes, seed)
     measured = measure(overlay, stream(seed, EVERYONE, "draws")).to_dict()
     if as_json:
-        _echo_json(measured)
+        print_json(measured)
         return
     _echo_table(
         ("measure", "value"), ((name, _readable(value)) for name, value in measured.items())
@@ -190,7 +211,7 @@ def draw(
 ) -> None:
     """Draw an overlay.
 
-    Example: p2pgan topology draw torus-36 --out torus.png
+    Example: p2pgan overlay draw torus-36 --out torus.png
     """
     from p2pgan.overlay.picture import draw as paint
 
@@ -216,7 +237,7 @@ def convert(
 ) -> None:
     """Write an overlay file in another format.
 
-    Example: p2pgan topology convert my-overlay.json my-overlay.gexf
+    Example: p2pgan overlay convert my-overlay.json my-overlay.gexf
     """
     from p2pgan.overlay.files import is_overlay_file, read
 
@@ -229,7 +250,7 @@ def convert(
 def _resolve(
     spec: str, nodes: int | None, seed: int, *, allow_disconnected: bool = True
 ) -> "Overlay":
-    # What only looks at an overlay takes it in pieces too: that is when one wants to look.
+    # Disconnected overlays are accepted: they are the ones that need a look.
     from p2pgan.overlay.resolve import resolve
     from p2pgan.seeds import EVERYONE, stream
 
@@ -247,26 +268,9 @@ def _write(overlay: "Overlay", out: Path, format: str | None, *, force: bool) ->
 def _tell_written(overlay: "Overlay", out: Path, *, as_json: bool) -> None:
     if as_json:
         nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()
-        _echo_json({"path": str(out), "name": overlay.name, "nodes": nodes, "edges": edges})
+        print_json({"path": str(out), "name": overlay.name, "nodes": nodes, "edges": edges})
     else:
         typer.echo(f"{out}: {printable(overlay.name)}, {_size_text(overlay)}")
-
-
-def _list(as_json: bool) -> None:
-    from p2pgan.overlay.files import read, ready
-    from p2pgan.overlay.generate import families
-
-    drawn = [
-        {"usage": f.usage, "aliases": list(f.aliases), "description": f.description}
-        for f in families()
-    ]
-    kept = {name: read(path).description for name, path in ready().items()}
-    if as_json:
-        _echo_json({"families": drawn, "files": kept})
-        return
-    usages = ((" or ".join([f.usage, *f.aliases]), f.description) for f in families())
-    _echo_table(("family", "description"), usages)
-    _echo_table(("ready file", "description"), kept.items())
 
 
 def _echo_overlay(overlay: "Overlay") -> None:
@@ -283,6 +287,8 @@ def _labelled(overlay: "Overlay", node: str) -> str:
 
 
 def _size_text(overlay: "Overlay") -> str:
+    from p2pgan.inspect.text import count_text
+
     nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()
     return f"{count_text(nodes, 'node')}, {count_text(edges, 'edge')}"
 
@@ -291,10 +297,6 @@ def _readable(value: object) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     return "-" if value is None else f"{value:.4g}" if isinstance(value, float) else str(value)
-
-
-def _echo_json(document: dict[str, Any]) -> None:
-    typer.echo(json.dumps(document, ensure_ascii=False, indent=2, allow_nan=False))
 
 
 def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:

@@ -8,7 +8,17 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.cli.options import Sources, TrackOption, with_sources
+from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.options import (
+    JsonOption,
+    NewRunOption,
+    PicturesOption,
+    Sources,
+    TrackOption,
+    data_dir,
+    with_sources,
+)
+from p2pgan.cli.simulate import ResumeOption
 from p2pgan.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -29,41 +39,27 @@ class Restart(StrEnum):
 def up(
     sources: Sources,
     *,
-    out: Annotated[
-        Path | None, typer.Option(help="Run directory, new or empty.  [a new one in runs/]")
-    ] = None,
-    resume: Annotated[
-        Path | None,
-        typer.Option(
-            "--resume",
-            metavar="RUN",
-            help="Go on with a run that was stopped or has died: all its nodes, from their "
-            "checkpoints. With `-i TOTAL`, a finished one is trained on.",
-        ),
-    ] = None,
+    out: NewRunOption = None,
+    resume: ResumeOption = None,
     restart: Annotated[
         Restart,
-        typer.Option(help="Whether a node that fails or is killed is started again, and goes on."),
+        typer.Option(help="Restart and resume a node that fails or is killed."),
     ] = Restart.never,
     restart_max: Annotated[
-        int, typer.Option(metavar="N", help="Restarts of one node within a minute.")
+        int, typer.Option(metavar="N", help="Most restarts of a node per minute.")
     ] = 5,
     logs: Annotated[
         bool,
-        typer.Option("--logs", help="Show what all nodes log, on stderr.  [if it is no terminal]"),
+        typer.Option("--logs", help="Show all logs on stderr.  [default: without a terminal]"),
     ] = False,
-    json: Annotated[
-        bool, typer.Option("--json", help="Print the summary as one JSON document.")
-    ] = False,
-    pictures: Annotated[
-        bool, typer.Option(help="Draw samples, score curves and the overlay.")
-    ] = True,
+    json: JsonOption = False,
+    pictures: PicturesOption = True,
     track: TrackOption = None,
 ) -> None:
-    """Run N real daemons on this machine, exchanging over ZeroMQ.
+    """Train with real daemons on this machine, over ZeroMQ.
 
-    Ctrl-C and SIGTERM stop them all in good order, a second Ctrl-C at once. Algorithms with a
-    coordinator (fl-gan, md-gan) have one daemon more, the coordinator.
+    Ctrl-C or SIGTERM saves and stops all, a second Ctrl-C aborts. fl-gan and md-gan add one daemon,
+    the coordinator.
 
     Example: p2pgan up -n 5 --algorithm gossip --iterations 1000
     """
@@ -71,9 +67,8 @@ def up(
     from p2pgan.library.tracking import Tracking
 
     tracking = Tracking(track, "--track")
-    config, directory = _what(sources, out, resume)
+    config, directory = _config_and_directory(sources, out, resume)
     warm_up()  # the children's imports take as long as ours: side by side
-    from p2pgan.cli.options import data_dir
     from p2pgan.cli.show import print_results
     from p2pgan.daemon.up import supervisor
     from p2pgan.daemon.up.restarts import RestartPolicy
@@ -92,17 +87,17 @@ def up(
     with_pictures = pictures and not ended.aborted
     print_results(ended.directory, ended.summary, as_json=json, with_pictures=with_pictures)
     if ended.interrupted:
-        raise typer.Exit(130)
+        raise typer.Exit(EXIT_INTERRUPTED)
     if ended.failed:
         names, count = ", ".join(f"`{node}`" for node in ended.failed), ended.summary["nodes"]
         typer.echo(f"p2pgan: {len(ended.failed)} of {count} nodes failed: {names}", err=True)
         raise typer.Exit(1)
 
 
-def _what(
+def _config_and_directory(
     sources: Sources, out: Path | None, resume: Path | None
 ) -> "tuple[RunConfig, RunDirectory | None]":
-    """What is run, and where it lies if it goes on.
+    """The configuration, and the directory of a resumed run.
 
     Raises:
         ConfigError: for settings that are wrong, or that contradict those of the run.
@@ -132,8 +127,7 @@ def _what(
 def _progress(
     tracking: "Tracking", *, logs: bool
 ) -> Iterator[tuple[Callable[["Progress"], None], Callable[[str], None], bool]]:
-    """A bar over the iterations of all nodes, if stderr is a terminal, and lines above it; whether
-    those lines are all news, since there is no bar or somebody wants both."""
+    """Yields callbacks for the bar and for lines above it, and whether to print the whole log."""
     from rich.console import Console
 
     from p2pgan.library.progress import DaemonBar

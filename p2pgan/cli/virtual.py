@@ -6,6 +6,7 @@ from tempfile import TemporaryDirectory
 import typer
 from rich.console import Console
 
+from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import data_dir
 from p2pgan.cli.show import print_results
 from p2pgan.config.run import RunConfig
@@ -44,7 +45,7 @@ def run_virtual(
     pictures = with_pictures and config.virtual.train == "networks"
     print_results(finished.directory, finished.summary, as_json=as_json, with_pictures=pictures)
     if finished.summary["interrupted"]:
-        raise typer.Exit(130)
+        raise typer.Exit(EXIT_INTERRUPTED)
     return finished.directory
 
 
@@ -63,8 +64,7 @@ def replay_virtual(
 
 
 def check_replay(first: Path, node: str | None) -> int:
-    """Plays a run once more, leaves nothing of it, and holds the logs against each other; the
-    number of records.
+    """Repeats a run in a temporary folder and compares the logs; the number of records.
 
     Raises:
         ConfigError: if it is to be of one node alone.

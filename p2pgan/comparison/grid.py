@@ -17,9 +17,9 @@ import msgspec
 
 from p2pgan.comparison.directory import Cell, Manifest
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import config_from, flat, keys, merge, nested, value_of
+from p2pgan.config.toml import config_from, flat, keys, merge, nested, unknown_key, value_of
 from p2pgan.config.values import check
-from p2pgan.errors import ConfigError, nearest, unknown_name
+from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
 from p2pgan.mixing.families import PERIODS
 from p2pgan.text.numbers import readings
@@ -268,9 +268,7 @@ def _check_key(key: str) -> None:
         hint = f"`{AXES[key]}` gives its values"
         raise ConfigError(expected="another key", got=f"`{key}`", at=at, hint=hint)
     if key not in keys():
-        hint = nearest(key, keys()) or "`docs/reference/configuration.md` lists every key"
-        expected = "a key of the configuration"
-        raise ConfigError(expected=expected, got=f"`{key}`", at=at, hint=hint)
+        raise unknown_key(key, at)
 
 
 def _check_values(key: str, values: Sequence[Any]) -> None:

@@ -35,6 +35,7 @@ class Recipe:
     """
 
     def __init__(self, path: Path) -> None:
+        self.path = path
         self.name, self.settings = path.stem, {"defaults": "plain", **read_tables(path)}
         try:
             table = msgspec.convert(self.settings.pop("recipe", {}), _Table)

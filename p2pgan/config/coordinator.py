@@ -1,4 +1,4 @@
-"""What is configured of FL-GAN, MD-GAN and what the two share."""
+"""The settings of FL-GAN, MD-GAN and their coordinator."""
 
 import math
 from typing import Literal
@@ -9,28 +9,25 @@ from p2pgan.config.values import check, check_least
 
 
 class CoordinatorConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What the two systems with a coordinator share: how long it waits, and what it keeps."""
+    """Deadlines and checkpoints of `fl-gan` and `md-gan`."""
 
     deadline_first_s: float = 30.0
-    """Seconds that the coordinator waits for answers while too few have come to tell the usual; or
-    4 times the longest that has come, if that is more."""
+    """Deadline while too few answers are known; at least 4 times the longest so far."""
     deadline_min_s: float = 1.0
-    """Shortest deadline, however regular the answers are."""
+    """Shortest deadline."""
     deadline_spread: float = 6.0
-    """The deadline is the median time of an answer plus so many times the spread (1.48 times the
-    median absolute deviation, which is the standard deviation of a normal distribution), but at
-    least one and a half medians."""
+    """The deadline is the median answer time plus this many spreads (1.48 median absolute
+    deviations), and at least 1.5 medians."""
     lost_after_s: float = 30.0
-    """Seconds after which a worker that owes an answer is given up, with its discriminator; or 4
-    deadlines, if that is more. While too few answers have come, only a broken connection counts."""
+    """Time, at least 4 deadlines, until a silent worker and its discriminator are given up. While
+    too few answers are known, only a broken connection counts."""
     wait_s: float = 60.0
-    """Seconds that a worker waits for a coordinator that is gone, before it saves and stops."""
+    """Time that a worker waits for a lost coordinator before it saves and stops."""
     checkpoint_every: int = 1
-    """Rounds between two checkpoints of the coordinator, which it can be started again from; 0:
-    only at the end."""
+    """Rounds between the coordinator's checkpoints; 0: only at the end."""
     lose_every: int = 0
-    """MD-GAN simulated: iterations after which a random worker is lost, with its shard and its
-    discriminator (thesis, figure 5.6: `I / n`). 0: never."""
+    """Simulated MD-GAN loses a random worker, with shard and discriminator, every so many
+    iterations (thesis, figure 5.6: `I/n`); 0: never."""
 
     def __post_init__(self) -> None:
         for name in ("deadline_first_s", "deadline_min_s", "lost_after_s"):
@@ -44,30 +41,29 @@ class CoordinatorConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 
 class FederatedConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """FL-GAN: who takes part in a round, and what becomes of their networks."""
+    """FL-GAN's selection and averaging."""
 
     fraction: float = 1.0
-    """C: share of the workers whose networks make a round; at least one."""
+    """C: share of the workers in a round; at least one."""
     over_selection: float = 1.3
-    """Daemons: so many times more workers are asked, and the first to answer make the round. Nobody
-    is slow in lockstep, where none are asked in vain."""
+    """Daemons ask this many times as many workers and take the fastest; lockstep does not."""
     weighting: Literal["samples", "uniform"] = "samples"
-    """Weight of a worker in the mean: the size of its shard, or the same for all."""
+    """A worker's weight: its number of images (`samples`), or `uniform`."""
     send: Literal["weights", "deltas"] = "weights"
-    """What a worker sends back: its networks, or what the round has changed in them. The mean is
-    the same up to rounding, and so is the traffic; in lockstep it makes no difference."""
+    """Workers return `weights`, or the round's `deltas`. Traffic and, up to rounding, the mean are
+    equal; lockstep ignores it."""
     momentum: float = 0.0
-    """β of the coordinator's own step `v <- β v + mean change`, `x <- x + η v` (Hsu et al. 2019),
-    in which changes of earlier rounds go on; 0: the plain mean. Lower `fl.step_size` with it."""
+    """β of the coordinator's step `v ← βv + mean change`, `x ← x + ηv` (Hsu et al. 2019); 0: plain
+    mean. Lower `fl.step_size` with it."""
     step_size: float = 1.0
-    """η of the coordinator's step. A steady change goes `η / (1 - β)` times as far as with the
-    plain mean; generators tend to collapse where that is above 1."""
+    """η of the coordinator's step. A steady change grows by `η/(1-β)`; above 1, generators tend to
+    collapse."""
     secure: bool = False
-    """Whether workers mask their updates, so that the coordinator learns the mean alone (Bonawitz
-    et al. 2017). A round then needs more than two thirds of the workers that make one."""
+    """Mask updates, so that the coordinator learns only their mean (Bonawitz et al. 2017). A round
+    then needs over two thirds of its workers."""
     secure_limit: float = 256.0
-    """Largest absolute value of a masked network; what is beyond it is clipped, and told in the
-    log. The mean is exact to about a 2³¹st part of it."""
+    """Largest absolute masked value; larger ones are clipped and logged. The mean is exact to about
+    2⁻³¹ of it."""
 
     def __post_init__(self) -> None:
         limit = self.secure_limit
@@ -85,30 +81,26 @@ class SplitConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     discriminators: int | None = None
     """n: discriminators, at most one per worker; `None`: one on each."""
     batches: int | str = "log"
-    """k: batches that the coordinator generates per iteration, a number up to n or `log`, the whole
-    part of the logarithm of n (at least 1)."""
+    """k: batches generated per iteration, up to n; `log`: ⌊log n⌋, at least 1."""
     logarithm: Literal["binary", "natural"] = "binary"
-    """Which logarithm `log` is: to base 2, as in the thesis, or to base e, which runs that version
-    0.1.0 has stored keep. The coordinator's value counts."""
+    """Base of `log`: `binary` (the thesis), or `natural`, which stored runs of 0.1.0 keep. The
+    coordinator's value counts."""
     moves: bool = True
-    """Whether discriminators move to random workers after every round."""
+    """Move discriminators to random workers after every round."""
     moments: Literal["travel", "reset"] = "travel"
-    """What becomes of Adam's moments of discriminators that move: they go along, at three times the
-    traffic, or start again at 0."""
+    """Adam's moments of a moving discriminator `travel` (triple traffic) or `reset` to 0."""
     initial: Literal["different", "same"] = "different"
-    """Initial weights of the discriminators: drawn for each, or once for all."""
+    """Discriminators start with `different` weights or the `same`."""
     models: tuple[str, ...] = ()
-    """Models whose discriminators are dealt out in turn, such as `["mlp-mnist", "cnn-mnist"]`;
-    empty: the run's own. They must be for the same images."""
+    """Models for the same images whose discriminators are dealt out in turn; empty: the run's."""
     asynchronous: bool = False
-    """Whether the coordinator applies each feedback as it comes and waits for no other."""
+    """Apply each feedback on arrival."""
     staleness: Literal["none", "delay", "parameter"] = "none"
-    """Asynchronous: what divides the step of a late feedback. `delay`: the generator's updates
-    since its batches were made. `parameter`: of those the ones that changed that very parameter
-    (AdaComp), which differs where feedback is sparse."""
+    """Divisor of a late asynchronous feedback. `delay`: generator updates since its batches;
+    `parameter`: only those that changed each parameter (AdaComp, for sparse feedback)."""
     share: float = 1.0
-    """Share of the feedback's values that a worker sends, the largest in absolute value; below 1,
-    each goes with its position, so that only shares below a half save traffic."""
+    """Share of feedback values sent, largest magnitudes first. Positions go along, so only below
+    0.5 saves traffic."""
 
     def __post_init__(self) -> None:
         if self.discriminators is not None:

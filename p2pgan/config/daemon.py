@@ -1,5 +1,4 @@
-"""What is configured of daemons: how they wait, save and are watched, and how members know of each
-other."""
+"""The settings of daemons, their membership protocol and the log."""
 
 import math
 from typing import Final, Literal
@@ -13,48 +12,43 @@ PORT_MAX: Final = 65_535
 
 
 class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What daemons need, and virtual time, which runs their machines."""
+    """Daemons, also those in virtual time."""
 
     wait_s: float = 30.0
-    """Seconds to wait for all neighbors before training starts without the missing; 0: at once."""
+    """Wait for all neighbors before training starts without the missing."""
     drain_s: float = 5.0
-    """Seconds that a stopping node gives its peers to finish what is on the way."""
+    """Time that a stopping node gives transfers to finish."""
     final_wait_s: float = 60.0
-    """Seconds that a node which has made its iterations waits for others of whom nothing is seen,
-    before it starts the last step without them. Who is connected and still trains is waited for;
-    0: nobody is. A relay that is done goes on relaying for as long."""
+    """Wait for unseen nodes before the last step. Connected nodes that still train are awaited,
+    unless this is 0. A finished relay stays as long."""
     final_round_s: float = 0.5
-    """Seconds between two rounds of the last step, which no training keeps apart."""
+    """Time between rounds of the last step."""
     chunk_bytes: int = 262_144
-    """Size of one frame of a vector; less where the link is slow. Large frames delay heartbeats
-    until a slow link is cut."""
+    """Size of a vector's frames; less on slow links, which heartbeats delayed by large frames would
+    cut."""
     threads: int = 1
-    """CPU threads of the training thread."""
+    """CPU threads for training."""
     checkpoint_every: int = 0
-    """Rounds between two checkpoints of a peer; 0: only at the end. Coordinators:
-    `coordinator.checkpoint_every`."""
+    """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: float = 60.0
-    """Seconds after which a peer saves at the end of a round, if it has not by then; 0: never. In
-    virtual time only rounds count."""
+    """Time without a checkpoint after which a peer saves at a round's end; 0: never. Not in virtual
+    time."""
     stalled_s: float = 5.0
-    """Seconds without a sign of the training thread, amid training, after which a node says that it
-    is degraded; other work is given twelve times as long."""
+    """Time without progress in training until a node reports itself degraded; other work gets
+    twelve times as long."""
     http: str = ""
-    """Address such as `127.0.0.1:9464`, or a port of this machine, where `/healthz`, `/readyz` and
-    `/metrics` are answered; empty: nowhere. Under `p2pgan up` it is the first node's, and each
-    other node has the next port."""
+    """`HOST:PORT` or local port for `/healthz`, `/readyz` and `/metrics`; empty: off. Under `p2pgan
+    up` further nodes take the next ports."""
     tape_mb: float = 0.0
-    """Megabytes of a file beside the node's log in which it writes down what its machine was told
-    and what that answered, for `p2pgan logs replay`; full, it ends. 0: it writes none. A busy node
-    fills about one in a minute."""
+    """Megabytes after which the tape for `p2pgan logs replay` ends, beside the log; 0: no tape. A
+    busy node writes about one a minute."""
 
     readers: tuple[str, ...] = ()
-    """Ids whose keys may read the node's log from elsewhere (`p2pgan logs fetch`), where others
-    call it; `*`: everybody who may call it. A log tells losses, which say more of the data than
-    networks do. Empty: nobody."""
+    """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller. Its
+    losses reveal more of the data than networks do."""
     relays: int = 256
-    """Circuits that the node carries at most between neighbors that cannot call each other; a pair
-    needs two. It cannot read what it passes on. 0: it relays nothing."""
+    """Most circuits relayed, unreadably, between neighbors that cannot call each other; a pair
+    needs two."""
 
     def __post_init__(self) -> None:
         check(self.wait_s >= 0, "daemon.wait_s", "0 or more seconds", self.wait_s)
@@ -102,30 +96,27 @@ Preset = Literal["local", "lan", "wan"]
 
 
 class MembershipConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How members of a gossip run find out who is there.
-
-    A key of value `None` is the preset's. Systems with a coordinator have their own deadlines.
-    """
+    """Failure detection in gossip runs; coordinators use deadlines. Unset keys follow the
+    preset."""
 
     preset: Literal["auto", "off", "local", "lan", "wan"] = "auto"
-    """Times for processes of one machine (`local`), machines of one house (`lan`) or of several
-    (`wan`). `auto`: `local` under `p2pgan up`, `lan` for other daemons, `off` in virtual time."""
+    """Timing for one machine (`local`), one site (`lan`) or several (`wan`). `auto`: `local` under
+    `p2pgan up`, `lan` for other daemons, `off` in virtual time."""
     probe_s: float | None = None
-    """Seconds between two probes that a node sends, each to another neighbor."""
+    """Time between a node's probes, each to another neighbor."""
     timeout_s: float | None = None
-    """Seconds that the answer to a probe may take, while too few answers are known to tell the
-    usual. Then it is their median and a multiple of their spread, if that is more."""
+    """Timeout of a probe; later the answers' median plus a multiple of their spread, if longer."""
     helpers: int | None = None
-    """Other members that are asked to probe who has not answered."""
+    """Members asked to probe a silent one."""
     suspicion: float | None = None
-    """A suspect has so many probe intervals to refute, times the decimal logarithm of the number
-    of members if that is above 1; up to six times as many while nobody else suspects it."""
+    """Probe intervals that a suspect has to refute, times max(1, log₁₀ members); up to six times
+    more while unconfirmed."""
     rumor_s: float | None = None
-    """Seconds between two messages with news alone; probes carry news as well."""
+    """Time between messages with news alone; probes carry news too."""
     mend: bool = True
-    """Whether the neighbors of a member that is gone are joined with each other."""
+    """Connect the neighbors of a lost member."""
     joins: bool = True
-    """Whether members that the overlay file does not know may come."""
+    """Admit members that the overlay file lacks."""
 
     def __post_init__(self) -> None:
         for name in ("probe_s", "timeout_s", "suspicion", "rumor_s"):
@@ -136,16 +127,11 @@ class MembershipConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
             check_least("membership.helpers", self.helpers, 0)
 
 
-# --------------------------------------------------------------------------------------------------
-# What is configured of the log.
-
-
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How a run keeps its log."""
+    """The log of a run."""
 
     part_bytes: int = 67_108_864
-    """Size from which on a log is continued in a new part, and the old one is compressed, to about
-    a tenth; 0: never."""
+    """Size at which a new part begins and the old is compressed to about a tenth; 0: never."""
 
     def __post_init__(self) -> None:
         check_least("log.part_bytes", self.part_bytes, 0)

@@ -1,4 +1,4 @@
-"""The texts of virtual time: how a quantity is spread over machines, connections and messages.
+"""Distributions of speeds, latencies and bandwidths in virtual time, and their notation.
 
     0.05                  a number, always the same
     uniform:0.01,0.2      anything between two numbers
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     import numpy as np
 
 SIGMA_MAX: Final = 5.0
-"""Of a log-normal distribution: the largest of a thousand draws is then some ten million times the
-median, and more is likelier a slip."""
+"""The largest σ of a log-normal distribution: the top of a thousand draws is then some ten million
+medians."""
 
 SHARES_SUM_SLACK: Final = 1e-6
 """By which the shares of classes may miss 1, so that three times 0.333333 is a whole."""
@@ -34,7 +34,7 @@ class Constant:
 
     @property
     def mean(self) -> float:
-        """Of many draws."""
+        """The expected value."""
         return self.value
 
     def draw(self, rng: "np.random.Generator") -> float:
@@ -52,7 +52,7 @@ class Uniform:
 
     @property
     def mean(self) -> float:
-        """Of many draws."""
+        """The expected value."""
         return (self.low + self.high) / 2
 
     def draw(self, rng: "np.random.Generator") -> float:
@@ -74,7 +74,7 @@ class LogNormal:
 
     @property
     def mean(self) -> float:
-        """Of many draws."""
+        """The expected value."""
         return self.median * math.exp(self.sigma**2 / 2)
 
     def draw(self, rng: "np.random.Generator") -> float:
@@ -112,12 +112,12 @@ class Sessions:
 
 @dataclass(frozen=True)
 class PerEdge:
-    """The overlay's edges say it."""
+    """Values come from attributes of the overlay's edges."""
 
 
 @dataclass(frozen=True)
 class Table:
-    """A CSV file says it."""
+    """Values come from a CSV file."""
 
     path: str
 
@@ -127,13 +127,10 @@ UNLIMITED: Final = Constant(math.inf)
 
 
 def latency(given_as: float | str, key: str) -> Distribution | PerEdge:
-    """Seconds that a message takes.
+    """Parses the seconds that a message takes, the value of `key`.
 
-    Args:
-        given_as: a number, also as text, `uniform:FROM,TO`, `lognormal:MEDIAN,SIGMA` or `overlay`.
-        key: whose value it is.
     Raises:
-        ConfigError: for anything else, or less than 0.
+        ConfigError: for an unknown form, or less than 0.
     """
     given = _Given(
         str(given_as),
@@ -144,14 +141,10 @@ def latency(given_as: float | str, key: str) -> Distribution | PerEdge:
 
 
 def bandwidth(given_as: float | str, key: str) -> Distribution | PerEdge | Home:
-    """Mbit/s of a connection, or of a machine.
+    """Parses the Mbit/s of a connection or machine, the value of `key`.
 
-    Args:
-        given_as: `unlimited`, a number, `uniform:FROM,TO`, `lognormal:MEDIAN,SIGMA`,
-            `home:DOWN,UP` or `overlay`.
-        key: whose value it is.
     Raises:
-        ConfigError: for anything else, or 0 and less.
+        ConfigError: for an unknown form, or 0 and less.
     """
     given = _Given(
         str(given_as),
@@ -171,13 +164,10 @@ def bandwidth(given_as: float | str, key: str) -> Distribution | PerEdge | Home:
 
 
 def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table:
-    """How many times as fast as a machine of speed 1 a machine is.
+    """Parses the relative speeds of machines, the value of `key`.
 
-    Args:
-        text: `equal`, `lognormal:SIGMA`, `classes:SHARExSPEED,…` or `file:PATH`.
-        key: whose value it is.
     Raises:
-        ConfigError: for anything else, or speeds and shares of 0 and less.
+        ConfigError: for an unknown form, or speeds and shares of 0 and less.
     """
     given = _Given(text, key, "`equal`, `lognormal:SIGMA`, `classes:SHARExSPEED,…` or `file:PATH`")
     match given.form:
@@ -194,13 +184,10 @@ def speeds(text: str, key: str) -> Constant | LogNormal | Classes | Table:
 
 
 def sessions(text: str, key: str) -> Sessions | Table | None:
-    """When machines are on; `None`: always.
+    """Parses when machines are on, the value of `key`; `None`: always.
 
-    Args:
-        text: `none`, `lognormal:MEAN_S,SIGMA,OFF_S` or `file:PATH`.
-        key: whose value it is.
     Raises:
-        ConfigError: for anything else, or times of 0 and less.
+        ConfigError: for an unknown form, or times of 0 and less.
     """
     given = _Given(text, key, "`none`, `lognormal:MEAN_S,SIGMA,OFF_S` or `file:PATH`")
     match given.form:

@@ -1,4 +1,4 @@
-"""What is configured of exchanges: who is drawn, what travels, and what is taken."""
+"""The settings of exchanges: draws, swaps, compression, and checks on arrival."""
 
 import math
 from typing import Literal
@@ -9,27 +9,24 @@ from p2pgan.config.values import check, check_least
 
 
 class SwapConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`gossip-swap`: when discriminators change places, and where they go."""
+    """How `gossip-swap` moves discriminators."""
 
     every: int = 1
-    """Rounds between two swaps of discriminators. One that stays forgets what it saw elsewhere
-    within a few iterations, where shards differ much."""
+    """Rounds between swaps. Where shards differ much, a discriminator forgets other shards within a
+    few iterations."""
     average_every: int = 1
-    """Rounds between two averages of generators, which `exchange` says more about."""
+    """Rounds between averages of generators, which follow `[exchange]`."""
     draw: Literal["tour", "random"] = "tour"
-    """Whom a node swaps with. `tour`: the neighbor where its discriminator has not been for
-    longest; `random`: any."""
+    """The partner. `tour`: the neighbor that the discriminator has not visited for longest;
+    `random`: any."""
     moments: Literal["travel", "reset", "stay"] = "travel"
-    """What becomes of Adam's moments of a discriminator that moves: they go along, at three times
-    the traffic, start again at 0, or stay where they are and serve the next one."""
+    """Adam's moments of a moving discriminator `travel` (triple traffic), `reset` to 0, or `stay`
+    for the next."""
     kept: float = 0.05
-    """Share of its own discriminator that a node keeps in the one that it gets. A little brings all
-    of them slowly together, which helps where shards are alike, and does no harm where they are
-    not, as long as generators are averaged every round. If not, take 0: they change places and
-    nothing else."""
+    """Share of a node's discriminator mixed into the one it receives. A little helps with similar
+    shards and is harmless with others, if generators are averaged every round; else take 0."""
     wait_s: float = 10.0
-    """Longest time, in seconds, that a daemon waits for somebody to swap with; then it trains on
-    with the discriminator that it has. A partner that cannot be reached for so long amid a swap
+    """A daemon's wait for a partner before it trains on. One unreachable for so long amid a swap
     counts as dead."""
 
     def __post_init__(self) -> None:
@@ -39,45 +36,28 @@ class SwapConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
         check(0 < self.wait_s < math.inf, "swap.wait_s", "more than 0 seconds", self.wait_s)
 
 
-# --------------------------------------------------------------------------------------------------
-# What is configured of how networks are written when they are exchanged.
-
-
 class CodecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How networks are written that are exchanged: exactly, or rounded, so that less is sent.
-
-    For `gossip`, `gossip-ind`, `gossip-swap`, `gossip-feedback` and `fl-gan`. All nodes of a run do
-    the same.
-    """
+    """Compression of networks, equal on all nodes, for `gossip`, `gossip-ind`, `gossip-swap`,
+    `gossip-feedback` and `fl-gan`."""
 
     format: Literal["float32", "bfloat16", "int8"] = "float32"
-    """Of every value, also of Adam's moments if they travel. `float32`: 4 bytes, exact.
-    `bfloat16`: 2 bytes, off by 0.8 % at most. `int8`: 1.03 bytes, off by 0.8 % of the largest of
-    128 neighbors at most; running statistics of batch norm stay exact."""
+    """For weights and travelling moments. `float32`: 4 bytes, exact. `bfloat16`: 2 bytes, within
+    0.8%. `int8`: 1.03 bytes, within 0.8% of the largest of 128 adjacent values; batch-norm
+    statistics stay exact."""
     factored: bool = False
-    """Whether of Adam's second moments, where they travel, no more is sent than the means of the
-    rows and columns of each matrix: next to nothing, in any format."""
+    """Send only row and column means of Adam's second moments: almost no traffic."""
     feedback: bool = False
-    """Whether a node adds to each network what rounding has left out of the last that it sent, so
-    that nothing is lost in the mean of many. Not for discriminators that change places."""
-
-
-# --------------------------------------------------------------------------------------------------
-# What a node demands of a vector that comes to it, beyond what the protocol itself does.
+    """Add the last rounding error to the next network sent, so that errors cancel. Not for swapped
+    discriminators."""
 
 
 class GateConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Which vectors a node takes.
-
-    Their sender, id, size and digest are always checked, and that their numbers are finite.
-    """
+    """Checks of arriving vectors. Sender, id, size, digest and finiteness are always checked."""
 
     norm: float = 10.0
-    """A vector is refused if the weights of any of its layers measure more than so many times what
-    they usually do at the receiver, which follows what it accepts (`p2pgan.mixing.norms`); 0:
-    norms are not looked at. With `fl.secure` nobody sees a single update: the coordinator looks at
-    their mean, and plays a round again whose mean it refuses. In lockstep nobody looks: there it is
-    the rules of mixing that withstand an attack, or do not."""
+    """Refuse a vector if a layer's norm exceeds this multiple of the receiver's usual one, which
+    follows accepted vectors; 0: off. With `fl.secure` the mean is checked, and a refused round
+    repeated. Not in lockstep."""
 
     def __post_init__(self) -> None:
         factor = self.norm
@@ -85,34 +65,30 @@ class GateConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class ExchangeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Who is drawn at an exchange."""
+    """Partners and weights of an exchange."""
 
     draw: Literal["auto", "permutation", "push"] = "auto"
-    """`permutation`: everyone sends to one and hears from one; `push`: everyone sends to `fanout`
-    random neighbors and hears from whoever chose it. `auto`: permutation in lockstep, push in
-    daemons, which cannot agree on a permutation without a coordinator, and wherever weights travel
-    or `probability` is below 1. `ad-psgd` draws pairs whatever it says."""
+    """`permutation`: each node sends to one and hears from one. `push`: each sends to `fanout`
+    random neighbors. `auto`: permutation in lockstep; push in daemons (which cannot agree on one),
+    where weights travel, or with `probability` below 1. `ad-psgd` always draws pairs."""
     fixed_points: bool = True
-    """Whether a permutation may leave a node with itself (the thesis lets it)."""
+    """A permutation may pair a node with itself, as in the thesis."""
     fanout: int = 1
-    """Neighbors that a push goes to. More mixes faster and costs as many times the traffic."""
+    """Neighbors per push. More mix faster, with proportional traffic."""
     probability: float = 1.0
-    """Of a node's push, or of its asking for a pair, after a round (GoSGD's p): less costs less."""
+    """Chance that a node pushes or asks for a pair after a round (GoSGD's p)."""
     staleness: str = "none"
-    """Weight of what `gossip` and `gossip-ind` average: `none`: the same for all; `polynomial:A`:
-    `(1 + s)^-A` for what is s rounds older than the receiver's own, which counts 1. Nobody is
-    behind in lockstep."""
+    """`polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the receiver's
+    by `(1+s)^-A`. None is older in lockstep."""
     weighting: Literal["auto", "samples", "uniform"] = "auto"
-    """Weight of a node in the mean that `gossip` makes: the number of its images, or the same for
-    all. `auto`: `samples` where nodes have images of their own, but not with `robust`."""
+    """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
+    `samples` with own images and without `robust`."""
     threshold: float = 0.0
-    """A node sends only once one of its networks has moved so far since it last sent, as a share of
-    the network's length: 0.02 is 2 %. 0: after every round. For `gossip`, `gossip-ind`, `gosgd`
-    and `push-sum`."""
+    """Send only once a network has moved by this share of its norm since the last send. For
+    `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
     moments: Literal["stay", "reset", "travel"] = "stay"
-    """What becomes of Adam's moments at an exchange: they stay as they are, start again at 0 (at
-    every node and after every round, whoever was drawn), or travel with the networks and are mixed
-    like them, at three times the traffic."""
+    """Adam's moments `stay`, `reset` to 0 (on every node after every round), or `travel` and are
+    mixed (triple traffic)."""
 
     def __post_init__(self) -> None:
         check_least("exchange.fanout", self.fanout, 1)

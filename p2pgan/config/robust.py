@@ -1,4 +1,4 @@
-"""What is configured against members that lie: the rules by which vectors become one.
+"""The settings of robust mixing and of simulated attacks. A rule is written as:
 
     median                 a name
     trimmed-mean:2         with a number
@@ -34,7 +34,7 @@ that it keeps, 1 or more; TAU: a distance above 0; K: a factor above 0."""
 
 
 SAME: Final = "same"
-"""In the place of the discriminators' rule."""
+"""The discriminators follow the generators' rule."""
 
 
 @dataclass(frozen=True)
@@ -49,11 +49,8 @@ class RuleText:
 
 
 def rule_text(text: str, key: str) -> RuleText:
-    """The parts of a rule's text.
+    """Parses the rule that is the value of `key`.
 
-    Args:
-        text: as above.
-        key: whose value it is.
     Raises:
         ConfigError: for another name, and for numbers that the rule does not take.
     """
@@ -80,23 +77,20 @@ def _fits(letter: str, text: str) -> bool:
 
 
 class RobustConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Against members that send poison: how vectors of several become one."""
+    """Mixing rules that withstand hostile members."""
 
     generator: str = "mean"
     """`mean`, `median`, `trimmed-mean:F`, `krum:F`, `multi-krum:F,M`, `geometric-median`,
-    `centred-clipping`, `centred-clipping:TAU`, `clipped-gossip` or `clipped-gossip:K`, where F is
-    the number of liars to bear with. With `fl-gan` of the generators that came, with `md-gan` of
-    the feedback on the same images, with `gossip` and `gossip-ind` of a node's own generator and
-    those of its neighbors. There `clipped-gossip` is the one to take: a neighbor whose weight is w
-    moves a node no further than w K times what its own training has since it last mixed. K is 2, if
-    it is not given. `FILE.py:NAME` is a rule of your own (`docs/guides/own-algorithm.md`)."""
+    `centred-clipping[:TAU]`, `clipped-gossip[:K]`, or your own `FILE.py:NAME`; F counts tolerated
+    attackers. It combines workers' generators (`fl-gan`), feedback on the same images (`md-gan`),
+    or a node's and its neighbors' generators (`gossip`, `gossip-ind`). There take `clipped-gossip`:
+    a neighbor of weight w moves a node at most wK (K=2) times as far as its training since it last
+    mixed."""
     discriminator: str = "same"
-    """The rule for discriminators; `same`: the generator's. Those of `md-gan` are never made
-    one."""
+    """The rule for discriminators; `same`: the generators'. `md-gan` mixes none."""
     score_gate: float = 0.0
-    """With `gossip` and `gossip-ind`: a network that comes is left out if it does more than so many
-    times worse on 100 images of the own shard than the node's own; 0: none is looked at. 3 lets
-    honest ones pass. It costs a few passes for each arrival (`docs/concepts/robust-mixing.md`)."""
+    """`gossip`, `gossip-ind`: drop a network that does this many times worse than the node's own on
+    100 local images; 0: off. Honest ones pass 3. Costs a few passes per arrival."""
 
     def __post_init__(self) -> None:
         is_factor = self.score_gate == 0 or 1 <= self.score_gate < math.inf
@@ -113,12 +107,9 @@ class RobustConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
     @property
     def is_trusting(self) -> bool:
-        """Whether both networks are plainly averaged, whoever sends."""
+        """Whether both networks are averaged without any defence."""
         return not self.score_gate and {self.rule(net)[1] for net in NETS} == {"mean"}
 
-
-# --------------------------------------------------------------------------------------------------
-# What is configured of members who do harm, so that it can be seen what withstands them.
 
 USUAL_STRENGTH: Final[dict[str, float]] = {
     "sign-flip": 1.0,
@@ -128,20 +119,16 @@ USUAL_STRENGTH: Final[dict[str, float]] = {
     "little": 1.5,
     "free-rider": 0.0,
 }
-"""Of each kind that has one."""
+"""The default of `attack.strength`, by kind."""
 
 
 DATA_KINDS: Final = frozenset({"wrong-labels", "one-class", "inverted-images", "noise-images"})
-"""Attacks by what hostile members learn from (`p2pgan.data.partition`); they send what
-comes of it."""
+"""Attacks that poison the training images and send the result unchanged."""
 
 
 class AttackConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Hostile members, which send something else than their networks or learn from other images
-    than theirs (`docs/results/attacks.md`, `docs/results/attacks-coordinator.md`).
-
-    In all else they do as the others, and their scores do not count.
-    """
+    """Hostile members that poison vectors or training images, and otherwise behave. Their scores do
+    not count."""
 
     kind: Literal[
         "none",
@@ -156,22 +143,20 @@ class AttackConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
         "inverted-images",
         "noise-images",
     ] = "none"
-    """What they send in the place of their vector `x`. `sign-flip`: `-S x`; `scaled`: `S x`;
-    `noise`: normal numbers, S times as large as those of `x`; `dissensus`: the receiver's own
-    vector, S times as far from the mean as it is; `little`: the mean of the others, S of their
-    standard deviations off in every value. For the last two a daemon knows what it has received,
-    and in lockstep everything. `free-rider`: trains nothing, and sends what it has got, with noise
-    of S times its size. The others train on poison: `wrong-labels` takes each class for the next,
-    `one-class` has images of a single one, `inverted-images` has black for white, `noise-images`
-    has nothing but noise."""
+    """Sent instead of vector x: `sign-flip` -Sx; `scaled` Sx; `noise` normal values S times x's
+    size; `dissensus` the receiver's vector, S times as far from the mean; `little` the others'
+    mean, S standard deviations off (for these two a daemon knows its arrivals, lockstep
+    everything); `free-rider` its arrivals, untrained, with noise S times their size. Poisoned
+    training: `wrong-labels` (each class as the next), `one-class`, `inverted-images`,
+    `noise-images`."""
     strength: float | None = None
-    """S; `None`: the kind's usual one."""
+    """S; `None`: by the kind."""
     nodes: int = 1
-    """How many members are hostile, drawn from the seed."""
+    """Number of hostile members, drawn from the seed."""
     members: tuple[str, ...] = ()
-    """Ids of the hostile members, such as `["3", "7"]`; empty: `nodes` of them are drawn."""
+    """Ids of hostile members, such as `["3","7"]`, instead of drawn ones."""
     nets: Literal["both", "G", "D"] = "both"
-    """Which networks they send poison for; the other one is sent as it is."""
+    """The poisoned networks."""
 
     def __post_init__(self) -> None:
         check_least("attack.nodes", self.nodes, 1)

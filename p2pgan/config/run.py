@@ -34,63 +34,56 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """Everything that decides a run, the machine apart."""
 
     algorithm: str = "gossip"
-    """`standalone`, `centralised`, `gossip`, `gossip-ind`, `gossip-swap`, `gossip-feedback`,
-    `gossip-samples`, `gosgd`, `push-sum`, `ad-psgd`, `fl-gan` or `md-gan`; as an option also
-    your own, `FILE.py:NAME`."""
+    """What nodes exchange; as an option also your own, `FILE.py:NAME`."""
     nodes: int | None = None
-    """Number of nodes; `None`: those of the overlay file, else 10."""
+    """Number of nodes; `None`: the overlay file's, else 10."""
     overlay: str = "complete"
-    """A family such as `ring` or `watts-strogatz:4,0.1`, a ready file's name, or a path."""
+    """A family such as `watts-strogatz:4,0.1` or a name of `p2pgan overlay list`, or a file."""
     allow_disconnected: bool = False
-    """Accept an overlay in more than one piece."""
+    """Accept an overlay in several pieces."""
     dataset: str = "digits"
-    """`digits`, `mnist` or `cifar10`; `folder:PATH`, any folder of images, which is cut into one
-    shard per node; `sites:PATH`, a folder with a subfolder for each node, whose images only that
-    one has; or `own`: each daemon has its own `data`. Subfolders with images are classes."""
+    """`digits`, `mnist`, `cifar10`; `folder:PATH`: any images, cut into shards; `sites:PATH`: a
+    private subfolder per node; `own`: each daemon's `data`. Subfolders with images are classes."""
     data: str | None = None
-    """This node's own images, for `node start`: a folder, an `.npz` or `.npy` file, or the files of
-    a known data set. Nobody else is told of the path. Left out: it takes its part of `dataset`."""
+    """A daemon's own images: a folder, `.npz`, `.npy`, or files of a known data set. The path stays
+    private. `None`: its shard of `dataset`."""
     classes: tuple[str, ...] = ()
-    """Names of the classes that nodes with images of their own agree on, in this order; a node may
-    lack some. Left out: those of the overlay file, or of the node that began the run."""
+    """Ordered class names for own images; a node may lack some. Empty: the overlay file's, or the
+    first node's."""
     images: int | None = None
-    """Training images of all nodes together, chosen at random; `None`: all there are. Fewer show in
-    a short run what otherwise needs a long one."""
+    """Total training images, chosen at random; `None`: all. Fewer show long-run effects sooner."""
     partition: str = "iid"
     """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
     model: str | None = None
-    """A pair of networks, such as `mlp-digits`; as an option also your own, `FILE.py:FUNCTION`.
-    `None`: the data set's usual one."""
+    """The networks; as an option also your own, `FILE.py:FUNCTION`. `None`: by the data set."""
     start_from: str | None = None
-    """A checkpoint of the same model, whose networks all nodes begin with (`--from`); `None`:
-    random ones. Optimisers and the count of iterations begin anew."""
+    """A checkpoint of the same model that all nodes start from (`--from`), with new optimisers and
+    iteration count."""
     iterations: int = 3000
-    """Generator steps per node; with `fl.fraction`, of a node that takes part in every round."""
+    """Generator steps per node; with `fl.fraction`, if it is in every round."""
     exchange_every: int | None = None
-    """Iterations between two exchanges; `None`: `exchange_epochs` decides, else 20, and with
-    `gossip-swap` 1 and `gossip-feedback` 5."""
+    """Iterations between exchanges; `None`: by `exchange_epochs`, else 20 (`gossip-swap` 1,
+    `gossip-feedback` 5)."""
     exchange_epochs: float | None = None
-    """Passes over the shard between two exchanges; excludes `exchange_every`."""
+    """Passes over the shard between exchanges; excludes `exchange_every`."""
     batch_size: int | None = None
-    """Images per step; `None`: the model's usual number."""
+    """Images per step; `None`: by the model."""
     final: Literal["none", "agree", "average"] = "none"
-    """What the nodes do once all iterations are made: nothing, agree on the best pair of networks
-    by gossip alone, or go on averaging by gossip without training until all are nearly equal."""
+    """A last step by gossip: `agree` on the best networks, or `average` without training until all
+    are nearly equal."""
     seed: int = 0
-    """Every random draw follows from it."""
+    """Decides every random draw."""
     device: Literal["auto", "cpu", "cuda"] = "auto"
-    """Where the networks live."""
+    """Where to train."""
     keys: str = "auto"
-    """Folder of `p2pgan keys new`, by which daemons encrypt what they say and know each other;
-    `none`: they do neither. `auto`: the folder `keys` of the run, where `up` makes a pair for every
-    node; none, if there is no such folder."""
+    """Folder of `p2pgan keys new`, to encrypt and authenticate daemons, or `none`. `auto`: the
+    run's folder `keys` if there is one; `up` makes it."""
     defaults: Literal["best", "plain"] = "best"
-    """`best`: a new run takes the best known model, loss, rates, moments and running mean where
-    they are left out, and classes where it can (`docs/results/defaults.md`). `plain`: the values
-    of this page, which are those of version 0.1.0."""
+    """`best`: a new run takes the best known model, loss, rates, moments and running mean unless
+    set, and uses classes where it can. `plain`: the listed defaults, those of 0.1.0."""
     revision: int = 2
-    """Of the rules that nodes follow. Leave it out: replays of runs and tapes of version 0.1.0 take
-    1, which repeats that version's draws of `gossip-ind`, its norm gate and its records."""
+    """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
+    records."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()
@@ -140,5 +133,5 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
     @property
     def scorer(self) -> str:
-        """By which generators are scored."""
+        """The scorer's name, resolved."""
         return self.score.scorer or usual_scorer(self.dataset)

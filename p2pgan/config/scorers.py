@@ -1,9 +1,8 @@
-"""By which scorer the generators of a run are measured: it follows from the configuration alone.
+"""Which scorer measures a run's generators.
 
-Nodes compare what their scorers see and add it up, so all of a run must have the same one. What is
-installed on a machine, or whether it has a network, may stop a run with an error and never chooses
-for it. So the usual scorer of images that nobody has trained one on is `random`, which every
-machine has; who wants `resnet18` says so where the nodes' common settings stand.
+Nodes compare and add up features, so the choice follows from the shared configuration alone, never
+from what a machine has installed. The default for unknown images is `random`, which every machine
+has.
 """
 
 from collections.abc import Mapping
@@ -37,8 +36,7 @@ def usual_scorer(dataset: str) -> str:
 
 
 def scorer_of(settings: Mapping[str, Any]) -> str:
-    """The scorer of a run whose settings are known from its log, which may be anybody's; empty if
-    they do not say it."""
+    """The scorer in the untrusted settings of a log; empty if they do not say."""
     score, dataset = settings.get("score"), settings.get("dataset")
     named = score.get("scorer") if isinstance(score, Mapping) else None
     if isinstance(named, str):

@@ -9,18 +9,16 @@ TOGETHER = ("none", "folder", "name:SEPARATOR")
 
 
 class SiteConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How a node divides its own images (`data`, or a subfolder of `sites:PATH`), and what it tells
-    of them."""
+    """A node's own images (`data`, or a subfolder of `sites:PATH`)."""
 
     together: str = "none"
-    """Images that go into one part, for training or for tests, such as those of a patient:
-    `folder`: of one subfolder of a class; `name:SEPARATOR`: with the same beginning of the file
-    name, up to the separator, such as `name:_`; `none`: each for itself."""
+    """Images, such as a patient's, never split between training and tests. `folder`: a subfolder of
+    a class; `name:SEPARATOR`: file names equal up to the separator."""
     test_share: float = 0.1
-    """Share of the images that are kept for scores, and never trained on."""
+    """Share of images held out for scores."""
     share_classes: bool = False
-    """Whether a node with private images (`data`, or differential privacy) writes into its log how
-    many it has of each class, and the names of the classes. Readers of the log see them."""
+    """Log class names and counts, for the log's readers to see, even of private images (`data`, or
+    differential privacy)."""
 
     def __post_init__(self) -> None:
         kind, _, separator = self.together.partition(":")

@@ -16,7 +16,7 @@ from p2pgan.text.numbers import GROUPED, ambiguous, readings
 
 
 def toml_value(text: str) -> Any:
-    """A value as TOML has it; whatever is none is taken as text."""
+    """The value as TOML reads it, or else the text itself."""
     try:
         return tomllib.loads(f"value = {text}")["value"]
     except ValueError:

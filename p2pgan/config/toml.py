@@ -3,6 +3,7 @@
 import re
 import tomllib
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 from types import NoneType
 from typing import Any, Final, Literal, get_args, get_origin
@@ -72,9 +73,7 @@ LOCAL_KEYS: Final = (
     *("daemon", "data", "device", "engine", "gate", "keys", "log", "membership", "overlay"),
     *("defaults", "privacy", "revision", "samples", "score", "site", "start_from", "virtual"),
 )
-"""What two nodes of one run may have different: how they wait and watch each other, what they take,
-where they compute, how they score, what images they save, where their images, their keys and their
-copy of the overlay lie, how private their data are, and what virtual time makes up."""
+"""Keys and tables that may differ between the nodes of one run."""
 
 CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "robust.discriminator")
 """The keys that take a user's code."""
@@ -106,8 +105,8 @@ def common_settings(config: RunConfig) -> dict[str, Any]:
 
 
 def told_settings(config: RunConfig) -> str:
-    """What newcomers are told, as TOML. One of 0.1.0 refuses keys that it does not know, so later
-    ones are there only where they count."""
+    """The TOML that newcomers receive. Version 0.1.0 refuses unknown keys, so later keys are sent
+    only where they matter."""
     tables = to_tables(without_places(config))
     _drop_unset(tables, config, ADDED)
     for key in ("defaults", "revision", "site"):
@@ -148,8 +147,7 @@ def without_code(config: RunConfig) -> RunConfig:
 
 
 def without_places(config: RunConfig) -> RunConfig:
-    """The configuration as other machines may see it where nodes have images of their own: of paths
-    the last name alone."""
+    """The configuration for other machines: private paths are cut to their last name."""
     if config.start_from is not None:
         config = msgspec.structs.replace(config, start_from=Path(config.start_from).name)
     if config.dataset != "own":
@@ -171,12 +169,18 @@ def flat(tables: Mapping[str, Any]) -> dict[str, Any]:
 
 def keys() -> list[str]:
     """Every key of the configuration, those of tables with a dot: `seed`, `train.loss`."""
-    names: list[str] = []
-    for field in msgspec.structs.fields(RunConfig):
-        is_table = isinstance(field.type, type) and issubclass(field.type, msgspec.Struct)
-        below = msgspec.structs.fields(field.type) if is_table else ()
-        names += [f"{field.name}.{inner.name}" for inner in below] or [field.name]
-    return names
+    return list(_keys())
+
+
+@cache
+def _keys() -> tuple[str, ...]:
+    return tuple(flat(msgspec.to_builtins(RunConfig())))
+
+
+def unknown_key(key: str, at: str) -> ConfigError:
+    """The error for a key that does not exist, with the nearest that does."""
+    hint = nearest(key, keys()) or "`p2pgan config` lists every key"
+    return ConfigError(expected="a key of the configuration", got=f"`{key}`", at=at, hint=hint)
 
 
 def _explained(error: msgspec.ValidationError, tables: Mapping[str, Any], at: str) -> ConfigError:
@@ -186,12 +190,7 @@ def _explained(error: msgspec.ValidationError, tables: Mapping[str, Any], at: st
     unknown = re.fullmatch(r"Object contains unknown field `(.*)`", what)
     if unknown:
         key = f"{place}.{unknown[1]}".removeprefix(".")
-        return ConfigError(
-            expected="a key of the configuration",
-            got=f"`{key}`",
-            at=at,
-            hint=nearest(key, keys()) or "`docs/reference/configuration.md` lists every key",
-        )
+        return unknown_key(key, at)
     kind, value = _field_type(place), _value_at(tables, place)
     return ConfigError(expected=_KINDS.get(kind, kind), got=f"`{value}`", at=f"{at}: {place}")
 

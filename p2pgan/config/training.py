@@ -1,4 +1,4 @@
-"""What is configured of a node's training, its scores and its privacy."""
+"""The settings of a node's training, scores and privacy."""
 
 import math
 from typing import Literal
@@ -10,25 +10,22 @@ from p2pgan.errors import ConfigError
 
 
 class PrivacyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Differential privacy of every single image of a shard, by DP-SGD in the discriminator.
-
-    Every node decides for itself. Needs the extra `p2pgan[privacy]`, which counts ε.
-    """
+    """Differential privacy per image, by DP-SGD in the discriminator. Each node decides for itself.
+    Needs `p2pgan[privacy]`."""
 
     noise: float = 0.0
-    """Noise multiplier σ: standard deviation of the noise in the sum of a batch's gradients, in
-    units of `privacy.clip`. More noise, less ε. 0: no privacy, and plain training."""
+    """σ: standard deviation of the noise on a batch's summed gradients, in units of `privacy.clip`.
+    More lowers ε; 0: off."""
     epsilon: float | None = None
-    """In the place of `noise`: the ε that the whole run may cost an image of the smallest shard;
-    the noise follows."""
+    """Instead of `noise`: the whole run's ε for the smallest shard."""
     delta: float = 1e-5
-    """δ: probability with which ε may not hold; well below one over the images of a shard."""
+    """δ: probability that ε fails; keep it well below one over a shard's size."""
     clip: float = 1.0
-    """C: longest gradient of a single image, by its Euclidean norm over the whole discriminator;
-    longer ones are shortened to it. Less is less noise, and a more distorted gradient."""
+    """C: limit of one image's gradient norm (Euclidean, whole discriminator). Lower means less
+    noise, more distortion."""
     budget: float | None = None
-    """For `--resume` with more iterations: the ε that old and new iterations may cost together.
-    The noise stays, so a private run is not trained on without it."""
+    """Total ε of old and new iterations. `--resume` needs it to extend a private run, since the
+    noise stays."""
 
     def __post_init__(self) -> None:
         noise, epsilon, delta, clip = self.noise, self.epsilon, self.delta, self.clip
@@ -52,26 +49,22 @@ class PrivacyConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
         return self.noise > 0 or self.epsilon is not None
 
 
-# --------------------------------------------------------------------------------------------------
-# What is configured of generated images that discriminators are shown as real ones.
-
 IMAGES_MAX = 10_000
-"""Of one generator; a node may keep those of a hundred."""
+"""Stored images per generator; a node may store those of a hundred."""
 
 
 class ReplayConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Generated images in the place of some real ones: of the node's own generator, as it was after
-    the last exchange, or with `gossip-samples` of others."""
+    """Generated images shown as real: the node's own as of the last exchange, or with
+    `gossip-samples` other nodes'."""
 
     share: float | None = None
-    """Share of every real batch that is generated. `None`: 0, and with `gossip-samples` as much of
-    each node whose images have come as of the own shard."""
+    """Generated share of each real batch. `None`: 0; with `gossip-samples` each sender counts as
+    much as the own shard."""
     images: int = 200
-    """Images of one generator that a node keeps at most, and with `gossip-samples` sends at an
-    exchange: a byte for every value of a pixel."""
+    """Images kept per generator, and sent per exchange by `gossip-samples`, at a byte per value."""
     alone: float = 0.25
-    """`gossip-samples`: share of the iterations that nodes train alone. Then each makes its images,
-    once, and sends those of others on. 0: each sends new ones at every exchange, and no others'."""
+    """`gossip-samples`: share of iterations trained alone; then each node generates once and
+    forwards others' images. 0: new images at every exchange, none forwarded."""
 
     def __post_init__(self) -> None:
         share, alone = self.share, self.alone
@@ -81,21 +74,18 @@ class ReplayConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
         check(0 <= alone < 1, "replay.alone", "a share in [0, 1)", alone)
 
 
-# --------------------------------------------------------------------------------------------------
-# Which images a run saves on its way.
-
 SAMPLED_MAX = 1000
-"""In one file."""
+"""Most images in one file of samples."""
 
 
 class SamplesConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Images that are saved whenever nodes are scored, of the same noise each time and at every
-    node: one small PNG file each, in `nodes/ID/samples/` of the run."""
+    """Images of fixed latents, equal on all nodes, saved as a PNG in `nodes/ID/samples/` at every
+    score."""
 
     images: int = 8
-    """In a file; 0: none are saved."""
+    """Images per file; 0: none."""
     nodes: int = 10
-    """Nodes that save some, evenly spaced; all, if there are fewer."""
+    """Most nodes that save them, evenly spaced."""
 
     def __post_init__(self) -> None:
         ok = 0 <= self.images <= SAMPLED_MAX
@@ -103,35 +93,29 @@ class SamplesConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
         check_least("samples.nodes", self.nodes, 0)
 
 
-# --------------------------------------------------------------------------------------------------
-# What is configured of discriminators that judge the same images together.
-
 RELATIVE = 0.8
 """The usual `judges.relative`."""
 
 
 class JudgesConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`md-gan`, `gossip-feedback`: how a generator learns from what several discriminators say."""
+    """How `md-gan` and `gossip-feedback` combine several discriminators."""
 
     rule: Literal["mean", "odds", "forgiver-first", "forgiving"] = "mean"
-    """What they make of an image together. `mean`: the mean of their losses. `odds`: their odds,
-    real against generated, add up, weighted by the sizes of their shards, to those of one
-    discriminator with all the data (UA-GAN). `forgiver-first`: the one counts that finds it most
-    real (F2U). `forgiving`: a mean in which those count more that find it more real (F2A). With all
-    but `mean`, everybody judges one batch and learns from another, whatever `md.batches` says."""
+    """`mean` of the losses. `odds`: their odds, weighted by shard size, sum to those of one
+    discriminator with all data (UA-GAN). `forgiver-first`: the one that finds an image most real
+    (F2U). `forgiving`: a mean that favors those (F2A). Except with `mean`, all judge one batch and
+    learn from another, ignoring `md.batches`."""
     sharpness: float = 1.0
-    """λ of `forgiving`: 0 is the plain mean of their probabilities, and a large one
-    `forgiver-first`."""
+    """λ of `forgiving`: 0 averages probabilities, large values approach `forgiver-first`."""
     relative: float | None = None
-    """Share of generated images among what a discriminator is to take for real, so that it goes on
-    telling images apart that it finds generated all the same. 0: none; `None`: 0.8, and with `mean`
-    none."""
+    """Share of generated images taught as real, so that discriminators still rank generated ones.
+    `None`: 0.8, with `mean` 0."""
     asked: int = 2
-    """`gossip-feedback`: neighbors that judge a node's images in every iteration, beside its own
-    discriminator; all, where there are fewer. Each costs as much traffic again."""
+    """`gossip-feedback`: most neighbors that also judge a node's images each iteration, with
+    proportional traffic."""
     reminding: float = 0.0
-    """`md-gan` simulated, with `coordinator.lose_every`: weight of a term that keeps what the
-    generator makes near what it made when the last worker was lost (TDGAN). 0: none."""
+    """Simulated `md-gan` with `coordinator.lose_every`: weight of a term that keeps images near
+    those at the last worker's loss (TDGAN)."""
 
     def __post_init__(self) -> None:
         sharpness = self.sharpness
@@ -151,49 +135,46 @@ class JudgesConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 SAMPLES_MAX = 100_000
-"""Of one generator at a time; they are all in memory at once."""
+"""Most images per generator and score; they are all in memory at once."""
 
 
 class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How each node trains between two exchanges."""
+    """Training between exchanges."""
 
     loss: str = "nonsaturating"
-    """`minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp`, or `relativistic`, which pairs
-    images and has the penalties R1 and R2; with `--set` also your own, `FILE.py:NAME`."""
+    """`minimax`, `nonsaturating`, `hinge`, `lsgan`, `wgan-gp`, `relativistic` (paired images, R1
+    and R2 penalties); with `--set` also your own, `FILE.py:NAME`."""
     discriminator_steps: int = 1
-    """L: discriminator steps before each generator step."""
+    """L: discriminator steps per generator step."""
     learning_rate_g: float | None = None
-    """Adam's step size of the generator; `None`: the model's usual one."""
+    """The generator's Adam step size; `None`: by the model."""
     learning_rate_d: float | None = None
-    """Adam's step size of the discriminator; `None`: the model's usual one."""
+    """The discriminator's Adam step size; `None`: by the model."""
     beta1: float = 0.5
-    """Adam's decay of the first moment; GANs want it lower than 0.9."""
+    """Adam's first-moment decay; GANs want less than 0.9."""
     beta2: float = 0.999
-    """Adam's decay of the second moment."""
+    """Adam's second-moment decay."""
     gradient_penalty: float = 10.0
-    """Weight of the gradient penalty of `wgan-gp`, and γ of `relativistic`."""
+    """Penalty weight of `wgan-gp`, and γ of `relativistic`."""
     init: Literal["he", "glorot"] = "he"
-    """Initial weights: He et al. 2015 with the leaky-ReLU gain, or Glorot and Bengio 2010."""
+    """Initial weights: `he` (2015, leaky-ReLU gain) or `glorot` (2010)."""
     conditional: bool = False
     """ACGAN: labels enter the latent, and the discriminator also classifies."""
     ema: float = 0.0
-    """Decay, per iteration, of a running mean of the generator's weights, which every node keeps to
-    itself, and which is scored and sampled in the generator's place. 0.999 looks back about 1,000
-    iterations; 0: none. It follows an exchange only in the iterations after it."""
+    """Decay per iteration of a local running mean of the generator, scored and sampled in its
+    place; it follows exchanges gradually. 0.999 spans about 1,000 iterations; 0: off."""
     tracking: bool = False
-    """Gradient tracking: nodes tell each other how far training moves them, and each corrects its
-    own steps by how the others moved. It costs the traffic of the networks once more, and where
-    shards differ far fewer exchanges do."""
+    """Gradient tracking: nodes correct their steps by the others' movement. Doubles traffic, but
+    differing shards need far fewer exchanges."""
     proximal: float = 0.0
-    """Share of the way back to where they were after the last exchange that both networks are
-    pulled in every iteration (FedProx): it keeps nodes near each other, and slows them down."""
+    """FedProx: share of the way back to the last exchange that both networks are pulled each
+    iteration. Nodes stay closer and learn more slowly."""
     augment: bool = False
-    """For small shards: the discriminator sees all images flipped, translated and shifted in
-    brightness, the more often the more it overfits (ADA). The generator's images stay plain."""
+    """ADA, for small shards: flip, translate and change the brightness of the discriminator's
+    inputs, more as it overfits. Generated images stay plain."""
     projection: bool = False
-    """With `conditional`: the discriminator judges whether an image is a real one of its class,
-    and does not classify. Images vary more than with ACGAN. For built-in models, and losses
-    without a gradient penalty."""
+    """With `conditional`: judge an image within its class instead of classifying it; images vary
+    more. For built-in models and losses without gradient penalty."""
 
     def __post_init__(self) -> None:
         check_least("train.discriminator_steps", self.discriminator_steps, 1)
@@ -213,33 +194,29 @@ class ScoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """When and how generators are scored."""
 
     every: int | None = None
-    """Rounds between two scores; 0: only at the end; `None`: as `score.times` says."""
+    """Rounds between scores; 0: only at the end; `None`: by `score.times`."""
     times: int = 10
-    """About so many times is scored in a run, however long its rounds are."""
+    """Approximate number of scores per run."""
     samples: int = 500
-    """Generated images per score (the thesis: 500). FID depends on it: compare equal sizes only."""
+    """Generated images per score (thesis: 500). Compare FIDs of equal sizes only."""
     scorer: str | None = None
-    """What looks at images in Inception's place; `None`: the data set's classifier, or for images
-    of your own `random`, an untrained network, by which large differences show and no small ones.
-    `resnet18` sees more: a network trained on the photographs of ImageNet-1k
-    (`timm/resnet18.a1_in1k`, Apache 2.0), 47 MB that are fetched from huggingface.co once. It and
-    `inception` need the extra of their name."""
+    """The feature network. `None`: the data set's classifier, or for own images `random`, which is
+    untrained and shows only large differences. `resnet18` sees more (ImageNet-1k,
+    `timm/resnet18.a1_in1k`, Apache 2.0, 47 MB fetched once from huggingface.co). It and `inception`
+    need the extra of their name."""
     final_samples: int = 0
-    """Generated images per generator for the quality at the end (FID, MS, precision, recall,
-    classes, nearest training images); 0: not measured."""
+    """Images per generator for the final quality (FID, MS, precision, recall, classes, nearest
+    training images); 0: off."""
     final_nodes: int = 10
-    """Nodes whose quality is measured at the end, evenly spaced; all, if there are fewer."""
+    """Most nodes whose final quality is measured, evenly spaced."""
     shared: bool = True
-    """Whether a node adds statistics of its own test images to those of others, so that each can
-    score its generator against all of them. They are added up under masks, and only where a node
-    has twice as many test images as the scorer has features."""
+    """Add up masked statistics of own test images, to score against those of all nodes. A node
+    needs twice as many test images as the scorer has features."""
     discriminators: bool = False
-    """Whether discriminators are tried on test images of each class whenever generators are scored:
-    `p2pgan logs discriminators` shows what they have forgotten."""
+    """Test discriminators on each class at every score, for `p2pgan logs discriminators`."""
     patience: int = 0
-    """Training ends after so many scores in a row without a new lowest FID: in lockstep by the mean
-    over the nodes, while each daemon decides for itself. In virtual time only a coordinator
-    sees scores. 0: never."""
+    """Stop after this many scores without a new lowest FID; 0: never. Lockstep takes the nodes'
+    mean, a daemon its own; in virtual time only coordinators do."""
 
     def __post_init__(self) -> None:
         if self.every is not None:
@@ -258,26 +235,22 @@ class ScoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class EngineConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How the machine is used. A step differs by rounding only, which a long training amplifies as
-    it does another seed; the same threads, blocks and processes repeat a run to the bit."""
+    """Use of the machine. It changes only rounding, which long training amplifies like another
+    seed; equal threads, blocks and processes repeat a run exactly."""
 
     threads: int | None = None
-    """Processors that a simulation trains on; `None`: as many threads as PyTorch takes. Daemons:
-    `daemon.threads`."""
+    """Processors of a simulation; `None`: PyTorch's choice."""
     block_nodes: int | None = None
-    """Nodes that are trained side by side in one computation; `None`: as many as fit the cache."""
+    """Nodes trained in one computation; `None`: as many as fit the cache."""
     precision: Literal["float32", "tf32"] = "float32"
-    """Of products on a GPU: `tf32` rounds what is multiplied to 10 bits, and should be several
-    times as fast (not measured here). CPUs always take `float32`."""
+    """On GPUs only, `tf32` rounds factors to 10 bits and should be several times faster (not
+    measured)."""
     checkpoint_every: int = 0
-    """Rounds between two checkpoints of a simulation; 0: only at the end. Daemons:
-    `daemon.checkpoint_every`."""
+    """Rounds between a simulation's checkpoints; 0: only at the end."""
     resumable: bool = True
-    """Whether a simulation in lockstep saves `state.zip`, which `--resume` needs. It is about three
-    times as large as the networks of all nodes."""
+    """Save `state.zip` in lockstep, for `--resume`; about three times the size of all networks."""
     rank_timeout_s: float = 300.0
-    """Seconds that a process of a simulation waits for another before it gives the run up. One that
-    has ended is noticed at once; more only bears with slower ones."""
+    """Wait for a slow process of a simulation before giving up; an ended one is noticed at once."""
 
     def __post_init__(self) -> None:
         for name in ("threads", "block_nodes"):

@@ -6,13 +6,8 @@ from p2pgan.errors import ConfigError
 
 
 def check(ok: bool, field: str, expected: str, value: object) -> None:
-    """Refuses a value.
+    """Refuses the `value` of the key `field` unless `ok`.
 
-    Args:
-        ok: whether it is what was expected.
-        field: the key, such as `train.loss`.
-        expected: what would be right, in words.
-        value: what came.
     Raises:
         ConfigError: if it is not.
     """

@@ -13,88 +13,82 @@ from p2pgan.config.distributions import bandwidth, latency, sessions, speeds
 from p2pgan.config.values import check
 
 ITERATION_MAX_S = 86_400.0
-"""A day: whoever waits for more has lost a digit."""
+"""A day; more is a typing error."""
 
 
 class VirtualConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Virtual time (`simulate --clock virtual`): machines, links and faults, all from the seed."""
+    """Machines, links and faults of `simulate --clock virtual`, all drawn from the seed. Times are
+    virtual; rounds and iterations are those at speed 1."""
 
     train: Literal["networks", "gradient-free", "none"] = "networks"
-    """What training does: the real one, a cheap stand-in that moves small vectors, or nothing but
-    taking its time. The last two need no data, and try the protocol with thousands of nodes."""
+    """`networks`; `gradient-free`, a cheap stand-in on small vectors; or `none`, which only takes
+    time. The last two need no data and allow thousands of nodes."""
     preset: Literal["none", "extreme", "random"] = "none"
-    """`extreme`: half of all messages lost, vectors late by up to ten rounds, nodes that come and
-    go, as the literature on gossip learning has it. `random`: every fault below at a rate drawn
-    from the seed, 0 among them. What has another value than its default beside a preset counts."""
+    """`extreme`, as in the gossip-learning literature: half of all messages lost, vectors up to ten
+    rounds late, churn. `random`: every fault at a drawn rate, possibly 0. Non-default keys override
+    it."""
     duration_s: float = 0.0
-    """Virtual seconds after which all nodes are stopped; 0: they make their iterations."""
+    """Time until all nodes are stopped; 0: they finish their iterations."""
     score_every_s: float | None = None
-    """Virtual seconds between two looks at the nodes' scores and their consensus; `None`: about a
-    tenth of the run; 0: only at the end."""
+    """Time between measuring scores and consensus; `None`: about a tenth of the run; 0: only at the
+    end."""
     score_nodes: int = 10
-    """Nodes that are scored, evenly spaced; all, if there are fewer. At the end all are."""
+    """Most nodes scored, evenly spaced; at the end all."""
     check: bool = True
-    """Whether every event is followed by a check of what no node may ever do."""
+    """Check the invariants after every event."""
 
     iteration_s: float = 0.01
-    """Seconds that an iteration takes on a machine of speed 1."""
+    """Length of an iteration."""
     speeds: str = "equal"
-    """Of the machines: `equal`, all 1; `lognormal:SIGMA`, with a median of 1;
-    `classes:SHARExSPEED,…`, dealt out in these shares, such as the thesis's
-    `classes:0.3x100,0.4x10,0.3x1`; or `file:PATH`, a CSV file with the columns `node` and `speed`
-    and a line for every node."""
+    """Machine speeds: `equal` (1); `lognormal:SIGMA` (median 1); `classes:SHARExSPEED,…` (thesis:
+    `classes:0.3x100,0.4x10,0.3x1`); or `file:PATH`, a CSV of `node` and `speed` for every node."""
     pauses: float = 0.0
-    """Of each machine, per hour, which then does something else than to train."""
+    """Pauses in training per machine and hour."""
     pause_s: float = 10.0
     """Mean length of a pause (exponential)."""
 
     latency_s: float | str = "0"
-    """Of every message: a number; `uniform:FROM,TO`; `lognormal:MEDIAN,SIGMA`; or `overlay`, the
-    attribute `latency_s` of the overlay's edges."""
+    """Per message: a number, `uniform:FROM,TO`, `lognormal:MEDIAN,SIGMA`, or `overlay` (the edge
+    attribute of this name)."""
     bandwidth_mbps: float | str = "unlimited"
-    """Mbit/s of every connection, in each direction: `unlimited`; a number; `uniform:FROM,TO`;
-    `lognormal:MEDIAN,SIGMA`; `home:DOWN,UP`, which is per machine and shared by its connections,
-    such as `home:100,10`; or `overlay`, the attribute `bandwidth_mbps` of the overlay's edges."""
+    """Mbit/s per connection and direction: `unlimited`, any form of `virtual.latency_s`, or
+    `home:DOWN,UP`, shared by a machine's connections."""
     delay_rounds: float = 0.0
-    """Vectors are late by up to so many rounds of a machine of speed 1, uniformly, each as a whole;
-    what is sent after them does not wait. For gossip, like all faults of messages."""
+    """Delay whole vectors uniformly by up to this many rounds; later messages overtake. For gossip,
+    like all message faults."""
     loss: float = 0.0
-    """Share of vectors and messages that vanish; of a vector all chunks, or none."""
+    """Share of messages and whole vectors lost."""
     duplication: float = 0.0
-    """Share of vectors and messages that come twice, a vector once the first copy is whole."""
+    """Share of messages and whole vectors that arrive twice."""
     reordering: float = 0.0
-    """Share of vectors and messages that are held back by up to a round of a machine of speed 1,
-    for what is sent after them to overtake."""
+    """Share of messages and vectors held back by up to a round."""
     corruption: float = 0.0
-    """Share of messages, each chunk of a vector for itself, that come with a bit changed."""
+    """Share of messages and single chunks with a flipped bit."""
 
     crash: float = 0.0
-    """Probability of a crash per iteration (the thesis, section 3.3.4: 0.0004)."""
+    """Crash probability per iteration (thesis, section 3.3.4: 0.0004)."""
     restart_s: float = 0.0
-    """Mean seconds until who has crashed starts again from its checkpoint (exponential); 0: it
-    never does."""
+    """Mean time until a crashed node restarts from its checkpoint (exponential); 0: never."""
     sessions: str = "none"
-    """When machines are on: `none`: always; `lognormal:MEAN_S,SIGMA,OFF_S`: on for a log-normal
-    time with that mean, then off for another with mean `OFF_S`, with all that they know kept; or
-    `file:PATH`, a CSV file with the columns `node`, `on_s` and `off_s`, a line for every session,
-    and at least one for every node."""
+    """When machines are on; they keep their state. `none`: always; `lognormal:MEAN_S,SIGMA,OFF_S`:
+    on and off with these means; `file:PATH`: a CSV of `node`, `on_s` and `off_s` per session,
+    covering every node."""
     joins: float = 0.0
-    """Probability of each node but the first to come later, within the first half of the run."""
+    """Chance of each node but the first to join late, in the run's first half."""
     partitions: float = 0.0
-    """Of the overlay, per hour, into two halves that hear nothing of each other."""
+    """Splits of the overlay into two halves, per hour."""
     partition_s: float = 60.0
     """Mean length of a partition (exponential)."""
     freezes: float = 0.0
-    """Of each node, per hour, which then neither answers nor falls."""
+    """Freezes (silent but alive) per node and hour."""
     freeze_s: float = 20.0
     """Mean length of a freeze (exponential)."""
     full_disks: float = 0.0
-    """Of each node, per hour, which then cannot save."""
+    """Spells without room to save, per node and hour."""
     full_disk_s: float = 60.0
-    """Mean time until there is room again (exponential)."""
+    """Mean length of such a spell (exponential)."""
     calm_s: float = 0.0
-    """Virtual seconds at the end of `duration_s` without any fault, so that what the faults have
-    left behind shows."""
+    """Fault-free time at the end of `duration_s`, to show lasting damage."""
 
     def __post_init__(self) -> None:
         for name in ("loss", "duplication", "reordering", "corruption", "crash", "joins"):

@@ -1,7 +1,7 @@
 """Recipes as sources of settings, and the size of a run that names none."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from p2pgan.config.run import RunConfig
 from p2pgan.library.sources import Layer
@@ -16,10 +16,11 @@ def recipe_named(name: str | None) -> "Recipe | None":
     Raises:
         ConfigError: if there is none of that name.
     """
-    # Here, since the rules of algorithms are slow to import, and help must not wait for them.
-    from p2pgan.comparison.recipes import recipe
+    if name is None:
+        return None
+    from p2pgan.comparison.recipes import recipe  # slow to import
 
-    return None if name is None else recipe(name)
+    return recipe(name)
 
 
 def recipe_layers(name: str | None) -> tuple[Layer, ...]:
@@ -30,6 +31,11 @@ def recipe_layers(name: str | None) -> tuple[Layer, ...]:
     """
     found = recipe_named(name)
     return () if found is None else ((found.settings, found.at),)
+
+
+def described(recipe: "Recipe") -> dict[str, Any]:
+    """A recipe's entry in the list."""
+    return {**recipe.about_it(), "simulated_nodes": usual_nodes(recipe.config)}
 
 
 def usual_nodes(config: RunConfig) -> int:

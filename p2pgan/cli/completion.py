@@ -1,0 +1,85 @@
+"""The values of options, for help, lists and the shell's completion.
+
+The tables of algorithms, models and overlays take seconds to import, so `tools/make_reference.py`
+copies their names into `built_in.json`. Nothing is validated against that copy.
+"""
+
+import json
+import re
+from collections.abc import Callable, Mapping
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+import typer
+
+BUILT_IN: Final = Path(__file__).with_name("built_in.json")
+
+
+@cache
+def built_in() -> Any:
+    """`values` by key of the configuration, and the lists of `overlays` and `recipes`."""
+    return json.loads(BUILT_IN.read_text("utf-8"))
+
+
+def values(key: str) -> list[str]:
+    """The named values of a key of the configuration."""
+    if key in built_in()["values"]:
+        return list(built_in()["values"][key])
+    from p2pgan.config.reference import settings
+
+    return [choice for setting in settings() if setting.key == key for choice in setting.choices]
+
+
+def values_of(key: str) -> Callable[[str], list[str]]:
+    """Completes a value of a key, or the last of several with commas between."""
+
+    def complete(incomplete: str) -> list[str]:
+        before, comma, _ = incomplete.rpartition(",")
+        return [before + comma + value for value in values(key)]
+
+    return complete
+
+
+def recipe_names() -> list[str]:
+    """Completes a recipe."""
+    return [recipe["name"] for recipe in built_in()["recipes"]]
+
+
+def record_kinds() -> list[str]:
+    """Completes a kind of record."""
+    from p2pgan.record.schema import KINDS
+
+    return list(KINDS)
+
+
+def assignments(context: typer.Context, incomplete: str) -> list[str]:
+    """Completes `KEY=VALUE`: first the key, then its value."""
+    from p2pgan.config.toml import keys
+
+    for earlier in (*(context.params.get("set") or ()), *(context.params.get("vary") or ())):
+        if earlier.endswith("="):  # from `rejoined`
+            return values_of(earlier[:-1])(incomplete)
+    key, equals, value = incomplete.partition("=")
+    matches = [key] if equals else [name for name in keys() if name.startswith(key)]
+    if len(matches) != 1:
+        return matches
+    # A shell puts a blank behind a single candidate; of several it types the common beginning.
+    endings = values_of(matches[0])(value) or ([] if equals else ["", "VALUE"])
+    return [f"{matches[0]}={ending}" for ending in endings]
+
+
+def rejoined(environment: Mapping[str, str]) -> dict[str, str]:
+    """Bash's variables of completion, with the words joined that it has cut at `=` and `:`.
+
+    Bash replaces only the part behind the last `=`, so that part stays a word of its own:
+    `--set KEY=VA` becomes `--set KEY= --set VA`, and `--model=VA` becomes `--model VA`.
+    """
+    if environment.get("_P2PGAN_COMPLETE") != "complete_bash":
+        return {}
+    typed = environment["COMP_WORDS"].split("\n")[: int(environment["COMP_CWORD"]) + 1]
+    *words, last = re.sub(r"\n([=:])(\n|$)", r"\1", "\n".join(typed)).split("\n")
+    key, equals, value = last.rpartition("=")
+    if equals:
+        words += [key] if key.startswith("-") else [f"{key}=", words[-1]]
+    return {"COMP_WORDS": "\n".join([*words, value]), "COMP_CWORD": str(len(words))}

@@ -1,0 +1,54 @@
+"""`p2pgan keys`: the keys with which daemons encrypt and authenticate."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2pgan.cli.group import group
+from p2pgan.cli.options import JsonOption
+from p2pgan.cli.terminal import print_json, say
+from p2pgan.text.escaping import shell_word
+
+app = group("Make the keys with which daemons encrypt and authenticate.")
+
+
+@app.callback()
+def _keys() -> None:
+    """Keeps `new` a subcommand, though it is the only one."""
+
+
+@app.command()
+def new(
+    nodes: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="ID", help="Ids of nodes.  [default: the host's name, and more]"),
+    ] = None,
+    out: Annotated[Path, typer.Option(help="Folder for `--keys`, new or with others.")] = Path(
+        "keys"
+    ),
+    json: JsonOption = False,
+) -> None:
+    """Make a CURVE key pair for each node.
+
+    The secret key stays in the folder, readable by its owner only. Share `authorized_keys`: a node
+    admits the peers whose public keys it has.
+
+    Example: p2pgan keys new 0 1 --out keys
+    """
+    from p2pgan.daemon.joining import any_name
+    from p2pgan.daemon.network.keys import AUTHORIZED, check_new, create
+
+    wanted = dict.fromkeys(nodes or [any_name()])
+    for node in wanted:  # all of them first: a refusal leaves nothing behind
+        check_new(out, node)
+    made = {node: create(out, node).public for node in wanted}
+    if json:
+        print_json({"folder": str(out), "public_keys": made})
+        return
+    for node, public in made.items():
+        typer.echo(f"{node}  {public}")
+    say(
+        f"give what is in {out / AUTHORIZED} to all other nodes, and start this one with "
+        f"`--keys {shell_word(out)}`"
+    )

@@ -1,0 +1,159 @@
+"""`p2pgan runs`, and the run that a command takes when none is named: the latest."""
+
+import os
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import msgspec
+import typer
+from typer.core import TyperCommand
+
+from p2pgan.cli.options import JsonOption
+from p2pgan.cli.terminal import print_columns, print_json, say
+from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.text.escaping import printable, shell_word
+
+if TYPE_CHECKING:
+    from p2pgan.record.rundir import RunDirectory
+
+LATEST: Final = Path("latest")
+"""Stands for the latest run, unless a file or folder has that name."""
+
+
+def runs(
+    folder: Annotated[
+        Path | None, typer.Argument(metavar="FOLDER", help="Where to search.  [default: runs]")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    """List runs and their scores, the latest last.
+
+    A run with "no summary" is under way, was killed, or is of daemons started one by one.
+
+    Example: p2pgan runs
+    """
+    if folder is not None and not folder.is_dir():
+        got = "a file" if folder.exists() else "no such folder"
+        raise RecordError(expected="a folder of runs", got=got, at=str(folder))
+    rows = [_row(run) for run in _by_age(folder)]
+    if as_json:
+        print_json(rows)
+    elif rows:
+        heads = ("run", "algorithm", "nodes", "iterations", "FID", "state", "written")
+        print_columns([heads, *map(_cells, rows)])
+    else:
+        say(f"no runs in {folder or 'runs'}; `p2pgan simulate` makes one")
+
+
+class _Row(msgspec.Struct):
+    path: str
+    written: datetime
+    state: str = "damaged"
+    algorithm: str | None = None
+    dataset: str | None = None
+    nodes: int | None = None
+    iterations: int | None = None
+    fid: float | None = None
+
+
+def _row(run: "RunDirectory") -> _Row:
+    """Reads no log. A damaged run does not keep the others from being listed."""
+    path = str(run).encode(errors="replace").decode()
+    written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
+    with suppress(P2PGanError, LookupError, TypeError, msgspec.ValidationError):
+        if run.summary.is_file():
+            facts = run.read_summary()
+            facts["state"] = "interrupted" if facts["interrupted"] else "finished"
+            facts["fid"] = facts["scores"]["fid"]["mean"] if facts["scores"] else None
+        else:
+            facts = run.read_run_toml() | {"state": "no summary", "iterations": None}
+        return msgspec.convert(facts | {"path": path, "written": written}, _Row)
+    return _Row(path, written)
+
+
+def _cells(row: _Row) -> tuple[object, ...]:
+    fid, written = None if row.fid is None else f"{row.fid:.2f}", f"{row.written:%Y-%m-%d %H:%M}"
+    return row.path, row.algorithm, row.nodes, row.iterations, fid, row.state, written
+
+
+def _by_age(folder: Path | None = None) -> list["RunDirectory"]:
+    from p2pgan.comparison.search import default_path, search
+    from p2pgan.record.rundir import RunDirectory
+
+    found = (entry for _, _, entry in search(folder or default_path()))
+    return sorted((run for run in found if isinstance(run, RunDirectory)), key=_written_s)
+
+
+def _written_s(run: "RunDirectory") -> float:
+    """When the run last wrote to a log; reports and pictures made later do not count."""
+    latest_s = 0.0
+    for file in (run.run_toml, run.events, *run.path.glob("nodes/*/events.jsonl")):
+        with suppress(OSError):
+            latest_s = max(latest_s, file.stat().st_mtime)
+    return latest_s
+
+
+def latest_run(*, besides: Path | None = None, of_daemons: bool = False) -> Path:
+    """The run that was written last; it is named on stderr.
+
+    Raises:
+        RecordError: if there is none.
+    """
+    what = "run of daemons" if of_daemons else "run" if besides is None else "run to compare with"
+    for run in reversed(_by_age()):
+        is_taken = besides is not None and besides.resolve() == run.path.resolve()
+        if not is_taken and (not of_daemons or set(run.event_files()) - {run.events}):
+            say(printable(f"{what}: {run}"))
+            return run.path
+    hint = f"name its directory, or make one with `p2pgan {'up' if of_daemons else 'simulate'}`"
+    raise RecordError(expected=f"a {what}", got="none", at="runs/", hint=hint)
+
+
+def run_argument(help: str, *, is_filled: bool = True) -> Any:
+    """The argument RUN. Left out it is the latest run, or `None` unless `is_filled`."""
+    return typer.Argument(
+        metavar="RUN",
+        help=f"{help}  [default: the latest]" if is_filled else help,
+        default_factory=lambda: None,
+        show_default=False,
+        callback=_named_or_latest if is_filled else _named,
+        autocompletion=run_paths,
+    )
+
+
+def run_option(help: str) -> Any:
+    """An option whose value is a run, or `latest`."""
+    return typer.Option(metavar="RUN", help=help, callback=_named, autocompletion=run_paths)
+
+
+def resolved(path: Path) -> Path:
+    """The path itself, or the run that `latest` stands for."""
+    return latest_run() if path == LATEST and not path.exists() else path
+
+
+def _named(context: typer.Context, path: Path | None) -> Path | None:
+    return path if path is None or context.resilient_parsing else resolved(path)
+
+
+def _named_or_latest(context: typer.Context, path: Path | None) -> Path | None:
+    return path if context.resilient_parsing else _named(context, path) or latest_run()
+
+
+def run_paths() -> list[str]:
+    """Completes a run. Names that a shell would interpret are left to its own completion."""
+    with suppress(P2PGanError):
+        paths = [str(run) for run in _by_age()]
+        return [path for path in (*paths, str(LATEST)) if shell_word(path) == path]
+    return []
+
+
+class RunAndId(TyperCommand):
+    """A command of `[RUN] ID`: a single argument is the id, unless it is the path of a run."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        given = self.make_parser(ctx).parse_args(args=list(args))[0]
+        first, second = (given.get(str(parameter.name)) for parameter in self.params[:2])
+        is_id = first and "/" not in first and not os.path.isfile(f"{first}/run.toml")
+        return super().parse_args(ctx, [str(LATEST), *args] if is_id and second is None else args)

@@ -1,0 +1,67 @@
+"""Finds the runs and comparisons below a folder, without reading a log."""
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.errors import RecordError
+from p2pgan.record.rundir import RunDirectory
+
+RUNS: Final = Path("runs")
+"""Where commands put runs."""
+
+DEPTH_MAX: Final = 3
+"""Levels of folders that are searched."""
+
+ENTRIES_MAX: Final = 50_000
+"""Files and folders, outside of runs, that one search passes."""
+
+_Found = Iterator[tuple[tuple[str, ...], Path, RunDirectory | ComparisonDirectory]]
+
+
+def default_path() -> Path:
+    """`runs`, unless that is missing and the working directory is or holds a run."""
+    marks = ("compare.toml", "events.jsonl", "nodes/*/events.jsonl", "*/run.toml", "*/compare.toml")
+    is_here = not RUNS.is_dir() and any(any(Path().glob(mark)) for mark in marks)
+    return Path() if is_here else RUNS
+
+
+def search(root: Path) -> _Found:
+    """Each run and comparison, with the parts of its name and its folder.
+
+    Raises:
+        RecordError: if the folder holds too much else.
+    """
+    passed, seen = count(1), set[Path]()
+
+    def below(folder: Path, parts: tuple[str, ...], depth: int) -> _Found:
+        run, comparison = RunDirectory(folder), ComparisonDirectory(folder)
+        with suppress(OSError):  # closed to this user, or removed just now
+            if run.run_toml.is_file():
+                yield parts, folder, run
+            elif comparison.is_there:
+                yield parts, folder, comparison
+                yield from below(folder / "runs", parts or (root.resolve().name,), 1)
+            elif depth and folder.resolve() not in seen:
+                seen.add(folder.resolve())
+                for name in sorted(folders_in(folder)):
+                    yield from below(folder / name, (*parts, name), depth - 1)
+
+    def folders_in(folder: Path) -> Iterator[str]:
+        with os.scandir(folder) as entries:
+            for entry in entries:
+                if next(passed) > ENTRIES_MAX:
+                    raise RecordError(
+                        expected=f"a folder of runs, with at most {ENTRIES_MAX:,} other files",
+                        got="more",
+                        at=str(root),
+                        hint="name the folder that holds the runs",
+                    )
+                if entry.is_dir() and not entry.name.startswith("."):
+                    yield entry.name
+
+    return below(root, (), DEPTH_MAX)

@@ -1,0 +1,84 @@
+"""Every key with its type, default and meaning, for `p2pgan config` and the reference page."""
+
+import ast
+import inspect
+import json
+import sys
+from collections.abc import Iterator
+from functools import cache
+from itertools import pairwise
+from types import NoneType, UnionType
+from typing import Any, Literal, get_args, get_origin
+
+import msgspec
+
+from p2pgan.config.run import RunConfig
+
+_TYPE_NAMES = {str: "text", int: "integer", float: "number", bool: "boolean", tuple: "list"}
+
+
+class Setting(msgspec.Struct, frozen=True):
+    """One key of the configuration."""
+
+    key: str
+    type: str
+    choices: tuple[str, ...]
+    default: Any
+    meaning: str
+
+    @property
+    def table(self) -> str:
+        """Empty at the top level."""
+        return self.key.rpartition(".")[0]
+
+    @property
+    def default_text(self) -> str:
+        """The default in TOML; empty if the key is unset."""
+        return "" if self.default is None else json.dumps(self.default)
+
+
+@cache
+def settings() -> tuple[Setting, ...]:
+    """All keys, table by table."""
+    return tuple(one for name, table in _tables().items() for one in _settings_of(table, name))
+
+
+def table_meanings() -> dict[str, str]:
+    """What each table is for, by its name; the top level's name is empty."""
+    return {name: _prose(table.__doc__ or "") for name, table in _tables().items()}
+
+
+def _tables() -> dict[str, type[msgspec.Struct]]:
+    fields = msgspec.structs.asdict(RunConfig()).items()
+    return {"": RunConfig, **{k: type(v) for k, v in fields if isinstance(v, msgspec.Struct)}}
+
+
+def _settings_of(table: type[msgspec.Struct], name: str) -> Iterator[Setting]:
+    for field in msgspec.structs.fields(table):
+        kind: Any = field.type
+        if isinstance(field.default, msgspec.Struct):
+            continue
+        if get_origin(kind) is Literal:
+            choices, words = get_args(kind), ", ".join(get_args(kind))
+        else:
+            kinds = get_args(kind) if isinstance(kind, UnionType) else (get_origin(kind) or kind,)
+            words = " or ".join(_TYPE_NAMES[one] for one in kinds if one is not NoneType)
+            choices = ("true", "false") if kind is bool else ()
+        meaning = _field_docstrings(table.__module__)[table.__name__, field.name]
+        yield Setting(f"{name}.{field.name}".lstrip("."), words, choices, field.default, meaning)
+
+
+@cache
+def _field_docstrings(module: str) -> dict[tuple[str, str], str]:
+    """By class and field. Python keeps them in the source only."""
+    return {
+        (node.name, ast.unparse(field.target)): _prose(ast.literal_eval(after.value))
+        for node in ast.parse(inspect.getsource(sys.modules[module])).body
+        if isinstance(node, ast.ClassDef)
+        for field, after in pairwise(node.body)
+        if isinstance(field, ast.AnnAssign) and isinstance(after, ast.Expr)
+    }
+
+
+def _prose(docstring: str) -> str:
+    return " ".join(docstring.split()).replace(". `None`", ". Unset").replace("`None`", "unset")
