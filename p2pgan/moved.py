@@ -9,10 +9,9 @@ import importlib
 import sys
 import warnings
 from collections.abc import Callable, Sequence
-from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, cast
 
 PACKAGE: Final = "p2pgan"
 
@@ -20,8 +19,6 @@ MOVED: Final = {
     "checks": "run.checks",
     "cli.doctor": "cli.machine",
     "cli.grid_progress": "library.grid_progress",
-    "cli.interrupts": "cli.terminal",
-    "cli.keys": "cli.machine",
     "cli.lines": "cli.terminal",
     "cli.members": "cli.dashboard",
     "cli.node": "cli.start",
@@ -155,7 +152,7 @@ MOVED: Final = {
     "protocol.alarms": "protocol.timers",
     "protocol.attachment": "protocol.links.attachment",
     "protocol.charter": "protocol.links.charter",
-    "protocol.chunks": "protocol.frames",
+    "protocol.chunks": "protocol.frames protocol.vectors.gate",
     "protocol.coordinator": "protocol.coordinator.coordinator",
     "protocol.core": "protocol.settings",
     "protocol.deadline": "protocol.timers",
@@ -304,7 +301,7 @@ class WithOldNames(SourceFileLoader):
         vars(module).setdefault("__getattr__", names_of(module.__name__))
 
 
-class OldModules(MetaPathFinder, Loader):
+class OldModules:
     """Finds the modules of `MOVED`, and stands in for those that are gone."""
 
     def find_spec(
@@ -315,10 +312,14 @@ class OldModules(MetaPathFinder, Loader):
             return None
         spec = PathFinder.find_spec(fullname, path)
         if spec is None or spec.origin is None:
-            return ModuleSpec(fullname, self, is_package=old in FOLDERS)
+            # `importlib.abc.Loader` as a base would cost every command 15 ms.
+            return ModuleSpec(fullname, cast(Any, self), is_package=old in FOLDERS)
         if old in MOVED and isinstance(spec.loader, SourceFileLoader):
             spec.loader = WithOldNames(fullname, spec.origin)
         return spec
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
 
     def exec_module(self, module: ModuleType) -> None:
         name = module.__name__

@@ -284,6 +284,8 @@ def randomness_is_handed_in(source: Source) -> Breaches:
 def functions_are_short(source: Source) -> Breaches:
     for function in source.functions():
         whole = range(function.lineno, (function.end_lineno or 0) + 1)
+        if len(whole) <= FUNCTION_LINES_MAX:
+            continue
         count = len(source.code_lines & set(whole))
         if count > FUNCTION_LINES_MAX:
             yield function.lineno, f"{function.name}: {count} lines of code"

@@ -13,9 +13,11 @@ import sys
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import CodeType, FrameType
+from unittest.mock import patch
 
 import p2pgan
 from p2pgan.cli.app import app
@@ -49,7 +51,8 @@ def trace(out: Path, command: list[str]) -> None:
 
     threading.settrace(count)
     sys.settrace(count)
-    app(command, standalone_mode=False)
+    with patch("os._exit", sys.exit), suppress(SystemExit):  # how a daemon ends
+        app(command, standalone_mode=False)
     sys.settrace(None)
     named = {
         f"{Path(code.co_filename).relative_to(PACKAGE)} {code.co_qualname}": times

@@ -16,8 +16,8 @@ from tools.benches.workloads import WORKLOADS, Outcome, Point, Row
 BEGIN, END = "<!-- bench: begin -->", "<!-- bench: end -->"
 """Around what `--write` replaces in a page."""
 
-FIGURE = Path("pictures") / "performance.svg"
-"""Beside the page."""
+FIGURE = Path("../pictures/performance.svg")
+"""Relative to the page."""
 
 
 class Machine(msgspec.Struct, frozen=True, kw_only=True):
@@ -162,7 +162,7 @@ def about(report: Report) -> list[str]:
     lines = [
         f"{m.cpu}, {m.cores} cores, {caches}, {m.memory_gb:.0f} GB.",
         f"Python {m.python}, torch {m.torch}.",
-        f"{report.date}, {report.repeats} repetitions of at least {report.seconds:g} s.",
+        f"{report.repeats} repetitions of at least {report.seconds:g} s.",
     ]
     for one in report.ceilings:
         threads = f"{one.threads} thread{'s' if one.threads > 1 else ''}"
@@ -190,8 +190,8 @@ def notes(report: Report) -> list[str]:
     return [*failed, f"disturbed (cores that other programs used): {', '.join(disturbed)}"]
 
 
-MARKDOWN_COLUMNS = (0, 1, 3, 4, 5, 6, 7, 8, 9, 10, 11)
-"""Of `HEADER`; the setting at which plain was best is in the JSON."""
+MARKDOWN_COLUMNS = (0, 1, 3, 4, 5, 8, 9, 10, 11)
+"""Of `HEADER`; bars and the setting at which plain was best are in the JSON."""
 
 
 def markdown(report: Report, figure: Path | None) -> str:
@@ -228,7 +228,7 @@ def check_page(page: Path) -> tuple[str, str]:
 
 
 def write_page(report: Report, page: Path) -> None:
-    """Replaces the marked block of a page, and draws the figure beside it.
+    """Replaces the marked block of a page, and draws its figure.
 
     Raises:
         RecordError: if the page has no such block, or cannot be written.

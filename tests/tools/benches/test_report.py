@@ -117,7 +117,8 @@ def test_results_are_the_same_after_a_file(tmp_path: Path) -> None:
 
 
 def test_only_the_marked_block_of_a_page_is_replaced(tmp_path: Path) -> None:
-    page = tmp_path / "page.md"
+    page = tmp_path / "results" / "page.md"
+    page.parent.mkdir()
     page.write_text(f"# Before\n\n{BEGIN}\nold\n{END}\n\nafter\n")
     bench_report.write_page(FULL, page)
     text = page.read_text()
@@ -125,7 +126,7 @@ def test_only_the_marked_block_of_a_page_is_replaced(tmp_path: Path) -> None:
     assert text.endswith(f"{END}\n\nafter\n")
     assert "old" not in text
     assert "| W1: digits | 202 | 2,000 | 9.88x | 8.00 to 12.3 | ≥ 8x, aim 14 | yes |" in text
-    assert "(pictures/performance.svg)" in text
+    assert "(../pictures/performance.svg)" in text
     assert (tmp_path / "pictures" / "performance.svg").is_file()
     bench_report.write_page(FULL, page)
     assert page.read_text() == text
