@@ -35,8 +35,7 @@ POSITIVE: Final[dict[Name, Format]] = {**ANY_SIGN, "int8": Logarithmic()}
 """For second moments."""
 
 VALUES_AT_ONCE: Final = 512 * BLOCK_VALUES
-"""Of a vector: what is made on the way stays in the cache. Whole blocks, so that it changes no
-byte."""
+"""Values encoded at a time, to stay in the cache; whole blocks, so no byte depends on it."""
 
 
 class Part(NamedTuple):
@@ -68,7 +67,7 @@ class Codec:
         *,
         has_movement: bool = False,
     ) -> "Codec":
-        """That of one network.
+        """The codec of one network.
 
         Args:
             name: the format of all that may be rounded.
@@ -96,12 +95,12 @@ class Codec:
 
     @cached_property
     def bytes(self) -> int:
-        """B, whatever the values are."""
+        """B, the encoded size, which does not depend on the values."""
         return sum(part.format.bytes_of(part.values) for part in self.parts)
 
     @cached_property
     def values(self) -> int:
-        """E."""
+        """E, the number of values."""
         return sum(part.values for part in self.parts)
 
     @cached_property
@@ -135,8 +134,7 @@ class Codec:
         return torch.cat(read, 1)
 
     def round_(self, values_NE: Tensor) -> None:
-        """Puts what is read at the other end in the place of the values, without making any bytes
-        of them all."""
+        """Replaces values by what a receiver would decode, piece by piece."""
         for part, part_NV in zip(self.parts, self._split(values_NE), strict=True):
             if isinstance(part.format, Exact):
                 continue
@@ -163,26 +161,20 @@ class Codec:
 
 
 class Sender:
-    """Writes one network of some nodes, time and again."""
+    """Encodes one network of some nodes round after round, with error feedback."""
 
     STATE = ("_left_NT",)
 
     def __init__(self, codec: Codec, trained: int = 0) -> None:
-        """Nothing is left out yet.
-
-        Args:
-            codec: of the network.
-            trained: T, the values at the head that have feedback; 0: none. Moments have none: with
-                it those of Adam could fall below 0.
-        """
+        """The first `trained` values have feedback. Moments have none: they could become
+        negative."""
         self.codec = codec
         self._trained = 0 if codec.is_exact else trained
         self._left_NT = torch.empty(0)
-        """Of every node; empty before the first message."""
+        """Each node's rounding residual; empty before the first message."""
 
     @property
     def has_feedback(self) -> bool:
-        """Whether anything is remembered."""
         return self._trained > 0
 
     def encode(self, values_NE: Tensor) -> Tensor:
@@ -196,12 +188,9 @@ class Sender:
         return coded_NB
 
     def round_(self, values_NE: Tensor, sending: Collection[int] | None = None) -> None:
-        """Puts what others read in the place of the networks of all nodes, as they are sent now.
+        """Replaces all nodes' networks by what a receiver would decode.
 
-        Args:
-            values_NE: the same nodes each time.
-            sending: those that really send, by index: what is left out of the others' is not
-                remembered. `None`: all.
+        Only the rows in `sending` (default: all) update their residuals.
         """
         if self.codec.is_exact:
             return
@@ -215,7 +204,7 @@ class Sender:
         self._left_NT[silent] = former_KT
 
     def _add_left(self, values_NE: Tensor) -> Tensor:
-        """Adds what was left out, and remembers the sums in its place; a copy of it."""
+        """Adds the residuals and stores the sums in their place; returns the old residuals."""
         head_NT = values_NE[:, : self._trained]
         if not len(self._left_NT):
             self._left_NT = torch.zeros_like(head_NT)
@@ -225,7 +214,6 @@ class Sender:
         return former_NT
 
     def _subtract_told(self, told_NE: Tensor) -> None:
-        """What is left out of the sums. Who has diverged may be given other networks, and goes
-        on."""
+        """Leaves the new residuals. They stay finite: a diverged node may get new networks."""
         self._left_NT -= told_NE[:, : self._trained]
         self._left_NT.nan_to_num_(0.0, 0.0, 0.0)

@@ -1,8 +1,8 @@
-"""How numbers are written for their way: as they are, or rounded to two bytes or to one.
+"""Number formats for the wire: float32, or rounded to two bytes or to one.
 
 Every format takes many vectors at once, so that a simulation rounds all nodes' networks with the
-same code by which a daemon writes its own. What has come is no number only if it was none before,
-or if its sender has made the bytes up.
+same code by which a daemon writes its own. A decoded value is NaN only if the original was, or if
+the bytes are forged.
 
 A value between two steps is rounded up or down by chance, more often to the nearer one, and so is
 right in the mean, as in QSGD (Alistarh et al. 2017). To the nearest, what an iteration changes
@@ -43,7 +43,7 @@ MAGNITUDE: Final = 0x7FFFFFFF
 """All bits of a float32 but the sign."""
 
 DICE_BITS: Final = 16
-"""Of a part of a step."""
+"""Random bits of stochastic rounding."""
 
 GOLDEN: Final = 0x9E3779B1 - 2**32
 """2^32 times the golden section, as an int32: the upper bits of its multiples lie evenly, and any
@@ -51,10 +51,10 @@ bit of the other factor changes them (Knuth, *The art of computer programming* 3
 
 
 class Format(Protocol):
-    """Makes bytes of float32 numbers, and numbers of these."""
+    """Encodes float32 values as bytes, and decodes them."""
 
     def bytes_of(self, values: int) -> int:
-        """B of so many values, whatever they are; a multiple of `WORD_BYTES`."""
+        """B for any so many values; a multiple of `WORD_BYTES`."""
 
     def encode(self, values_NV: Tensor) -> Tensor:
         """float32 to uint8 `(N, B)`, on the same device."""
@@ -209,8 +209,8 @@ class Factored:
 def _dice(bits: Tensor, count: int) -> Tensor:
     """Whole numbers in `[0, 2^count)`, as good as random.
 
-    All bits of an int32 take part. Of means of rounded numbers the lowest are 0, and whatever is
-    made of those alone would round all of them the same way.
+    All bits of an int32 take part. The lowest bits of a mean of rounded numbers are 0, and would
+    alone round all such means the same way.
     """
     return (bits * GOLDEN).bitwise_right_shift_(32 - count).bitwise_and_((1 << count) - 1)
 

@@ -32,11 +32,11 @@ class Asking(NamedTuple):
     """How a block's nodes ask each other."""
 
     turns: Callable[[], Turns]
-    """Those of the next iteration."""
+    """Draws the turns of the next iteration."""
     rule: Rule
-    """What is made of the answers."""
+    """Combines the answers."""
     generated_share: float = 0.0
-    """Of what discriminators are to take for real."""
+    """The share of generated images among those that discriminators take for real."""
 
 
 class AskingBlock(Block):
@@ -51,7 +51,7 @@ class AskingBlock(Block):
     def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Logits]:
         """An answer of every discriminator to all who ask it, its `L` steps, and a generator step.
 
-        Answers come first, so that one message has the images and nobody waits for a step. All
+        Answers come first, so that one message has the images and no node waits for a step. All
         steps of a discriminator see as many generated images as real ones, in equal parts of the
         batches that it was shown.
         """

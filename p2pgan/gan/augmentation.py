@@ -26,7 +26,7 @@ RAMP_IMAGES: Final = 50_000
 far longer."""
 
 TRANSLATION: Final = 1 / 8
-"""Of an image's side, at most."""
+"""Largest shift, as a fraction of an image's side."""
 
 BRIGHTNESS: Final = 0.3
 """Largest shift of all values, which lie in [-1, 1]."""
@@ -60,7 +60,7 @@ class Augmenter:
     def __init__(self, nodes: int, device: torch.device) -> None:
         self.probability_N = torch.zeros(nodes, device=device)
         self.places: Sequence[int] = range(nodes)
-        """Of the nodes that are trained now."""
+        """Rows of the nodes that are being trained."""
 
     def draw(self, images: Tensor, uniforms: Iterator[Tensor]) -> Distortion:
         """A flip, a translation with mirrored edges and a shift of brightness, each by chance.
@@ -78,7 +78,7 @@ class Augmenter:
         return Distortion(source, BRIGHTNESS * (2 * next(uniforms) - 1) * shifts)
 
     def adapt(self, logits_NB: Tensor) -> None:
-        """Takes what the discriminators have said of a batch of real images."""
+        """Adjusts the probabilities to the logits of a batch of real images."""
         excess_N = logits_NB.nan_to_num().sign().mean(1) - TARGET
         step_N = excess_N.sign() * (logits_NB.shape[1] / RAMP_IMAGES)
         self.probability_N[list(self.places)] += step_N.to(self.probability_N)

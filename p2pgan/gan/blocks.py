@@ -31,10 +31,10 @@ class Batch:
     images: Tensor
     labels_NB: Tensor
     terms: Terms | None = None
-    """On which they may be learned from; `None`: freely."""
+    """The DP-SGD terms, for private images."""
 
     def part(self, rows: slice) -> "Batch":
-        """That of some of the nodes."""
+        """The batch of some of the nodes."""
         terms = self.terms and self.terms.part(rows)
         return Batch(self.images[rows], self.labels_NB[rows], terms)
 
@@ -91,7 +91,7 @@ class DiscriminatorStep:
     """What a discriminator step saw, for its loss."""
 
     real: Logits | None
-    """`None`: private images, of which the loss would tell without noise."""
+    """`None` for private images, which a loss without noise would leak."""
     fake: Logits
     penalty_N: Tensor | None = None
 
@@ -189,7 +189,7 @@ class Critics:
         asked: Curve | None = None,
         real: Tensor | None = None,
     ) -> tuple[Logits, Tensor]:
-        """What the generator's loss gains with every value of its images, `(N, B, C, H, W)`.
+        """The logits, and the gradient of the generator's loss in its images, `(N, B, C, H, W)`.
 
         It is the gradient of the batch's mean loss, so it carries `1 / B`. Thesis, section 5.2.2:
         the vectors `e_q = ∂B̃ / ∂x_q`.
@@ -270,11 +270,7 @@ class Block:
 
     @contextmanager
     def loaded(self, places: Sequence[int] | None = None) -> Iterator[None]:
-        """While entered, the nodes' networks are in the block's hands; then they are given back.
-
-        Args:
-            places: of the nodes that are trained, as in `Player.load`; `None`: all.
-        """
+        """Lays out the rows `places` (default: all) for training, and copies them back on exit."""
         players = (self.generator, self.critics.player)
         for player in players:
             player.load(places)
@@ -287,12 +283,7 @@ class Block:
                 player.store()
 
     def forget(self, places: Sequence[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Starts optimisers again. Not while entered.
-
-        Args:
-            places: of which nodes; `None`: of all.
-            nets: of which networks.
-        """
+        """Resets Adam for the rows `places` (default: all). Not within `loaded`."""
         for net, player in (("G", self.generator), ("D", self.critics.player)):
             if net in nets:
                 player.forget(places)

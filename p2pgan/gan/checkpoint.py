@@ -1,7 +1,7 @@
 """Saved networks: a node's vectors in one safetensors file, with what they belong to.
 
 `G` and `D`, and `G_ema` where the generator has a running mean. In MD-GAN the coordinator has no
-`D`, and workers have no `G`. Whoever is to go on from the file keeps more in it: named tensors,
+`D`, and workers have no `G`. A checkpoint to resume from also has named tensors,
 such as Adam's moments, and a state in bytes.
 """
 
@@ -54,11 +54,11 @@ class Checkpoint:
     ema: Tensor | None = None
     """The generator's running mean, if it has one."""
     kept: Mapping[str, Tensor] = field(default_factory=dict)
-    """What else training goes on from, by names of whoever saves it; of any shape."""
+    """Further named tensors that resuming needs."""
     state: bytes = b""
-    """The same, of what is no tensor; empty: nobody goes on from here."""
+    """The rest of what resuming needs; empty if the checkpoint is not resumable."""
     rating: Rating | None = None
-    """Of networks that are kept as the best."""
+    """The score of networks that are kept as the best."""
 
     @property
     def generator(self) -> Tensor:
@@ -88,7 +88,7 @@ def diverged(at: str) -> CheckpointError:
 
 
 class About(msgspec.Struct, frozen=True, kw_only=True):
-    """What a file says of its vectors, as JSON in one metadata value.
+    """A file's header, as JSON in one metadata value.
 
     One value, since safetensors writes several in no fixed order: equal networks make equal files.
     """
@@ -104,12 +104,12 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
     state: str = ""
     """In base 64."""
     outline: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """Of a user's networks, to tell how others differ."""
+    """The structure of a user's networks, to show how others differ."""
     rating: Rating | msgspec.UnsetType = msgspec.UNSET
 
 
 def about_of(path: Path) -> About | None:
-    """What a file says of itself, its vectors unread; `None`: it is missing or no checkpoint."""
+    """A file's header, without reading its vectors; `None` if it is missing or no checkpoint."""
     try:
         with safetensors.safe_open(path, framework="np") as file:
             return msgspec.json.decode((file.metadata() or {}).get(METADATA_KEY, ""), type=About)
@@ -238,26 +238,24 @@ def _check_vector(path: Path, name: str, vector: Tensor, model: Model) -> None:
 
 
 # --------------------------------------------------------------------------------------------------
-# What a node's training goes on from, beside its networks: optimisers and streams.
+# A node's training state beside its networks: optimisers and streams.
 #
-# A cohort remembers it of each node, and recalls it. Together with the networks it is all that
-# training depends on: who recalls it trains on to the bit, as if nothing had happened.
+# With the networks, it lets training resume bit for bit.
 
 
 class Memory(msgspec.Struct, frozen=True, kw_only=True):
-    """What is remembered of one node. Empty: it has nothing to go on from, and Adam begins."""
+    """One node's optimisers and random streams; empty for a fresh start."""
 
     moments: Mapping[Net, bytes] = {}
-    """Adam's of each network: the first, then the second, each in the layout of a vector, in
-    little-endian float32 bytes. Of a network that is not there all are 0."""
+    """Adam's first and second moments of each network, as little-endian float32; 0 if absent."""
     steps: Mapping[Net, int] = {}
-    """Of Adam."""
+    """Adam's step count of each network."""
     followed: int = 0
     """Steps of the running mean."""
     streams: tuple[str, ...] = ()
-    """Where those of the latents stand."""
+    """Positions of the latent streams."""
     batches: str = ""
-    """Where the sampler of real images stands."""
+    """Position of the sampler of real images."""
     store: bytes = b""
     """Generated images that some real ones are replaced by (`gan.stores`), if there is a store."""
     augmented: float = 0.0
@@ -265,14 +263,14 @@ class Memory(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Sampler(Protocol):
-    """What one node's real images come from, as far as it can be set back."""
+    """A source of batches whose position can be saved and restored."""
 
     @property
     def position(self) -> str:
         """Where it stands, as text that `go_to` takes."""
 
     def go_to(self, position: str) -> None:
-        """Goes on where another stood; `ValueError` if it cannot have been there."""
+        """Restores a position; `ValueError` if it is invalid."""
 
 
 def to_bytes(moments: Sequence[Tensor]) -> bytes:
@@ -281,5 +279,5 @@ def to_bytes(moments: Sequence[Tensor]) -> bytes:
 
 
 def to_tensor(moments: bytes) -> Tensor:
-    """The same, back; copied."""
+    """The inverse of `to_bytes`, as one new tensor."""
     return torch.from_numpy(np.frombuffer(moments, dtype="<f4").astype(np.float32))

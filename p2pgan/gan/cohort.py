@@ -40,12 +40,12 @@ class Inputs:
     """What N nodes train on."""
 
     batches: Callable[[Sequence[int], int], Iterator[Batch]]
-    """Of some nodes (by index) so many batches of each one's own data."""
+    """Yields a number of real batches for some nodes, by index."""
     latents: LatentSource
     batch: int
     """B: images per step."""
     samplers: Sequence[Sampler] = ()
-    """What the batches of each node are made of, where they can be set back."""
+    """Each node's sampler, to save and restore its position."""
     asking: Asking | None = None
     """How the nodes judge each other's images; `None`: each trains alone."""
     stores: Stores | None = None
@@ -63,12 +63,12 @@ class Losses:
 
     @classmethod
     def missing(cls, nodes: int) -> "Losses":
-        """Those of nodes that stood still: no numbers."""
+        """NaN losses, for nodes that did not train."""
         return cls(*np.full((2, nodes), np.nan, np.float32))
 
     @classmethod
     def joined(cls, parts: Sequence["Losses"]) -> "Losses":
-        """Those of consecutive nodes, as one."""
+        """The losses of consecutive groups of nodes, concatenated."""
         return cls(*(np.concatenate([getattr(part, net) for part in parts]) for net in "dg"))
 
 
@@ -94,7 +94,7 @@ class Parts(NamedTuple):
 
     @classmethod
     def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> "Parts":
-        """Those of rows as `Cohort` takes them."""
+        """Splits rows as `Cohort` takes them."""
         sizes = {net: model.networks[net].size for net in NETS}
         vectors = {net: rows[net][:, : sizes[net]] for net in NETS}
         exchanged, scored = dict(rows), vectors["G"]
@@ -111,17 +111,12 @@ class Parts(NamedTuple):
 
 
 def _cut(rows_NE: Tensor, size: int) -> tuple[Tensor, Tensor]:
-    """All columns but so many, and those."""
+    """Splits off the last `size` columns."""
     return rows_NE[:, :-size], rows_NE[:, -size:]
 
 
 def game_of(config: TrainConfig, generated_share: float = 0.0) -> Game:
-    """What both players minimise.
-
-    Args:
-        config: of the training.
-        generated_share: of what the discriminator is to take for real.
-    """
+    """What both players minimise; `generated_share` is as in `losses.relative`."""
     return Game(
         relative(loss(config.loss), generated_share),
         config.gradient_penalty,
@@ -138,7 +133,7 @@ def adam_of(config: TrainConfig, model: Model, net: Net) -> Adam:
 
 
 class Trainees(Protocol):
-    """Nodes that can be trained: a cohort, or a crew with several."""
+    """Nodes that can be trained: a cohort, or a pool of processes with a cohort each."""
 
     vectors: dict[Net, Tensor]
     """Their networks, `(N, P)` each."""
@@ -149,8 +144,7 @@ class Trainees(Protocol):
     corrections: dict[Net, Tensor]
     """With `train.tracking` what is added to the networks in every iteration, `(N, P)` each."""
     anchors: dict[Net, Tensor]
-    """With `train.proximal` where they are pulled to, `(N, P)` each: whoever begins a round of some
-    nodes puts their networks there."""
+    """With `train.proximal` the networks at the round's start, `(N, P)` each."""
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
         """So many iterations of every node, or of those with these indices."""
@@ -168,17 +162,17 @@ class Trainees(Protocol):
         """Puts images that were sent into a node's store."""
 
     def remember(self, node: int) -> Memory:
-        """What the training of the node with that index goes on from, beside its networks."""
+        """A node's training state beside its networks."""
 
     def recall(self, node: int, memory: Memory) -> None:
-        """Goes on from there; `ValueError` if it is of another kind of node."""
+        """Restores a node's state; `ValueError` if it does not fit."""
 
 
 class Cohort:
     """N nodes with their networks, optimisers, data and random streams.
 
     `vectors`, `exchanged`, `scored`, `corrections` and `anchors` are views of the rows that it was
-    given (`Parts`); whoever mixes changes them in place. All other optimiser state is indexed by
+    given (`Parts`); exchanges change them in place. All other optimiser state is indexed by
     node and stays where it is.
     """
 
@@ -241,7 +235,7 @@ class Cohort:
         Args:
             iterations: how many.
             nodes: the indices of those that train; the others stand still, draw nothing, and have
-                losses that are no numbers. `None`: all.
+                NaN losses. `None`: all.
         """
         assert iterations >= 1
         trained = range(len(self.scored)) if nodes is None else frozenset(nodes)
@@ -254,12 +248,7 @@ class Cohort:
             )
 
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Starts Adam again.
-
-        Args:
-            nodes: the indices of those whose optimisers forget; `None`: all.
-            nets: of which networks.
-        """
+        """Resets Adam of these networks at some nodes (default: all)."""
         forgetful = range(len(self.scored)) if nodes is None else frozenset(nodes)
         with torch.inference_mode():
             for of_block, block in self.blocks.items():
@@ -286,7 +275,7 @@ class Cohort:
         self._inputs.stores.take(node, images)
 
     def remember(self, node: int) -> Memory:
-        """What a node's training goes on from, beside its networks; copied."""
+        """A copy of a node's training state beside its networks."""
         inputs, moments, clocks = self._inputs, dict[Net, bytes](), dict[Net, Clock]()
         for net, player, place in self._players(node):
             parts, clocks[net] = player.remembered(place)
@@ -317,7 +306,7 @@ class Cohort:
         return [*(self._rows[net][node] for net in NETS), *self._inputs.private[node : node + 1]]
 
     def recall(self, node: int, memory: Memory, in_step: Collection[Net] = ()) -> None:
-        """Goes on from there; `in_step` are the networks whose clock the node's block shares.
+        """Restores a node's state; `in_step` are the networks whose clock its block shares.
 
         Raises:
             ValueError: if it is of a node with other networks or streams.
@@ -361,7 +350,7 @@ class Cohort:
     def _train_some(
         self, block: Block, nodes: range, trained: Collection[int], iterations: int
     ) -> Losses:
-        """Those of a block's nodes that are to be trained."""
+        """Trains those of a block's nodes that are in `trained`."""
         places = [place for place, node in enumerate(nodes) if node in trained]
         losses = Losses.missing(len(nodes))
         if places:

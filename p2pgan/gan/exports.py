@@ -1,7 +1,5 @@
-"""A generator as a file that others open: PyTorch alone, ONNX Runtime, or whoever reads tensors.
-
-Whatever the kind of file, three lines of Python load it and make images; they are made here, too.
-"""
+"""A generator as a file for use without p2pgan (PyTorch, ONNX or safetensors), with three lines of
+Python that load it."""
 
 import io
 import logging
@@ -93,7 +91,7 @@ def _quoted(path: Path) -> str:
 
 
 def _traced(generator: PlainGenerator) -> torch.export.ExportedProgram:
-    """For batches of any size, or not at all."""
+    """The generator traced for any batch size."""
     batch = torch.export.Dim("batch")
     sizes = tuple({0: batch} for _ in generator.inputs)
     module, inputs = generator.module, tuple(generator.inputs.values())
@@ -139,8 +137,7 @@ def _onnx(generator: PlainGenerator, about: str) -> bytes:
 
 @contextmanager
 def _quiet() -> Iterator[None]:
-    """While entered, PyTorch's exporter does not tell what it finds deprecated in itself, nor which
-    packages it does without."""
+    """Silences the exporter's warnings about its own deprecations and optional packages."""
     logger = logging.getLogger("torch.onnx")
     level = logger.level
     logger.setLevel(logging.ERROR)

@@ -1,10 +1,10 @@
-"""What several discriminators, each with data of its own, say together of the same images.
+"""How a generator learns from several discriminators, each with data of its own.
 
 A discriminator that knows one class finds all others generated. So the mean of all losses tells a
-generator little where shards differ; other rules ask whether *anybody* finds an image real. Each
-rule makes of the discriminators' logits a coefficient for every discriminator and image, by which
-the gradient of its logit in the image counts. With equal discriminators all rules are the game
-against one of them.
+generator little where shards differ; other rules ask whether *any* discriminator finds an image
+real. Each rule makes of the discriminators' logits a coefficient for every discriminator and image,
+by which the gradient of its logit in the image counts. With equal discriminators all rules are the
+game against one of them.
 
 Shape letters: J discriminators, B images, C H W image; any dimensions may stand between J and B.
 """
@@ -22,16 +22,16 @@ from p2pgan.gan.losses import Curve
 from p2pgan.gan.networks import Network
 
 LOGIT = Curve(torch.clone, torch.ones_like)
-"""What a discriminator is asked for the gradient of, where others have a say in its loss."""
+"""The identity as a loss: its gradient is sent where logits are combined first."""
 
 
 class Opinion(NamedTuple):
-    """What one discriminator says of a batch."""
+    """One discriminator's feedback on a batch."""
 
     gradient: Tensor
-    """Of its mean loss, or of its mean logit, in the images: `(B, C, H, W)`. It carries `1 / B`."""
+    """The gradient of its mean loss or mean logit in the images, `(B, C, H, W)`."""
     logits_B: Tensor | None = None
-    """With those of logits."""
+    """The logits, if the gradient is theirs."""
 
 
 Rule = Callable[[Tensor, Tensor, Curve], Tensor]
@@ -96,14 +96,7 @@ def forgiving(logits: Tensor, weights: Tensor, loss: Curve, *, sharpness: float)
 
 
 def together(opinions: Sequence[Opinion], weights_J: Tensor, rule: Rule, loss: Curve) -> Tensor:
-    """The gradient of the joint loss of a batch in its images, `(B, C, H, W)`.
-
-    Args:
-        opinions: of all on the same batch, with logits.
-        weights_J: how much each one's data count.
-        rule: what they make of it together.
-        loss: the generator's.
-    """
+    """The gradient of the joint loss of a batch in its images, `(B, C, H, W)`."""
     logits_JB = torch.stack([one.logits_B for one in opinions if one.logits_B is not None])
     shares_JB = rule(logits_JB, weights_J[:, None], loss)
     total = torch.zeros_like(opinions[0].gradient)
@@ -117,7 +110,7 @@ def _total(logits: Tensor, weights: Tensor) -> Tensor:
 
 
 # --------------------------------------------------------------------------------------------------
-# What keeps a generator near what it was, once somebody has left who taught it.
+# Reminding: keeps a generator near its former self after a discriminator is lost.
 #
 # Source: Qu et al. 2020, *Learn distributed GAN with temporary discriminators* (arXiv
 # 2007.09221): beside what the discriminators say that are there, the generator's loss has a
@@ -129,28 +122,16 @@ def _total(logits: Tensor, weights: Tensor) -> Tensor:
 
 
 class Reminder:
-    """A generator as it was."""
+    """A frozen copy of a generator, and the weight of its term in the loss."""
 
     STATE = ("_vector_1P",)
 
     def __init__(self, network: Network, vector_1P: Tensor, weight: float) -> None:
-        """A copy.
-
-        Args:
-            network: the architecture.
-            vector_1P: its values, `(1, P)`.
-            weight: of the term in the generator's loss.
-        """
         self._network, self._weight = network, weight
         self._vector_1P = vector_1P.clone()
 
     def gradient(self, images: Tensor, z_KBZ: Tensor) -> Tensor:
-        """Of the term in the images, `(K, B, C, H, W)`.
-
-        Args:
-            images: what the generator makes of the latents now.
-            z_KBZ: the latents.
-        """
+        """The term's gradient in the `images` `(K, B, C, H, W)` that the latents give now."""
         views = self._network.views(self._vector_1P)
         # Each batch apart: batch norm takes the statistics of one.
         before = [

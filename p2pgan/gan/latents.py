@@ -1,4 +1,4 @@
-"""Latents: what a generator makes images from, drawn per node from the node's own streams."""
+"""Latents, drawn from each node's own streams, and the images that a generator makes of them."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -53,15 +53,7 @@ class LatentSource:
         device: torch.device | str = "cpu",
         dtype: torch.dtype = torch.float32,
     ) -> None:
-        """A source over the streams of each node.
-
-        Args:
-            streams: the nodes' generators.
-            latent: Z.
-            classes: classes to draw from uniformly; 0 for unconditional latents.
-            device: where the latents go.
-            dtype: what they become there; they are drawn in float32.
-        """
+        """`classes` is 0 for unconditional latents. They are drawn in float32 for any `dtype`."""
         self._streams = streams
         self._latent = latent
         self.classes = classes
@@ -81,13 +73,13 @@ class LatentSource:
         return to_device(np.stack(rows), self._device).to(self._dtype)
 
     def streams_of(self, node: int) -> list[np.random.Generator]:
-        """The streams of one node, for whoever saves where they stand."""
+        """The streams of one node, to save their positions."""
         streams = self._streams[node]
         return [streams.latents, streams.labels, streams.proportions]
 
     @property
     def generators(self) -> list[np.random.Generator]:
-        """Those of all nodes."""
+        """The streams of all nodes."""
         return [stream for node in range(len(self._streams)) for stream in self.streams_of(node)]
 
     def _drawn(self, nodes: Sequence[int], count: int, batch: int) -> Iterator[Latents]:
@@ -114,7 +106,7 @@ def ask_for(labels: Tensor, z: Tensor, classes: int) -> None:
 
 
 def to_device(values: np.ndarray, device: torch.device) -> Tensor:
-    """The values on a device; a GPU goes on with what it has to do while they are copied."""
+    """The values on a device; the copy to a GPU does not block."""
     tensor = torch.from_numpy(values)
     if device.type == "cuda":
         return tensor.pin_memory().to(device, non_blocking=True)
@@ -128,7 +120,7 @@ IMAGES_AT_ONCE = 500
 """Bounds the memory of a large sample, together with the next."""
 
 PIXELS_AT_ONCE = 2_500_000
-"""Of images that are made in one go; on the way through the layers they take ten times as much."""
+"""Pixels generated at a time; activations take ten times as much memory."""
 
 
 def images(

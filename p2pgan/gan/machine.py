@@ -1,4 +1,4 @@
-"""How the nodes of a machine are cut into blocks and dealt out to processes.
+"""Use of the hardware: blocks of nodes, processes, threads, and the precision of a GPU.
 
 Between two exchanges nodes are independent, so a block of nodes can run all its iterations of a
 round before the next block starts. Small networks are bound by the overhead of calls, so blocks
@@ -94,7 +94,7 @@ SHARED_WORK_MIN = 50_000_000
 
 @dataclass(frozen=True)
 class Machine:
-    """What a cohort may use."""
+    """The hardware that a cohort may use."""
 
     threads: int = 1
     block_nodes: int | None = None
@@ -104,7 +104,7 @@ class Machine:
     they are trained, their networks are in its memory twice."""
     precision: Precision = "float32"
     share: float = 1.0
-    """Of the nodes that train in a round; the others of a block take no room in the cache."""
+    """The fraction of nodes that train in a round; the others take no room in the cache."""
 
 
 def node_bytes(model: Model) -> int:

@@ -30,12 +30,12 @@ class Fakes:
 
 @dataclass(frozen=True)
 class Criticism:
-    """What discriminators made of an iteration."""
+    """The discriminators' results of one iteration."""
 
     steps: Sequence[DiscriminatorStep]
-    """Their own."""
+    """Their training steps."""
     judged: Logits
-    """The images that they judged."""
+    """Their logits of the judged images."""
     opinions: Sequence[Opinion]
     """What each of the N says of its batch."""
 
@@ -85,21 +85,14 @@ class Batches:
 
 
 class Source:
-    """The generator: it makes batches, and learns from what is said of them."""
+    """MD-GAN's generator: it makes batches, and learns from the feedback on them."""
 
     STATE = ("player", "_staleness")
 
     def __init__(
         self, player: Player, latents: LatentSource, batch: int, staleness: Rule = "none"
     ) -> None:
-        """A generator that is loaded, and about to begin.
-
-        Args:
-            player: one network; its tensors are in its hands.
-            latents: of one node.
-            batch: B, images of a batch.
-            staleness: what divides late updates.
-        """
+        """`player` is one loaded network, and `staleness` the rule that shortens late updates."""
         self.player, self.latents, self._batch = player, latents, batch
         self._staleness = Staleness(staleness, player.tensors[: player.network.trained])
 
@@ -155,7 +148,7 @@ def combined(
 
     Args:
         feedback_NBCHW: of each discriminator, in order of slots, so that sums are the same to the
-            bit whoever was first.
+            bit in any order of arrival.
         batch_of_N: the batch that each has judged.
         batches: K.
         merge: what makes one of the M vectors `(M, B C H W)` of those who judged the same batch, in

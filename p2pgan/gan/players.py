@@ -4,7 +4,7 @@ Between rounds the nodes' networks are rows of matrices `(N, P)`, which is what 
 and checkpoints work on. Batched kernels want the tensors of one layer side by side instead,
 `(N, *shape)` in one piece, so a block's networks are copied out of the matrices, trained for a
 whole round, and copied back. For a single node both layouts are the same memory, and nothing is
-copied. Adam's moments stay where they are, since nobody else asks for them; but those that travel
+copied. Adam's moments stay where they are, since only training reads them; but those that travel
 at exchanges lie in the matrices as well, and are taken and given back like the networks.
 """
 
@@ -30,7 +30,7 @@ from p2pgan.gan.networks import Network
 
 @dataclass(frozen=True)
 class Adam:
-    """The settings."""
+    """Adam's settings, and its step."""
 
     learning_rate: float
     beta1: float
@@ -53,7 +53,7 @@ class Adam:
             counts: steps so far, this one included; float32 scalars on the parameters' device: one
                 for all nodes, or one for each row of the tensors.
         """
-        # The kernel walks through memory, whatever the strides say.
+        # The kernel walks through memory, and ignores strides.
         assert all(tensor.is_contiguous() for tensor in (*parameters, *gradients))
         tensors = [parameters, gradients, *moments]
         if len(counts) > 1:
@@ -89,7 +89,7 @@ Rule = Literal["none", "delay", "parameter"]
 
 @dataclass(frozen=True)
 class Reading:
-    """How often a network had been updated when something was made of it."""
+    """A network's update counts at the time when a batch was generated."""
 
     updates: int
     touched: tuple[Tensor, ...]
@@ -102,12 +102,7 @@ class Staleness:
     STATE = ("_updates", "_touched")
 
     def __init__(self, rule: Rule, tensors: Sequence[Tensor]) -> None:
-        """Nothing is updated yet.
-
-        Args:
-            rule: what divides a step.
-            tensors: those that are trained, in vector order.
-        """
+        """`tensors` are the trained ones, in vector order."""
         self._rule: Rule = rule
         self._updates = 0
         counted = tensors if rule == "parameter" else ()
@@ -163,7 +158,7 @@ class Placed:
 
     layer: Layer
     positions: list[int]
-    """Of its tensors in the vector, the trained ones first."""
+    """Indices of its tensors in the vector, the trained ones first."""
     trained: int
     """How many are trained."""
     tensors: list[Tensor] = field(default_factory=list)
@@ -174,14 +169,14 @@ class Placed:
 
 @dataclass
 class Clock:
-    """How many steps a node has made, or several that have made all of them together."""
+    """Step counts of one node, or of several that have always trained together."""
 
     STATE = ("steps", "followed")
 
     steps: Tensor
-    """Adam's; float32 scalar on the network's device."""
+    """Adam's steps, a float32 scalar on the network's device."""
     followed: int = 0
-    """The running mean's."""
+    """Steps of the running mean."""
 
 
 class Player:
@@ -239,12 +234,7 @@ class Player:
         ]
 
     def load(self, places: Sequence[int] | None = None) -> None:
-        """Takes the networks, and all that lies with them, as they are now.
-
-        Args:
-            places: the nodes that are to be trained, by row, rising; the others stay as they are.
-                `None`: all.
-        """
+        """Lays out the rows `places` (ascending; default: all) for training."""
         self._choose(range(len(self._clocks)) if places is None else places)
         self.tensors = self._taken(self._views)
         self._mean = self._taken(self._means)
@@ -257,7 +247,7 @@ class Player:
             placed.moments = ([first[i] for i in trained], [second[i] for i in trained])
 
     def store(self) -> None:
-        """Gives all of it back, and the memory that it took."""
+        """Copies the trained tensors back into their rows, and frees them."""
         self._give_back(self._views, self.tensors)
         self._give_back(self._means, self._mean)
         for views, tensors in zip(self._moments, self._loaded, strict=True):
@@ -387,11 +377,8 @@ class Player:
         return vector_P
 
     def forget(self, places: Sequence[int] | None = None) -> None:
-        """Starts Adam again: moments of 0, and no steps so far. Not while it is trained.
-
-        Args:
-            places: of which nodes, by row; `None`: of all.
-        """
+        """Resets Adam's moments and steps for the rows `places` (default: all). Not while
+        loaded."""
         chosen = range(len(self._clocks)) if places is None else places
         if len(chosen) < len(self._clocks):
             self._part_clocks()

@@ -1,15 +1,20 @@
-"""How much privacy a training has cost: ε for a given δ.
+"""Differential privacy: the accounting of ε, and the clipping and noise of DP-SGD.
 
 The arithmetic is Opacus's: Rényi differential privacy of the Gaussian mechanism on Poisson samples
 (Mironov et al. 2019), which adds up over steps of any kind, turned into (ε, δ) at the end (Balle et
-al. 2020). Two data sets are neighbors if one has an image more than the other.
+al. 2020). Two data sets are neighbors if one has an image more than the other. Opacus is a lighter
+dependency than dp-accounting, which pins attrs; a PRV accountant proves 4 to 9 % less, but takes up
+to 30 s.
 """
 
 import math
+import warnings
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
-from importlib.util import find_spec
+from functools import cache, lru_cache
+from importlib import import_module
+from importlib.machinery import PathFinder
+from importlib.util import find_spec, module_from_spec
 from typing import Any, Final
 
 import msgspec
@@ -26,11 +31,11 @@ ORDERS: Final = (
     *range(6, 64),
     *(64, 128, 256, 512),
 )
-"""Of the Rényi divergences; ε is the least that any of them proves. Fewer broken ones than Opacus's
-own, which take most of its time, and higher ones for ε well below 1."""
+"""Orders of the Rényi divergences; ε is the least that any of them proves. There are fewer of the
+slow fractional ones than in Opacus, and higher ones for ε well below 1."""
 
 NOISE_MAX: Final = 1e4
-"""Nothing is left of a gradient in more."""
+"""The largest σ that is tried."""
 
 
 class Spending(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,7 +49,7 @@ class Spending(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def epsilon(spent: Iterable[Spending], delta: float) -> float:
-    """ε that all of it has cost together; infinity, if there was a step without noise.
+    """The total ε; infinity if a step had no noise.
 
     Raises:
         ConfigError: if Opacus is not there.
@@ -95,7 +100,6 @@ def _of_a_step(noise: float, rate: float) -> tuple[float, ...]:
 
 
 def _converted(divergences: Sequence[float], delta: float) -> float:
-    import warnings
 
     with warnings.catch_warnings():
         # It warns where the highest order is the best: a still higher one could prove less.
@@ -105,11 +109,7 @@ def _converted(divergences: Sequence[float], delta: float) -> float:
 
 
 def check_library() -> None:
-    """Whoever starts a private run has what counts ε.
-
-    Raises:
-        ConfigError: if not.
-    """
+    """Raises a `ConfigError` if Opacus is not installed."""
     if find_spec("opacus") is None:
         raise ConfigError(
             expected="Opacus, which counts ε",
@@ -119,12 +119,17 @@ def check_library() -> None:
         )
 
 
+@cache
 def _opacus() -> Any:
-    """Its analysis, which takes seconds to import."""
+    """Opacus's module for Rényi divergences, loaded without its package, which takes seconds."""
     check_library()
-    from opacus.accountants.analysis import rdp
-
-    return rdp
+    roots = getattr(find_spec("opacus"), "submodule_search_locations", ())
+    spec = PathFinder.find_spec("rdp", [f"{root}/accountants/analysis" for root in roots])
+    if spec is None or spec.loader is None:
+        return import_module("opacus.accountants.analysis.rdp")
+    module = module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
 
 
 # --------------------------------------------------------------------------------------------------
@@ -132,7 +137,7 @@ def _opacus() -> Any:
 #
 # The gradient of each image is clipped to a length of at most C, and the sum over a batch gets
 # Gaussian noise of standard deviation σ C in every value. What the networks then become tells
-# little of whether any one image was there, whoever looks at them and however often.
+# little of whether any one image was there, however often they are observed.
 #
 # Source: Abadi et al. 2016, algorithm 1. Deviations: Adam takes the step (the noise comes before
 # it); generated images are clipped as well, which costs no privacy and keeps the two halves of
@@ -148,10 +153,10 @@ LENGTH_MIN = 1e-12
 
 @dataclass(frozen=True)
 class Terms:
-    """What a batch of real images asks of whoever learns from it."""
+    """The clipping and noise with which a private batch must be learned from."""
 
     present_NB: Tensor
-    """1 for an image, 0 where a node has fewer than another, and anything stands."""
+    """1 for an image, 0 for padding."""
     streams: Sequence[np.random.Generator]
     """Where the noise of each node comes from."""
     clip: float
@@ -162,7 +167,7 @@ class Terms:
     """Images of a mean batch, by which sums are divided: how many there are is private, too."""
 
     def part(self, rows: slice) -> "Terms":
-        """Those of some of the nodes."""
+        """The terms of some of the nodes."""
         return replace(self, present_NB=self.present_NB[rows], streams=self.streams[rows])
 
     def shares(self, lengths_NB: Tensor) -> Tensor:

@@ -41,8 +41,8 @@ from p2pgan.seeds import go_to, position
 ORIGIN_BYTES: Final = 8
 
 ORIGINS_MAX: Final = 100
-"""Packets that a node keeps; a new one takes the place of the oldest. Who lies could invent any
-number of origins."""
+"""Packets that a node keeps; a new one takes the place of the oldest. A hostile peer could invent
+any number of origins."""
 
 IMAGES_AT_ONCE: Final = 500
 """Bounds the memory of what a generator makes in one go."""
@@ -65,7 +65,7 @@ class Drawn(NamedTuple):
     """`(S, N, B, C, H, W)`."""
     labels_SNB: Tensor
     is_used_SNB: Tensor
-    """Whether it does."""
+    """Whether each one replaces a real image."""
 
     def put_into(self, real: Batch, places: Sequence[int], step: int) -> Batch:
         """One of the batches, in which these nodes have a place."""
@@ -93,12 +93,12 @@ class Saved(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, kw_only=True)
 class Rule:
-    """What is done with generated images."""
+    """How generated images are stored, shown and sent."""
 
     images: int
-    """K."""
+    """K, the images of a packet."""
     share: float | None
-    """Of every real batch; `None`: as much of each origin as of the own shard."""
+    """The fraction of a real batch that is replaced; `None`: each origin counts like the shard."""
     passes_on: bool = False
     """Whether a node makes the images that it sends once, and sends those of others on; else it
     makes new ones each time, and sends no others."""
@@ -135,7 +135,7 @@ class Store:
         self._shown = None
 
     def next(self, round_: int) -> tuple[bytes, Packet]:
-        """What is to be sent in a round, whoever asks again: what was not sent for longest."""
+        """The packet to send in a round, the same at every call: the least recently sent."""
         assert self.own is not None
         there = {self.origin: self.own, **self.packets}
         chosen = [name for name in there if self.sent.get(name) == round_]
@@ -144,7 +144,7 @@ class Store:
         return origin, there[origin]
 
     def draw(self, steps: int, batch: int, share: float | None) -> Drawn:
-        """For so many batches of that size; there is something to draw from."""
+        """Replacements for so many batches; the store must not be empty."""
         if self._shown is None:
             self._shown = Packet(*map(torch.cat, zip(*self.packets.values(), strict=True)))
         count = len(self._shown.labels_K)
@@ -163,27 +163,13 @@ class Stores:
     def __init__(
         self, model: Model, rule: Rule, stores: list[Store], *, is_conditional: bool = False
     ) -> None:
-        """Empty ones, or such as they are.
-
-        Args:
-            model: the pair of networks.
-            rule: the same for all nodes.
-            stores: of each node.
-            is_conditional: whether generators are asked for classes.
-        """
         self._model, self._rule, self._stores = model, rule, stores
         self._classes = model.classes if is_conditional else 0
 
     def mixed(
         self, batches: Iterator[Batch], nodes: Sequence[int], size: tuple[int, int]
     ) -> Iterator[Batch]:
-        """Real batches, some of the images replaced by generated ones.
-
-        Args:
-            batches: of these nodes (by index).
-            nodes: those.
-            size: how many batches, and B.
-        """
+        """These nodes' real batches with some images replaced; `size` is their number and B."""
         count, batch = size
         has_any = [bool(self._stores[node].packets) for node in nodes]
         places = [place for place, has in enumerate(has_any) if has and self._rule.share != 0]
@@ -218,7 +204,7 @@ class Stores:
             store.keep(origin, packet)
 
     def remember(self, node: int) -> bytes:
-        """All that a node has."""
+        """A node's store, encoded."""
         store = self._stores[node]
         saved = Saved(
             stream=position(store.rng),
@@ -230,7 +216,7 @@ class Stores:
         return msgspec.msgpack.encode(saved)
 
     def recall(self, node: int, data: bytes) -> None:
-        """Sets a node's store to what another had.
+        """Restores a node's store.
 
         Raises:
             ValueError: if it is none of this run.
@@ -252,7 +238,7 @@ class Stores:
         z_KZ = torch.from_numpy(
             store.rng.standard_normal((count, self._model.latent), np.float32)
         ).to(vector_P)
-        # Nobody is told classes that nobody asks for.
+        # An unconditional run reveals no labels.
         classes = store.classes if self._classes else np.zeros(1, np.int64)
         labels_K = torch.from_numpy(store.rng.choice(classes, count)).to(vector_P.device)
         ask_for(labels_K, z_KZ, self._classes)
@@ -278,7 +264,7 @@ class Stores:
         images = np.frombuffer(data, np.uint8, offset=len(data) - count * math.prod(shape))
         packet = Packet(
             torch.from_numpy(images.reshape(count, *shape).copy()),
-            # A class that there is not would be an index out of range.
+            # An unknown class would be an index out of range.
             torch.from_numpy(labels).clamp_(0, max(0, self._classes - 1)),
         )
         return data[:ORIGIN_BYTES], packet
@@ -290,5 +276,5 @@ def origin_of(node: str) -> bytes:
 
 
 def packet_bytes(model: Model, images: int) -> int:
-    """Of so many images on their way."""
+    """Size of a packet of so many images."""
     return ORIGIN_BYTES + images + -images % 4 + images * math.prod(model.image_shape)

@@ -1,4 +1,8 @@
-"""The algorithms, each a value: which networks travel together, and who hears from whom."""
+"""The built-in algorithms, and what each answers about its exchanges.
+
+To add one, add a row to `ALGORITHMS`. A new draw or mixing rule goes into the row's `own`, written
+like a user's `p2pgan.Algorithm`, and then runs under all three clocks.
+"""
 
 import math
 from dataclasses import dataclass
@@ -41,9 +45,9 @@ class Algorithm:
     """Whether a node's generator learns from its neighbors' discriminators as well, in every
     iteration."""
     usual_period: int = 20
-    """Iterations between two exchanges, if nobody says."""
+    """Default iterations between two exchanges."""
     has_coordinator: bool = False
-    """Everyone sends to the coordinator and gets the mean back, whatever the overlay."""
+    """Whether all nodes exchange with a coordinator, regardless of the overlay."""
     is_pooled: bool = False
     """One node holds all the data."""
     is_split: bool = False
@@ -54,7 +58,7 @@ class Algorithm:
 
     @cached_property
     def family(self) -> Family:
-        """What tables know it by: traits, costs, and what it does not go with."""
+        """Its key in the tables of traits, systems, traffic and compatibility."""
         if self.has_coordinator:
             return "split" if self.is_split else "federated"
         if not self.groups:
@@ -65,7 +69,6 @@ class Algorithm:
 
     @property
     def traits(self) -> Traits:
-        """Those of its family."""
         return TRAITS[self.family]
 
     @property
@@ -176,8 +179,7 @@ class Algorithm:
 
     @property
     def may_count_samples(self) -> bool:
-        """Whether nodes may count by the number of their images: they make one mean of both
-        networks, and nobody else does."""
+        """Whether peers average both networks jointly, and so can weight by images."""
         is_joint = self.merging == "average" and self.groups == (("G", "D"),)
         return is_joint and not self.has_coordinator
 

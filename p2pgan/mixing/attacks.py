@@ -22,7 +22,7 @@ AIMED: Final = frozenset({"dissensus", "little"})
 
 
 class Crowd(NamedTuple):
-    """What is known of the others."""
+    """Statistics of the other nodes' vectors."""
 
     mean_P: Tensor
     deviation_P: Tensor
@@ -30,19 +30,12 @@ class Crowd(NamedTuple):
 
     @classmethod
     def of(cls, known_KP: Tensor) -> "Crowd":
-        """Of at least one vector."""
         deviation_P, mean_P = torch.std_mean(known_KP, 0, correction=0)
         return cls(mean_P, deviation_P)
 
 
 def attackers(config: AttackConfig, nodes: Sequence[str], seed: int) -> frozenset[str]:
-    """The hostile members of a run, the same wherever it is asked.
-
-    Args:
-        config: of the attack.
-        nodes: ids of all that take part.
-        seed: the run's.
-    """
+    """The hostile members of a run; every process finds the same."""
     if config.kind == "none":
         return frozenset()
     if config.members:
@@ -71,7 +64,7 @@ def forged(
         config: kind and strength.
         own_P: the member's own vector, which is left as it is.
         rng: its stream `attack`.
-        receiver_P: the receiver's vector, as far as known; `None`: nobody has heard from it.
+        receiver_P: the receiver's vector, as far as known; `None`: unknown.
         crowd: what is known of the others; `None`: nothing.
     Returns:
         A new vector; for attacks that need to know more, the own one.
@@ -103,22 +96,15 @@ def _noise(own_P: Tensor, strength: float, rng: np.random.Generator) -> Tensor:
 
 
 class Liar:
-    """A hostile member that knows nothing of the others, as those that talk to a coordinator."""
+    """A hostile member that does not know the others' vectors, such as a worker."""
 
     STATE = ("_rng",)
 
     def __init__(self, config: AttackConfig, node: str, seed: int) -> None:
-        """One that has sent nothing yet.
-
-        Args:
-            config: of the attack.
-            node: its id.
-            seed: the run's.
-        """
         self._config, self._rng = config, stream(seed, node, "attack")
 
     def sent(self, net: Net, own: Tensor) -> Tensor:
-        """What it sends in the place of a tensor of any shape, which belongs to that network."""
+        """The forgery that replaces a tensor of a network."""
         if net not in self._config.poisoned:
             return own
         return forged(self._config, own.flatten(), self._rng).view_as(own)

@@ -1,4 +1,4 @@
-"""A sum that all who are in it learn, and nothing else of what is added up, without a coordinator.
+"""Secure aggregation without a coordinator: all members learn the sum and nothing else.
 
 A node adds to its words
 
@@ -11,8 +11,8 @@ So a node may mask its words for one roster after the other, as others come and 
 tell nothing as long as the key of its own mask is not told, and it tells one only, ever: two sums
 that differ by one node would tell that node's words.
 
-Beside `secure_sum`, whose coordinator sees who drops out: here nobody does, and whoever goes after
-some have told their keys takes the sum along.
+Unlike in `secure_sum`, no coordinator settles who has dropped out. The sum is lost if a node leaves
+after others have revealed their keys.
 
 Shape letter: P words.
 """
@@ -34,12 +34,10 @@ Roster = Mapping[str, bytes]
 
 
 class Masks:
-    """Those of a node that adds its words to those of others.
+    """One node's masks.
 
-    Args:
-        node: its name.
-        boot: of its life. Masks of another life are others, since words may be.
-        secret: that nobody else knows; who has the same in another life can tell the keys of this.
+    They differ from one `boot` to the next, since the words may. With the same `secret`, a
+    restarted node can still reveal the key of an earlier boot.
     """
 
     def __init__(self, node: str, boot: str, secret: bytes) -> None:
@@ -48,7 +46,6 @@ class Masks:
 
     @property
     def public(self) -> bytes:
-        """Its public key."""
         return self._pair.public
 
     def accepts(self, public: bytes) -> bool:
@@ -78,21 +75,13 @@ class Masks:
         return sum_P.tobytes()
 
     def key(self, roster: Roster, boot: str = "") -> bytes:
-        """That of the node's own mask; to be told for one roster only.
-
-        Args:
-            roster: of the sum.
-            boot: of the life that has masked the words; empty: this one.
-        """
+        """The key of the node's own mask in this `boot` or an earlier one; reveal it for one roster
+        only."""
         return self._own(digest_of(roster), boot or self._boot)
 
     @staticmethod
     def total(masked: Sequence[tuple[bytes, bytes]]) -> bytes:
-        """The sum of the words of all in a roster.
-
-        Args:
-            masked: of each, its masked words and the key of its own mask.
-        """
+        """The sum of a roster, from each member's masked words and the key of its own mask."""
         sum_P = np.zeros(len(masked[0][0]) // WORD.itemsize, WORD)
         for words, key in masked:
             sum_P += np.frombuffer(words, WORD)
@@ -101,11 +90,11 @@ class Masks:
 
     @staticmethod
     def learn(total: bytes) -> bytes:
-        """A sum that somebody else has found."""
+        """Accepts a sum that another node has computed."""
         return total
 
     def _of(self, boot: str) -> bytes:
-        """The secret of a life."""
+        """The secret of one boot."""
         return derive(self._secret + boot.encode(), b"sum life", PRIVATE_BYTES)
 
     def _own(self, digest: bytes, boot: str) -> bytes:

@@ -1,4 +1,4 @@
-"""Who hears from whom at an exchange.
+"""Which nodes receive whose vectors at an exchange.
 
 A draw looks at the overlay's neighbors and a stream of randomness and returns arrivals: for each
 node, the indices of the nodes whose vectors reach it. What a node does with them is the mixing
@@ -105,11 +105,11 @@ def permutation(*, fixed_points: bool, taken: Arrivals = ()) -> Draw:
 
 
 def _any_permutation(nodes: int, rng: np.random.Generator, *, fixed_points: bool) -> list[int]:
-    """One of all permutations, or of those that move everybody, each as likely as the others."""
+    """A uniformly random permutation, or derangement."""
     own_N = np.arange(nodes)
     while True:
         sources_N = rng.permutation(nodes)
-        # About one permutation in e = 2.7 moves everybody, however many nodes there are.
+        # About one permutation in e = 2.7 has no fixed point, however many nodes there are.
         if fixed_points or not (sources_N == own_N).any():
             sources: list[int] = sources_N.tolist()
             return sources
@@ -152,7 +152,7 @@ def matching(probability: float) -> Draw:
     """Pairs of neighbors, each node in one at most: in random order, every node without a partner
     asks with that probability one neighbor that has none either.
 
-    As daemons do, where who has answered one is busy for the others.
+    Daemons pair up in the same way: a node that has answered one request is busy.
     """
 
     def draw(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
@@ -213,12 +213,7 @@ class Tours:
     STATE = ("held", "_trails", "_rounds_alone")
 
     def __init__(self, nodes: int, *, is_random: bool = False) -> None:
-        """Every node has its own.
-
-        Args:
-            nodes: N.
-            is_random: whether they go anywhere, and not where they have not been for longest.
-        """
+        """With `is_random`, discriminators go to any neighbor, not the least recently visited."""
         self.held = list(range(nodes))
         """For each node the discriminator that it holds, by the node that it began at."""
         self._trails: list[Trail[int]] = [[node] for node in range(nodes)]
@@ -231,7 +226,7 @@ class Tours:
         Nodes that were left alone choose first, and then in random order.
 
         Returns:
-            For each node, whose discriminator it has now; its own index, if nobody was free.
+            For each node, whose discriminator it has now; its own index, if no neighbor was free.
         """
         nodes = len(neighbors)
         sources = list(range(nodes))
@@ -257,15 +252,11 @@ class Tours:
 
 
 def in_turns(neighbors: Neighbors, count: int, rng: np.random.Generator) -> NDArray[np.int64]:
-    """Random neighbors of every node, one in each turn, and none asked by two nodes in a turn.
+    """A random neighbor for every node in each of `count` turns, none asked twice in a turn.
 
-    So all have the same work, and can do it side by side. Nobody asks the same neighbor twice; who
-    has nobody left to ask, or finds all busy, asks itself.
+    So all have the same work, and can do it side by side. No node asks a neighbor twice; one that
+    finds no free neighbor asks itself.
 
-    Args:
-        neighbors: of each of N nodes.
-        count: T turns.
-        rng: of the run.
     Returns:
         For each turn and node the node that it asks, `(T, N)`.
     """

@@ -1,4 +1,4 @@
-"""When a node has anything to tell: exchanges that its own movement asks for.
+"""How far training moves a network: event-triggered exchanges, and gradient tracking.
 
 A network that has hardly changed since it was last sent is no news, and is not sent again. Training
 moves it, and so does mixing: the further apart the nodes are, the further a mean carries each of
@@ -29,7 +29,7 @@ class Movement:
     STATE = ("_sent",)
 
     def __init__(self, start: Mapping[Net, Tensor], threshold: float) -> None:
-        """A node that begins like all others, who know its networks therefore.
+        """The initial networks count as sent, since all nodes know them.
 
         Args:
             start: the networks that it exchanges, `(P,)` each, without moments; copied.
@@ -57,7 +57,7 @@ class Movement:
         return self._sent
 
     def recall(self, sent: Mapping[Net, Tensor]) -> None:
-        """Goes on with networks that were last sent."""
+        """Takes these networks as the last ones sent."""
         for net, sent_P in self._sent.items():
             sent_P.copy_(sent[net])
 
@@ -65,12 +65,9 @@ class Movement:
 def movement(
     chosen: Algorithm, config: ExchangeConfig, own: Mapping[Net, Tensor]
 ) -> Movement | None:
-    """What a node that begins has to watch; `None`: it sends after every round.
+    """A new node's trigger for its networks `own`; `None` if it sends after every round.
 
-    Args:
-        chosen: says what is sent. Pairs, swaps and a coordinator need an answer from everybody.
-        config: has the threshold.
-        own: both networks of the node, `(P,)` each, without moments.
+    Pairs, swaps and coordinators have none, since they need an answer from every node.
     """
     if not config.threshold or not chosen.reads("exchange.threshold"):
         return None
@@ -94,7 +91,7 @@ def _length(vector_P: Tensor) -> float:
 #
 # and `c_i` is added to its networks after every iteration of the next round. Where `W` keeps
 # sums, the `c_i` add up to 0: together the nodes go where they would have gone anyway.
-# Permutations, pairs and a coordinator's mean keep sums; pushes that nobody agrees on do not, the
+# Permutations, pairs and a coordinator's mean keep sums; uncoordinated pushes do not, the
 # `c_i` wander off, and the networks with them (measured: `docs/concepts/tracking.md`).
 #
 # Source: K-GT, algorithm 1 of Liu, Lin, Koloskova and Stich, *Decentralized gradient tracking
@@ -106,7 +103,7 @@ def _length(vector_P: Tensor) -> float:
 
 
 class Tracking:
-    """One network of some nodes: how far it moves, and how much of that is the others' affair."""
+    """Gradient tracking of one network of some nodes."""
 
     STATE = ("_starts_OP", "_own_OP")
 
@@ -126,27 +123,27 @@ class Tracking:
         """The nodes' own movements, of which an exchange leaves nothing."""
 
     def arrive(self, iterations: int) -> None:
-        """A round of so many iterations is trained, and the networks are about to be sent."""
+        """Records the movement per iteration, before the networks are sent."""
         torch.sub(self._networks_OP, self._starts_OP, out=self._own_OP).div_(iterations)
         self._moves_OP.copy_(self._own_OP)
 
     def depart(self) -> None:
-        """The exchange is over, and a round begins."""
+        """Updates the corrections after an exchange, and starts a round."""
         self._corrections_OP.add_(self._moves_OP).sub_(self._own_OP)
         self.begin()
 
     def begin(self) -> None:
-        """They go on from networks and movements that were not mixed, but given to them."""
+        """Starts a round from the current networks, without updating the corrections."""
         self._starts_OP.copy_(self._networks_OP)
         self._own_OP.copy_(self._moves_OP)
 
     def memory(self) -> Tensor:
-        """What they go on from beside the networks, `(O, 4P)`."""
+        """The state for a checkpoint, `(O, 4P)`."""
         parts = (self._starts_OP, self._own_OP, self._moves_OP, self._corrections_OP)
         return torch.cat(parts, 1)
 
     def recall(self, memory: Tensor) -> None:
-        """Goes on from there."""
+        """Restores a `memory`."""
         parts = (self._starts_OP, self._own_OP, self._moves_OP, self._corrections_OP)
         for part, told in zip(parts, memory.chunk(4, 1), strict=True):
             part.copy_(told)

@@ -14,11 +14,10 @@ from typing import TypeVar
 import numpy as np
 import numpy.typing as npt
 import torch
-from scipy.sparse import csr_array
 from torch import Tensor
 
 from p2pgan.mixing.robust import Aggregator, aggregate
-from p2pgan.mixing.rules import Rows, weighted_sums
+from p2pgan.mixing.rules import Rows, sparse_matrix, weighted_sums
 
 T = TypeVar("T")
 
@@ -33,34 +32,23 @@ def count(fraction: float, workers: int) -> int:
 
 
 def asked(made_of: int, over_selection: float, workers: int) -> int:
-    """How many workers a coordinator asks, so that enough answer in time: rounded up, at most all.
+    """How many workers a coordinator asks so that `made_of` answer in time; at most all.
 
     Bonawitz et al. 2019 (section 3.1) ask 1.3 times as many as they need.
-
-    Args:
-        made_of: K, as `count` tells.
-        over_selection: how many times as many.
-        workers: how many there are.
     """
     wanted = round(over_selection * made_of, 6)  # else 1.1 times 30 would be 34
     return min(workers, math.ceil(wanted))
 
 
 def select(workers: Sequence[T], number: int, rng: np.random.Generator) -> list[T]:
-    """So many of the workers (all, if fewer), each as likely as the others, in their own order.
-
-    Args:
-        workers: those who are there, in the run's order.
-        number: K, or as many as are asked.
-        rng: the stream `selection` of the run; one draw a round, also where all take part.
-    """
+    """A uniform sample of workers, in their order. It draws also where all are selected."""
     taken = min(number, len(workers))
     chosen = rng.choice(len(workers), taken, replace=False)
     return [workers[index] for index in sorted(chosen.tolist())]
 
 
 def shares(samples: Sequence[int], weighting: str) -> np.ndarray:
-    """Weights in the mean of those who make a round, float64 `(K,)`, summing to 1.
+    """The selected workers' weights in the mean, float64 `(K,)`, summing to 1.
 
     Args:
         samples: sizes of their shards, at least 1 each.
@@ -75,16 +63,12 @@ def shares(samples: Sequence[int], weighting: str) -> np.ndarray:
 
 
 def mean(updates: Sequence[Tensor], weights_K: np.ndarray) -> Tensor:
-    """The weighted mean of what came, `(P,)`.
+    """The weighted mean `(P,)` of the workers' updates.
 
-    Of networks or of what a round has changed in them: the mean network is the old one plus the
+    Updates are networks or their changes: the mean network is the old one plus the
     mean change, since weights sum to 1.
-
-    Args:
-        updates: vectors `(P,)`, float32.
-        weights_K: as `shares` tells.
     """
-    w_1K = csr_array(np.asarray(weights_K)[None])
+    w_1K = sparse_matrix(np.asarray(weights_K)[None])
     return weighted_sums(w_1K, torch.stack(list(updates)))[0]
 
 
@@ -95,10 +79,10 @@ def robust_mean(
     begun_E: Tensor | None,
     size: int,
 ) -> Tensor:
-    """What a robust rule makes of what came, in the place of `mean`: `(E,)`.
+    """A robust aggregate `(E,)` of the workers' updates.
 
-    Adam's moments that travel are made one apart from their network, beside which they are so small
-    that lies about them would not show in any distance.
+    Adam's moments that travel are aggregated apart from their network, beside which they are so
+    small that lies about them would not show in any distance.
 
     Args:
         rule: as configured.
@@ -118,17 +102,12 @@ def robust_mean(
 
 
 def mean_rows(chosen: Sequence[int], weights_K: npt.ArrayLike, nodes: int) -> Rows:
-    """`W` by which all nodes get the mean of some: one row for everybody.
-
-    Args:
-        chosen: indices of those who make the round, rising.
-        weights_K: as `shares` tells.
-        nodes: N.
-    """
+    """`W` by which all nodes get the mean of the `chosen` (ascending indices), as one shared
+    row."""
     columns = np.asarray(chosen, dtype=np.int64)
     starts = np.array([0, len(columns)])
     weights = np.asarray(weights_K, dtype=np.float64)
-    w_1N = csr_array((weights, columns, starts), shape=(1, nodes))
+    w_1N = sparse_matrix((weights, columns, starts), shape=(1, nodes))
     return Rows(w_1N, np.zeros(nodes, dtype=np.int64))
 
 
@@ -151,7 +130,7 @@ class Server:
         velocity_T: Tensor | None = None,
         step_size: float = 1.0,
     ) -> None:
-        """A coordinator before its first round, or that goes on where another ended.
+        """A new or a resumed coordinator.
 
         Args:
             model_P: the network, float32; changed in place.

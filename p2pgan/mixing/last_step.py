@@ -8,9 +8,9 @@ Every node's trained pair is a candidate, named by its origin. Three stages foll
 3. spreading: likewise, but a node sends the best pair that it has as well, and keeps a better one.
 
 At the end each node adopts the best pair that it has. Judges differ more than candidates do: a
-small or odd shard gives everybody a large FID. So a score counts by how far it is from what its
-judge gives to others (`merits`). Origins do not vote for themselves: a generator has seen its own
-shard, while everybody else's is held-out data. The thesis suggests such a step at the end of
+small or odd shard gives every candidate a large FID. So a score counts by how far it is from what
+its judge gives to others (`merits`). Origins do not vote for themselves: a generator has seen its
+own shard, while every other shard is held-out data. The thesis suggests such a step at the end of
 chapter 4, without saying how; the rule is ours.
 
 `Voter` is what one node knows and decides, in the simulator as in a daemon.
@@ -25,18 +25,16 @@ from enum import Enum
 from typing import NamedTuple, TypeVar
 
 import numpy as np
-from scipy.sparse import csr_array
-from scipy.sparse.csgraph import connected_components
 
 from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, push_targets
-from p2pgan.mixing.rules import mixing_rows
+from p2pgan.mixing.rules import mixing_rows, sparse_matrix
 
 T = TypeVar("T")
 
 JUDGING_ROUNDS = 5
-"""Judges of each pair, if its origin has as many neighbors; each costs about as much as scoring
-everybody. Of 200 elections among 30 nodes one chose a pair worse than the average with three
-judges, and none with five."""
+"""Judges of each pair, if its origin has as many neighbors; each costs about as much as scoring all
+nodes. Of 200 elections among 30 nodes one chose a pair worse than the average with three judges,
+and none with five."""
 
 CANDIDATE_SHRINKAGE = 1.0
 JUDGE_SHRINKAGE = 0.2
@@ -72,11 +70,10 @@ class Schedule:
     """The rounds of the last step."""
 
     spread: int
-    """Rounds in which whatever one node knows reaches all (`p2pgan.mixing.last_step`)."""
+    """Rounds in which news from any node reaches all (`spreading_rounds`)."""
 
     @property
     def rounds(self) -> int:
-        """Of all stages."""
         return JUDGING_ROUNDS + 2 * self.spread
 
     def stage(self, round_: int) -> Stage:
@@ -89,8 +86,8 @@ class Schedule:
 def judges_of(neighbors: Sequence[T], rng: np.random.Generator) -> list[T]:
     """The neighbors that a node asks for their votes, one in each round of judging.
 
-    Every pair is judged by as many, whatever the configured draw: a permutation may leave a node
-    with itself, and a star's has most wait for many rounds.
+    Every pair is judged by as many, regardless of the configured draw: a permutation may leave a
+    node with itself, and a star's has most wait for many rounds.
     """
     return push_targets(neighbors, JUDGING_ROUNDS, rng)
 
@@ -130,7 +127,6 @@ class Book:
     __hash__ = None  # type: ignore[assignment]
 
     def add(self, vote: Vote) -> None:
-        """Writes one vote."""
         by_judge = self._scores.setdefault(vote.origin, {})
         if by_judge.get(vote.judge, -1.0) < vote.score:
             by_judge[vote.judge] = vote.score
@@ -144,7 +140,6 @@ class Book:
                     self.add(Vote(origin, judge, score))
 
     def copy(self) -> "Book":
-        """The book as it is now."""
         copied = Book()
         copied._scores = {origin: dict(by_judge) for origin, by_judge in self._scores.items()}
         return copied
@@ -207,7 +202,6 @@ class Voter:
     """
 
     def __init__(self, node: str) -> None:
-        """Before the first round, with an empty book."""
         self.node = node
         self.book = Book()
         self._held = node
@@ -231,7 +225,7 @@ class Voter:
         return origin != self.node and self.node not in self.book.scores(origin)
 
     def judged(self, origin: str, score: float) -> float:
-        """Writes the own vote, and returns the score: the worst one for what is no number."""
+        """Records the node's own vote and returns its score, `WORST` for NaN."""
         score = score if score <= WORST else WORST
         self.book.add(Vote(origin, self.node, score))
         return score
@@ -241,7 +235,8 @@ class Voter:
         return tuple(self.book)
 
     def hear(self, votes: Iterable[tuple[str, str, float]]) -> None:
-        """Takes note of what others tell; nobody else knows better what this node has voted."""
+        """Records votes from a peer, except those in this node's name and a candidate's for
+        itself."""
         for origin, judge, score in votes:
             if judge not in (self.node, origin):
                 self.book.add(Vote(origin, judge, score))
@@ -259,7 +254,7 @@ class Voter:
 # --------------------------------------------------------------------------------------------------
 # How many rounds a last step takes, found by playing its draw on the overlay beforehand.
 #
-# Everybody knows the overlay and the seed, and so comes to the same number without a word. Bounds
+# All nodes know the overlay and the seed, so they find the same number without a message. Bounds
 # by diameter and degree hold for every overlay, and are far too large for most.
 #
 # Shape letters: N nodes, K things that spread or are averaged.
@@ -292,11 +287,6 @@ def spreading_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator)
 
     The slowest of `TRIALS_MIN` to `TRIALS_MAX` trials that follow up to `COLUMNS` things each, and
     half as many again, at most `ROUNDS_MAX`.
-
-    Args:
-        draw: who hears from whom.
-        neighbors: the overlay.
-        rng: for the draws, and where the things start.
     """
     nodes = len(neighbors)
     pieces_N = _pieces(neighbors)
@@ -324,9 +314,6 @@ def averaging_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator)
     The slowest of some trials with normal vectors, at most `ROUNDS_MAX`. For a draw of doubly
     stochastic matrices the spectral gap would tell as much; a push's do not keep the mean. Nodes
     that no path joins are not expected to agree.
-
-    Args:
-        as `spreading_rounds`.
     """
     nodes = len(neighbors)
     pieces_N = _pieces(neighbors)
@@ -354,9 +341,10 @@ def _slowest(play: Callable[[], int], nodes: int, most: int) -> int:
 
 def _pieces(neighbors: Neighbors) -> np.ndarray:
     """For each node, which connected piece of the overlay it is in."""
-    rows = np.repeat(np.arange(len(neighbors)), [len(around) for around in neighbors])
-    columns = np.array([peer for around in neighbors for peer in around], dtype=np.int64)
-    edges = csr_array((np.ones(len(rows)), (rows, columns)), (len(neighbors), len(neighbors)))
+    from scipy.sparse.csgraph import connected_components
+
+    rows, columns = _pairs(neighbors)
+    edges = sparse_matrix((np.ones(len(rows)), (rows, columns)), (len(neighbors), len(neighbors)))
     pieces_N: np.ndarray = connected_components(edges, directed=False)[1]
     return pieces_N
 

@@ -1,4 +1,4 @@
-"""How a node of a gossip run takes in what neighbors send, some of whom may lie.
+"""How a gossiping node mixes in its neighbors' vectors, some of which may be forged.
 
 A `Mixer` belongs to one network of one node, in the simulator as in a daemon. The plain one is
 `rules.merge`. ClippedGossip is that with other weights, so that no neighbor moves a node much
@@ -27,7 +27,7 @@ ROWS_MIN: Final = 3
 
 
 Merit = Callable[[Tensor], float]
-"""What a vector is worth to a node; more is better."""
+"""A vector's score at a node; higher is better."""
 
 
 class Mixer(Protocol):
@@ -39,39 +39,36 @@ class Mixer(Protocol):
         """Changes the node's vector in place, as `rules.merge`; the share of each arrival."""
 
     def begin(self, own_P: Tensor) -> None:
-        """The node goes on from this vector, which it has not trained."""
+        """Restarts from a vector that the node was given."""
 
     def memory(self) -> Tensor | None:
-        """What it goes on from beside the vector, for a checkpoint; `None`: nothing."""
+        """The mixer's state for a checkpoint, if it has any."""
 
     def recall(self, memory: Tensor) -> None:
-        """Goes on from there."""
+        """Restores a `memory`."""
 
 
 class Forgetful:
-    """Of a mixer that looks at nothing but what is there."""
+    """Base of mixers without state."""
 
     STATE = ()
 
     def begin(self, own_P: Tensor) -> None:
-        """As `Mixer`."""
         del own_P
 
     def memory(self) -> None:
-        """As `Mixer`."""
+        """There is no state to save."""
 
     def recall(self, memory: Tensor) -> None:
-        """As `Mixer`."""
         del memory
 
 
 class Trusting(Forgetful):
-    """The mean, whoever sends."""
+    """The plain weighted mean."""
 
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """As `Mixer`."""
         return merge(own_P, incoming, own_weight)
 
 
@@ -79,20 +76,16 @@ class ClippedGossip:
     """`x <- x + Σ w_k clip(x_k - x, τ)`, where `clip(v, τ) = v min(1, τ / ‖v‖)`.
 
     Source: He, Karimireddy and Jaggi, *Byzantine-robust decentralized learning via ClippedGossip*,
-    2022, algorithm 1. Their τ follows from the distances of honest neighbors, which nobody knows.
-    Ours is K times as far as the node has moved by itself since it last mixed. Adam bounds that,
-    whatever others send; a statistic of past distances would grow with those that liars cause.
+    2022, algorithm 1. Their τ follows from the distances of honest neighbors, which a node cannot
+    know. Ours is K times as far as the node has moved by itself since it last mixed. Adam bounds
+    that, regardless of what others send; a statistic of past distances would grow with those that
+    liars cause.
     """
 
     STATE = ("_from_P", "radius")
 
     def __init__(self, start_P: Tensor, reach: float = USUAL_REACH) -> None:
-        """A node that has not trained yet.
-
-        Args:
-            start_P: its vector; copied.
-            reach: K.
-        """
+        """`start_P` is the node's initial vector, and `reach` is K."""
         self._from_P = start_P.clone()
         """The vector as it was after the last mixing."""
         self._reach = reach
@@ -102,9 +95,9 @@ class ClippedGossip:
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """As `Mixer`; what is no number has no share."""
+        """An arrival that is not finite gets no share."""
         moved = distance(own_P, self._from_P)
-        if moved > 0:  # in the last step nobody trains, and the radius stays what it was
+        if moved > 0:  # the last step has no training, and keeps the radius
             self.radius = self._reach * moved
         weights = shares(own_weight, [came.weight for came in incoming])[1:].tolist()
         clipped = [
@@ -118,7 +111,6 @@ class ClippedGossip:
         return clipped
 
     def begin(self, own_P: Tensor) -> None:
-        """As `Mixer`."""
         self._from_P.copy_(own_P)
 
     def memory(self) -> Tensor:
@@ -126,13 +118,12 @@ class ClippedGossip:
         return torch.cat([self._from_P, self._from_P.new_tensor([self.radius])])
 
     def recall(self, memory: Tensor) -> None:
-        """As `Mixer`."""
         self._from_P.copy_(memory[:-1])
         self.radius = float(memory[-1])
 
 
 class Choosing(Forgetful):
-    """What an aggregator makes of the own vector and the arrivals.
+    """Applies a robust aggregator to the node's vector and the arrivals.
 
     Where fewer have come than it takes to tell a lie, the node keeps its own.
     """
@@ -154,7 +145,7 @@ class Choosing(Forgetful):
 
 
 class ScoreGate:
-    """Lets another mixer hear only of arrivals that are not much worse than what the node has.
+    """Passes on to another mixer only arrivals that score nearly as well as the node's vector.
 
     Source: the second stage of UBAR (Guo et al., *Byzantine-resilient decentralized stochastic
     gradient descent*, 2021), which compares losses on a batch of the node, and keeps none that is
@@ -164,20 +155,14 @@ class ScoreGate:
     STATE = ("_mixes",)
 
     def __init__(self, mixes: Mixer, merit: Merit, worse: float) -> None:
-        """A gate before a mixer.
-
-        Args:
-            mixes: hears of the rest.
-            merit: of a vector on the node's own images, 0 at least; more is better.
-            worse: how many times worse is too much.
-        """
+        """Arrivals whose `merit` is more than `worse` times lower never reach `mixes`."""
         self._mixes, self._merit, self._worse = mixes, merit, worse
         self.begin, self.memory, self.recall = mixes.begin, mixes.memory, mixes.recall
 
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """As `Mixer`; who is left out has no share."""
+        """A rejected arrival gets no share."""
         least = self._merit(own_P) / self._worse if incoming else 0.0
         passes = [self._merit(came.vector_P) >= least for came in incoming]
         heard = [came for came, is_heard in zip(incoming, passes, strict=True) if is_heard]
@@ -203,14 +188,7 @@ def _within(radius: float, away: float) -> float:
 
 
 def mixer(config: RobustConfig, net: Net, start_P: Tensor, merit: Merit) -> Mixer:
-    """How one network of a node is mixed.
-
-    Args:
-        config: the rules.
-        net: which network.
-        start_P: its vector at the start.
-        merit: of such a network at the node; asked only if there is a gate.
-    """
+    """The mixer of one network of a node; `merit` is called only with a score gate."""
     key, text = config.rule(net)
     rule = rule_text(text, key)
     mixes: Mixer

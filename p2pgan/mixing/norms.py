@@ -8,7 +8,7 @@ The usual is a running median, found as by Robbins and Monro (*A stochastic appr
 1951) on a logarithmic scale: after each round it moves towards the median of what has come in it,
 of each sender the latest, by a step of `1 / (2 (k + 10))` at most, the k-th. It begins with the
 receiver's own networks, and never falls below that. So a neighbor cannot make the bound narrow for
-others; and whoever sends all that comes can raise the usual tenfold in a thousand rounds, and no
+others; and a node's only sender can raise the usual tenfold in a thousand rounds, and no
 faster by sending more. Norms of honest networks grow more slowly than that: at most about as the
 square root of the steps, which is how far a random walk gets.
 
@@ -38,7 +38,7 @@ class Segment(NamedTuple):
     values: int
     """How many numbers it has."""
     norm: float = 0.0
-    """What it measures at the beginning; 0: nobody knows, and the first that come tell."""
+    """Its initial norm; 0: unknown, and learned from the first arrivals."""
     is_squared: bool = False
     """Whether it holds squares, as Adam's second moments are of gradients: the root of their sum is
     looked at."""
@@ -68,13 +68,13 @@ class UsualNorms:
         self._trained_K = np.array([part.trained for part in parts])
         self._round, self._steps = 0, FIRST_STEPS
         self._age = 0
-        """Of the oldest vector so far; slow nodes mix in those of fast ones."""
+        """Age of the oldest vector so far; slow nodes mix in those of fast ones."""
         self._latest: dict[str, np.ndarray] = {}
         """Norms of the latest vector of each sender in this round."""
 
     @property
     def usual(self) -> tuple[float, ...]:
-        """Of each part; 0: not known yet."""
+        """The usual norm of each part; 0 while it is unknown."""
         return tuple(self._usual_K.tolist())
 
     def admit(self, sender: str, values_V: np.ndarray, round: int, age: int = 0) -> bool:
@@ -115,12 +115,8 @@ class UsualNorms:
 
 
 def norms(values_V: np.ndarray, parts: Sequence[Segment]) -> np.ndarray:
-    """The norm of each part of a vector, float64 `(K,)`; infinity where float32 does not hold it.
-
-    Args:
-        values_V: float32.
-        parts: which have as many values together.
-    """
+    """The norm of each part of a vector, float64 `(K,)`; infinity where float32 does not hold
+    it."""
     found = []
     begin = 0
     for part in parts:

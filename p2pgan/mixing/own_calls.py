@@ -24,7 +24,7 @@ Adjacency = Mapping[str, tuple[str, ...]]
 """The neighbors of every node, in the order of nodes."""
 
 FITTED_VALUES: Final = 4096
-"""Of a vector, at least, that a mixer's weights are found from."""
+"""Fewest values of a vector from which a mixer's weights are fitted."""
 
 ROUNDING: Final = 1e-6
 """Relative error of a weighted mean in float32: eight times its precision."""
@@ -175,7 +175,7 @@ def checked_vector(
 
 
 def is_finite(vector_P: Tensor) -> Tensor:
-    """Without a copy: both ends of what has no number in it are none."""
+    """Whether all values are finite, without a copy: a NaN shows in minimum and maximum."""
     return torch.stack(vector_P.aminmax()).isfinite().all()
 
 

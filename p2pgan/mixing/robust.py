@@ -1,7 +1,7 @@
-"""Making one vector of many, some of which may be lies.
+"""Byzantine-robust aggregation of vectors.
 
-An aggregator is a value with one pure function of a stack `(K, P)`. A minority of rows, whatever is
-in them, moves its result by a bounded amount; a plain mean follows a single one anywhere.
+An aggregator is a value with one pure function of a stack `(K, P)`. A minority of arbitrary rows
+moves its result by a bounded amount; a plain mean follows a single one anywhere.
 
 Shape letters: K vectors, P values of each, C some of these.
 """
@@ -23,8 +23,8 @@ from p2pgan.types import Net
 from p2pgan.user_code import Registry, blamed, is_own
 
 VALUES_AT_ONCE: Final = 400_000
-"""Of all vectors together: 1.6 MB, which stay in the cache while they are compared. Whole vectors
-(20 of 716,560 values) took twice as long."""
+"""Values compared at a time: 1.6 MB, which stay in the cache. Whole vectors (20 of 716,560 values)
+take twice as long."""
 
 WEISZFELD_STEPS: Final = 4
 """From the coordinate median on. What is left is then a thousandth of the distance between honest
@@ -94,7 +94,7 @@ class MultiKrum(Aggregator):
 
     A vector's score is the sum of its squared distances to its `K - F - 2` nearest; of equal scores
     the first rows count. Source: Blanchard et al. 2017, sections 4 and 5. They let M go up to K; we
-    stop at `K - F`, above which a liar is among the kept whatever it sends.
+    stop at `K - F`, above which a liar is always among the kept.
     """
 
     liars: int
@@ -132,7 +132,7 @@ class GeometricMedian(Aggregator):
         middle_P = Median()(vectors_KP, weights_K, centre_P)
         for _ in range(WEISZFELD_STEPS):
             distances_K = _distances(vectors_KP, middle_P).clamp_(min=WEISZFELD_SMOOTHING)
-            if distances_K.isinf().all():  # nobody is near: there is no honest majority
+            if distances_K.isinf().all():  # no vector is near: there is no honest majority
                 break
             middle_P = _weighted(vectors_KP, weights_K / distances_K)
         return middle_P
@@ -157,7 +157,7 @@ class CentredClipping(Aggregator):
             centre_P = vectors_KP.new_zeros(vectors_KP.shape[1])
         distances_K = _distances(vectors_KP, centre_P)
         radius = distances_K.median() if self.radius is None else self.radius
-        # 0 / 0 is no number, which `fmin` passes over: who is at the centre counts as it is.
+        # `fmin` ignores the NaN of 0 / 0, so a vector at the centre is not clipped.
         shares_K = weights_K * torch.fmin(radius / distances_K, torch.ones_like(distances_K))
         moved_P = shares_K.to(vectors_KP) @ vectors_KP
         return moved_P.add_(centre_P, alpha=1 - float(shares_K.sum()))
@@ -187,11 +187,8 @@ OWN_RULES = Registry[OwnRule]("the rule", "--set robust.generator=FILE.py:NAME")
 
 
 def aggregator(text: str, key: str) -> Aggregator | None:
-    """The rule of a configured text; `None`: the plain mean, which has a path of its own.
+    """The rule that a key's text names, such as `trimmed-mean:2`; `None` for the plain mean.
 
-    Args:
-        text: such as `trimmed-mean:2`.
-        key: whose value it is.
     Raises:
         ConfigError: if it is none.
     """
@@ -230,16 +227,8 @@ def rule_for(config: RobustConfig, net: Net) -> Aggregator | None:
 
 
 def check_rows(text: str, key: str, rows: int, what: str) -> None:
-    """Refuses a rule that needs more vectors than there will be.
-
-    Args:
-        text: the rule.
-        key: whose value it is.
-        rows: how many vectors there are at most.
-        what: what they are, in words.
-    Raises:
-        ConfigError: if they are too few.
-    """
+    """Raises a `ConfigError` if a key's rule needs more than `rows` vectors, described as
+    `what`."""
     rule = aggregator(text, key)
     if rule is not None and rows < rule.rows_min:
         raise ConfigError(
@@ -257,9 +246,9 @@ def aggregate(
     weights_K: Tensor | None = None,
     centre_P: Tensor | None = None,
 ) -> Tensor:
-    """What a rule makes of the vectors that really came: `(P,)`.
+    """Applies a rule to the vectors that have arrived; `(P,)`.
 
-    Vectors with infinities or what is no number are left out. If fewer are left than the rule
+    Vectors with infinities or NaN are left out. If fewer are left than the rule
     needs, as when members are lost, the geometric median takes its place: it bears with any
     minority and needs no number. If none is left, the result is the centre: nothing has moved.
 

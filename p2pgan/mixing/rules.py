@@ -1,23 +1,25 @@
-"""What a node does with the vectors that reach it.
+"""Weighted means of vectors: of all nodes at once, or of one node and its arrivals.
 
 A rule says with which weights a node averages its own vector and the arrivals. Everything else is
 `W X`: the simulator applies the rule to all nodes at once, a daemon to its own row.
 
 `W` is sparse, as a node hears from few others, and equal rows are held once (`Rows`): a
-coordinator's mean is one row for everybody, and costs one average.
+coordinator's mean is one row for all nodes, and costs one average.
 """
 
 import math
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 import torch
-from scipy.sparse import csr_array
 from torch import Tensor
 from torch.nn.functional import embedding_bag
 
 from p2pgan.mixing.draws import Arrivals
+
+if TYPE_CHECKING:
+    from scipy.sparse import csr_array
 
 VALUES_AT_ONCE = 4_000_000
 """Bounds what mixing needs beside the vectors, to a few parts of 16 MB.
@@ -28,18 +30,25 @@ is used. Both were measured on 10,000 vectors of 54,000 values.
 """
 
 COLUMNS_AT_ONCE = 12_500
-"""Of few and long vectors: ten such pieces stay in a core's cache, which halves the time of mixing
-ten vectors of a million values."""
+"""Columns of few, long vectors mixed at a time. Ten such pieces stay in a core's cache, which
+halves the time for ten vectors of a million values."""
 
 DIFFERENCE_SHARE = 0.5
-"""Of a difference that is added: two nodes that have not changed meanwhile meet in the middle."""
+"""The part of a difference that is added: two unchanged nodes meet in the middle."""
 
 
 class Rows(NamedTuple):
     """A matrix with equal rows held once: row `i` is row `row_of_N[i]` of `w_MN`."""
 
-    w_MN: csr_array
+    w_MN: "csr_array"
     row_of_N: np.ndarray
+
+
+def sparse_matrix(content: Any, shape: tuple[int, int] | None = None) -> "csr_array":
+    """A `csr_array`. SciPy is imported late, since a gossiping daemon needs none."""
+    from scipy.sparse import csr_array
+
+    return csr_array(content, shape)
 
 
 def arrival_weight(arrivals: int) -> float:
@@ -67,7 +76,7 @@ def mixing_rows(arrivals: Arrivals) -> Rows:
     """`W` of an exchange, float64, rows summing to 1: `X <- W X` mixes all nodes.
 
     Identity without arrivals, `(I + P_σ) / 2` for a permutation, `11ᵀ / n` for everyone: that is
-    one row of `n` weights, whatever `n`.
+    one row of `n` weights.
     """
     row_of_N = np.empty(len(arrivals), dtype=np.int64)
     known: dict[Sequence[int], int] = {}
@@ -80,7 +89,7 @@ def mixing_rows(arrivals: Arrivals) -> Rows:
     starts = np.concatenate([[0], np.cumsum(counts_M, dtype=np.int64)])
     columns = np.concatenate([np.asarray(present, dtype=np.int64) for present in known])
     weights = np.repeat([arrival_weight(count - 1) for count in counts_M], counts_M)
-    w_MN = csr_array((weights, columns, starts), shape=(len(known), len(arrivals)))
+    w_MN = sparse_matrix((weights, columns, starts), shape=(len(known), len(arrivals)))
     return Rows(w_MN, row_of_N)
 
 
@@ -89,7 +98,7 @@ def copying_rows(sources_N: Sequence[int]) -> Rows:
     taken, row_of_N = np.unique(np.asarray(sources_N, dtype=np.int64), return_inverse=True)
     starts = np.arange(len(taken) + 1)
     shape = (len(taken), len(sources_N))
-    return Rows(csr_array((np.ones(len(taken)), taken, starts), shape=shape), row_of_N.ravel())
+    return Rows(sparse_matrix((np.ones(len(taken)), taken, starts), shape=shape), row_of_N.ravel())
 
 
 def swapping_rows(sources_N: Sequence[int], kept: float) -> Rows:
@@ -102,15 +111,15 @@ def swapping_rows(sources_N: Sequence[int], kept: float) -> Rows:
     starts = np.concatenate([[0], np.cumsum([len(row) for row in weights])])
     columns = np.array([source for row in weights for source in row])
     values = np.array([weight for row in weights for weight in row.values()])
-    w_NN = csr_array((values, columns, starts), shape=(len(weights), len(weights)))
+    w_NN = sparse_matrix((values, columns, starts), shape=(len(weights), len(weights)))
     return Rows(w_NN, np.arange(len(weights)))
 
 
-def unique_rows(w_NN: csr_array) -> Rows:
+def unique_rows(w_NN: "csr_array") -> Rows:
     """A matrix with equal rows held once, in the order in which they first come."""
-    w_NN = csr_array(w_NN, copy=True)
+    w_NN = sparse_matrix(w_NN).copy()
     w_NN.sum_duplicates()
-    w_NN.eliminate_zeros()  # a stored zero would let a vector that is no number through
+    w_NN.eliminate_zeros()  # a stored zero would let a NaN through
     known: dict[tuple[bytes, bytes], int] = {}
     first: list[int] = []
     row_of_N = np.empty(w_NN.shape[0], dtype=np.int64)
@@ -128,10 +137,6 @@ def mix(rows: Rows, vectors_NP: Tensor) -> None:
     """`X <- W X` in place, for vectors `(N, P)`; rows that stay as they are are not touched.
 
     Columns do not depend on each other: mixing parts of the columns one by one is the same.
-
-    Args:
-        rows: `W`, with equal rows held once.
-        vectors_NP: the vectors, on any device.
     """
     moved = np.flatnonzero(~_stays(rows))
     if not len(moved):
@@ -152,11 +157,11 @@ def mix(rows: Rows, vectors_NP: Tensor) -> None:
 
 
 @torch.no_grad()
-def weighted_sums(w_MN: csr_array, vectors_NP: Tensor) -> Tensor:
+def weighted_sums(w_MN: "csr_array", vectors_NP: Tensor) -> Tensor:
     """`W X`, `(M, P)`: each row's weighted sum, of the vectors that have a weight only.
 
     A row's result does not depend on the other rows. A node whose training has diverged reaches
-    those alone who hear from it: a weight of 0 times infinity would be no number, at every node.
+    those alone who hear from it: a weight of 0 times infinity would be NaN, at every node.
 
     Args:
         w_MN: weights, without stored zeros.
@@ -190,7 +195,7 @@ def _one_sum(weights_N: np.ndarray, vectors_NP: Tensor) -> Tensor:
     return _sums(bag, vectors_NP)[0]
 
 
-def _bags(w_MN: csr_array, vectors_NP: Tensor) -> _Bags:
+def _bags(w_MN: "csr_array", vectors_NP: Tensor) -> _Bags:
     sources, starts = (i.astype(np.int64) for i in (w_MN.indices, w_MN.indptr))
     device = vectors_NP.device
     return _Bags(
@@ -250,8 +255,8 @@ def merge(own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0) 
 
     Those without a base go into a weighted mean with the own vector; half the difference of the
     others from their bases is added: `x <- x + (x_k - b_k) / 2`. If both ends of a pair do that,
-    each with the other's base, the sum of their vectors stays what it was, whatever has become of
-    them since they sent.
+    each with the other's base, the sum of their vectors stays what it was, however they have
+    changed since they were sent.
 
     Returns:
         The share of each arrival in the result, in order.

@@ -1,7 +1,7 @@
-"""Keys that two workers share, what they seal with them, and masks that grow out of them.
+"""Primitives of secure aggregation: fixed-point words, secret sharing, keys and masks.
 
-X25519 (RFC 7748), AES-128 in counter mode and in GCM are PyCryptodome's, BLAKE2b (RFC 7693) is
-Python's own. This module only fixes what is taken.
+X25519 (RFC 7748) and AES-128 come from PyCryptodome, which has no dependencies; its AES-CTR makes
+masks six times as fast as its ChaCha20. BLAKE2b (RFC 7693) is Python's own.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -32,7 +32,7 @@ MOST: Final = 2**31 - 1
 
 
 def step(limit: float) -> float:
-    """What one more means: an error of half of it is made by each worker."""
+    """The value of one unit; each worker's rounding error is at most half of it."""
     return limit / (MOST + 1)
 
 
@@ -97,7 +97,7 @@ PRIME: Final = 2**128 - 159
 """The largest below 2¹²⁸."""
 
 SECRET_BYTES: Final = 16
-"""Of a secret, and of a share."""
+"""Size of a secret, and of a share."""
 
 Random = Callable[[int], bytes]
 """So many random bytes."""
@@ -111,13 +111,13 @@ def draw(random: Random) -> int:
 
 
 def split(secret: int, places: Sequence[int], threshold: int, random: Random) -> dict[int, int]:
-    """The share of everybody.
+    """Each holder's share of a secret.
 
     Args:
         secret: below `PRIME`.
         places: numbers of those who get one, from 1, all different.
         threshold: how many of them can tell the secret.
-        random: source of the polynomial, which nobody else may know.
+        random: secret source of the polynomial.
     """
     assert 0 < threshold <= len(places)
     assert 0 not in places, "the secret itself is there"
@@ -132,11 +132,7 @@ def split(secret: int, places: Sequence[int], threshold: int, random: Random) ->
 
 
 def weights(places: Sequence[int]) -> dict[int, int]:
-    """What the shares of these count in their secrets: Lagrange's polynomials at 0.
-
-    Args:
-        places: as many as the threshold; more do no harm.
-    """
+    """Lagrange's polynomials at 0, for at least a threshold of places."""
     found = {}
     for place in places:
         above = below = 1
@@ -149,12 +145,7 @@ def weights(places: Sequence[int]) -> dict[int, int]:
 
 
 def join(shares: Mapping[int, int], weights: Mapping[int, int]) -> int:
-    """The secret.
-
-    Args:
-        shares: by place; of each in `weights`.
-        weights: as `weights` tells.
-    """
+    """The secret, from the shares at the places of the `weights`."""
     return sum(shares[place] * weight for place, weight in weights.items()) % PRIME
 
 
@@ -164,21 +155,21 @@ KEY_BYTES: Final = 16
 """Of AES-128."""
 
 TAG_BYTES: Final = 16
-"""By which what is sealed is longer."""
+"""Size of the authentication tag of a sealed message."""
 
 _NONCE: Final = bytes(12)
 """Every key seals one message, or grows into one mask."""
 
 _WORDS_AT_ONCE: Final = 65_536
-"""Of a mask, 256 KiB: they are added while in the cache. Whole masks of 5.5 MB took several
-times as long, since their memory came fresh from the system each time."""
+"""Words of a mask added at a time: 256 KiB, in the cache. Whole masks of 5.5 MB take several times
+as long, since their memory comes fresh from the system."""
 
 
 def derive(secret: bytes, purpose: bytes, size: int = KEY_BYTES) -> bytes:
-    """Bytes that follow from a secret, others for each purpose, and tell nothing of it.
+    """Derives an independent key from a secret for each purpose.
 
     Args:
-        secret: at least 16 bytes that nobody can guess, and whatever the result is bound to.
+        secret: at least 16 unpredictable bytes, and the context to bind the key to.
         purpose: at most 16 bytes.
         size: at most 64.
     """
@@ -186,25 +177,15 @@ def derive(secret: bytes, purpose: bytes, size: int = KEY_BYTES) -> bytes:
 
 
 class KeyPair:
-    """A private key and its public one.
-
-    Args:
-        private: 32 random bytes.
-    """
+    """An X25519 key pair from 32 random bytes."""
 
     def __init__(self, private: bytes) -> None:
         self._private = import_x25519_private_key(private)
         self.public = bytes(self._private.public_key().export_key(format="raw"))
-        """32 bytes, for everybody."""
 
     def agree(self, other: bytes) -> bytes:
-        """What we and the owner of another key can compute, and nobody else.
-
-        Args:
-            other: the other's public key.
-        Raises:
-            RemoteProtocolError: if it is none.
-        """
+        """The secret shared with the owner of a public key; `RemoteProtocolError` if that is
+        invalid."""
         try:
             key = import_x25519_public_key(other)
             return bytes(key_agreement(static_priv=self._private, static_pub=key, kdf=bytes))
@@ -213,13 +194,13 @@ class KeyPair:
 
 
 def seal(key: bytes, data: bytes) -> bytes:
-    """Hides data from everybody without the key, which must never seal anything else."""
+    """Encrypts and authenticates data. The key must never be used again."""
     sealed, tag = AES.new(key, AES.MODE_GCM, nonce=_NONCE).encrypt_and_digest(data)
     return sealed + tag
 
 
 def unseal(key: bytes, sealed: bytes) -> bytes:
-    """What was sealed.
+    """Decrypts what `seal` has made.
 
     Raises:
         RemoteProtocolError: it was sealed with another key, or changed.
@@ -232,13 +213,7 @@ def unseal(key: bytes, sealed: bytes) -> bytes:
 
 
 def add_mask(key: bytes, sum_P: np.ndarray, *, sign: int = 1) -> None:
-    """Adds words modulo 2³² or 2⁶⁴, in place, that look random to everybody without the key.
-
-    Args:
-        key: of this mask alone.
-        sum_P: words, of either size.
-        sign: 1 adds the mask, -1 takes it away.
-    """
+    """Adds (`sign=-1`: subtracts) the pseudorandom words of a one-time key, modulo 2³² or 2⁶⁴."""
     stream = AES.new(key, AES.MODE_CTR, nonce=_NONCE)
     zeros = bytes(sum_P.itemsize * min(_WORDS_AT_ONCE, len(sum_P)))
     part = bytearray(zeros)

@@ -1,4 +1,4 @@
-"""A sum that a coordinator learns without learning anything else of what is added up.
+"""Secure aggregation: a coordinator learns the sum of its workers' updates and nothing else.
 
 Source: Bonawitz et al. 2017, "Practical secure aggregation for privacy-preserving machine
 learning", figure 4, against a coordinator that is honest but curious. A worker adds to its words
@@ -52,7 +52,7 @@ from p2pgan.mixing.secure_keys import (
 )
 
 PLACE_BYTES: Final = 4
-"""Of a worker's number in a table."""
+"""Size of a worker's number in a table."""
 
 INTRODUCTION_BYTES: Final = 2 * PUBLIC_BYTES + KEY_BYTES
 """Two public keys, and what the worker's own mask is checked by."""
@@ -66,10 +66,10 @@ Table = dict[int, bytes]
 
 @dataclass(frozen=True, kw_only=True)
 class Terms:
-    """What everybody knows of a sum beforehand."""
+    """The public parameters of one sum."""
 
     occasion: bytes
-    """Run, round, and whatever else has to be the same for all."""
+    """Run, round and other context that all parties must agree on."""
     least: int
     """Fewest workers that a sum may be of, and that can tell a secret."""
     most: int
@@ -86,18 +86,18 @@ class Identity:
     secret: bytes = field(repr=False)
     """Our own, for X25519."""
     public_of: Callable[[int], bytes]
-    """That of the worker at a place; raises `RemoteProtocolError` if nobody has told us."""
+    """The public key of the worker at a place; raises `RemoteProtocolError` if it is unknown."""
 
 
 def least_of(most: int) -> int:
     """More than two thirds, as in the paper against a coordinator that tells workers different
-    things: with more than half it learns both secrets of nobody, and with this no update alone
-    (docs/concepts/secure-aggregation.md)."""
+    things: with more than half it never learns both secrets of a worker, and with this no update
+    alone (docs/concepts/secure-aggregation.md)."""
     return 2 * most // 3 + 1
 
 
 def most_bytes(most: int) -> int:
-    """Of the largest table: the roster."""
+    """Size of the largest table, the roster."""
     return most * (PLACE_BYTES + INTRODUCTION_BYTES)
 
 
@@ -143,12 +143,12 @@ class Masker:
         self._roster: Table = {}
         self._digest = b""
         self._agreed: dict[int, bytes] = {}
-        """What each of the others and we can compute, and nobody else."""
+        """The secret shared with each other worker."""
         self._shares: dict[int, tuple[int, int]] = {}
         """Of each worker's two secrets, those that are ours to tell."""
 
     def introduce(self) -> bytes:
-        """What all others have to know of us."""
+        """The worker's public keys, and the commitment to its own mask."""
         self._turn(0)
         self._said = 1
         return self._introduction
@@ -164,7 +164,7 @@ class Masker:
             roster: introductions of all who take part.
         Raises:
             RemoteProtocolError: we are not in it, others are too few or too many, or we do not
-                know somebody's public key.
+                know a worker's public key.
         """
         self._turn(1)
         table, terms = unpacked(roster, INTRODUCTION_BYTES), self._terms
@@ -191,7 +191,7 @@ class Masker:
         return packed(sealed)
 
     def _known(self, others: Iterable[int]) -> dict[int, bytes]:
-        """What nobody can compute but we and the worker that goes by that identity."""
+        """The secret shared with each worker's long-term identity."""
         identity = self._identity
         if identity is None:
             return dict.fromkeys(others, b"")
@@ -256,9 +256,8 @@ class Masker:
 
 
 class Unmasker:
-    """The coordinator of one sum. Its methods are called in their order, and say what each worker
-    has to be told next, by place. Who is left out once is out of the sum, and so is who has said
-    what makes no sense.
+    """The coordinator of one sum. Its methods are called in order, and return the next message for
+    each worker, by place. A worker that misses a step or sends malformed data is dropped.
 
     All raise `RemoteProtocolError` where no sum comes of it: too few are left.
     """
@@ -273,7 +272,7 @@ class Unmasker:
         """Whose words are in the sum."""
 
     def introduce(self, introductions: Mapping[int, bytes]) -> dict[int, bytes]:
-        """Everybody gets the roster."""
+        """The roster, for every worker."""
         sound = {p: i for p, i in introductions.items() if len(i) == INTRODUCTION_BYTES}
         self._enough(sound)
         self._roster = dict(sorted(sound.items()))
@@ -282,7 +281,7 @@ class Unmasker:
         return dict.fromkeys(self._roster, data)
 
     def relay(self, shares: Mapping[int, bytes]) -> dict[int, bytes]:
-        """Everybody gets what the others have sealed for it."""
+        """For every worker, the shares that the others have sealed for it."""
         sealed: dict[int, Table] = {}
         for place, data in shares.items():
             others = self._roster.keys() - {place}
@@ -297,7 +296,7 @@ class Unmasker:
         }
 
     def survive(self, came: Iterable[int]) -> dict[int, bytes]:
-        """Those whose masked words have come get to know whose have."""
+        """The list of workers whose masked words have arrived, for each of them."""
         there = {*came}
         self._came = tuple(place for place in self.shared if place in there)
         self._enough(self._came)
@@ -331,7 +330,7 @@ class Unmasker:
         add_mask(derive(_bytes(secret), b"own mask"), sum_P, sign=-1)
 
     def _take_common(self, worker: int, secret: int, sum_P: np.ndarray) -> None:
-        """What others have added or taken away for one whose words have not come."""
+        """Removes the pairwise masks of a worker that has dropped out."""
         pair = _pairwise(secret)
         if pair.public != self._roster[worker][PUBLIC_BYTES : 2 * PUBLIC_BYTES]:
             raise _wrong("shares of a worker's key", "others")
@@ -351,13 +350,13 @@ def _pairwise(seed: int) -> KeyPair:
 
 
 def _common_key(pair: KeyPair, introduction: bytes, digest: bytes) -> bytes:
-    """Of the mask that the owner of a key pair and another have in common."""
+    """The key of the mask that two workers share."""
     other = introduction[PUBLIC_BYTES : 2 * PUBLIC_BYTES]
     return derive(pair.agree(other) + digest, b"common mask")
 
 
 def _check_of(own: int) -> bytes:
-    """Tells whether a secret is the right one, and nothing else of it."""
+    """A commitment to a secret."""
     return derive(_bytes(own), b"check")
 
 

@@ -2,7 +2,7 @@
 
 Three kinds of weights. An average's follow from how old an arrival is, and do not travel. Where
 nodes count by their images, each tells how many it has (`BySamples`). In sum-weights gossip a
-node that sends gives a part of its weight away with its networks, and who merges them adds it to
+node that sends gives a part of its weight away with its networks, and the receiver adds it to
 its own,
 
     to f peers at once, each piece:   a_i <- a_i / (f + 1)
@@ -14,8 +14,8 @@ so that a node that hears from few does not count for more than it has heard. Th
 for `a_i = 1` at the start is the mean; a push without weights moves it (Kempe, Dobra and Gehrke,
 *Gossip-based computation of aggregate information*, FOCS 2003). GoSGD (Blot et al., *Gossip
 training for deep learning*, 2016) and SGP (Assran et al., *Stochastic gradient push*, ICML 2019)
-train with it. What travels is `x`, not `a x` as in the papers: the same numbers, and a vector is
-worth the same to whoever looks at it. Training changes `x`, as in GoSGD; SGP changes `a x`.
+train with it. What travels is `x`, not `a x` as in the papers: the same numbers, and every vector
+is a usable network. Training changes `x`, as in GoSGD; SGP changes `a x`.
 
 `SumWeights` is what one node keeps, in the simulator as in a daemon.
 
@@ -28,11 +28,10 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 import numpy as np
-from scipy.sparse import csr_array
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.mixing.draws import Arrivals
-from p2pgan.mixing.rules import Rows, shares
+from p2pgan.mixing.rules import Rows, shares, sparse_matrix
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 
 Merging = Literal["average", "sum-weights", "push-sum", "pairwise", "keep"]
@@ -90,14 +89,14 @@ class Averaging:
 
 
 MOST_TIMES: Final = 10.0
-"""An arrival counts at most so many times as much as the own networks, whatever its sender says."""
+"""Cap on an arrival's weight relative to the node's own, against false claims."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class BySamples(Averaging):
     """A mean in which networks count by the number of images that their node has, and by age.
 
-    The number is rounded to a power of two, since nobody else need know it.
+    The number is rounded to a power of two, to keep the exact count private.
     """
 
     samples: int
@@ -105,12 +104,10 @@ class BySamples(Averaging):
 
     @property
     def own(self) -> float:
-        """Weight of the own networks."""
         return float(power_of_two(self.samples))
 
     @property
     def travels(self) -> bool:
-        """Whether vectors carry weights."""
         return True
 
     def give(self, receivers: int) -> float:
@@ -119,7 +116,6 @@ class BySamples(Averaging):
         return self.own
 
     def of(self, carried: float, staleness_rounds: int) -> float:
-        """Weight of an arrival."""
         bounded = min(carried, MOST_TIMES * self.own)
         return bounded * super().of(carried, staleness_rounds)
 
@@ -133,27 +129,21 @@ class SumWeights:
     be 0. Only their ratios matter, and those who are all at the least average as equals.
 
     A piece never carries more than `MOST_WEIGHT`, and the node keeps the rest: where one lies about
-    its weight, those who have merged it must not send what nobody may.
+    its weight, its receivers must still send valid weights.
     """
 
     STATE = ("own",)
 
     def __init__(self, *, conserves: bool) -> None:
-        """Weight 1.
-
-        Args:
-            conserves: whether the sum over all nodes must never change.
-        """
+        """With `conserves`, the sum over all nodes never changes."""
         self.own = 1.0
         self._conserves = conserves
 
     @property
     def travels(self) -> bool:
-        """Whether vectors carry weights."""
         return True
 
     def may_give(self, receivers: int) -> bool:
-        """Whether there is enough to send to so many."""
         return not self._conserves or self.own / (receivers + 1) >= LEAST_WEIGHT
 
     def give(self, receivers: int) -> float:
@@ -179,13 +169,7 @@ class SumWeights:
 def weighting(
     merging: Merging, config: ExchangeConfig, samples: int | None = None
 ) -> Averaging | SumWeights | None:
-    """The weights of one node that has not exchanged yet; `None`: it mixes by difference.
-
-    Args:
-        merging: what becomes of arrivals.
-        config: of exchanges.
-        samples: images that the node counts by; `None`: all nodes count the same.
-    """
+    """A new node's weights, by its `samples` if given; `None` if it mixes by difference."""
     match merging:
         case "average" if samples is not None:
             return BySamples(exponent=config.staleness_exponent, samples=samples)
@@ -200,11 +184,8 @@ def weighting(
 def weighted_rows(
     arrivals: Arrivals, weights_N: Sequence[Averaging | SumWeights]
 ) -> tuple[Arrivals, Rows]:
-    """An exchange of all nodes at one instant, by everybody's weights, which change with it.
+    """An exchange of all nodes at one instant, which updates their weights.
 
-    Args:
-        arrivals: who was drawn to hear from whom.
-        weights_N: every node's.
     Returns:
         Who really hears from whom, nodes without enough weight sending nothing; and `W`, by which
         `X <- W X`.
@@ -224,7 +205,7 @@ def weighted_rows(
         weights_N[node].take(sum(came))
     columns = [index for node, sources in enumerate(heard) for index in (node, *sources)]
     starts = np.concatenate([[0], np.cumsum([len(row) for row in values])])
-    w_NN = csr_array((np.concatenate(values), np.array(columns), starts), shape=(nodes, nodes))
+    w_NN = sparse_matrix((np.concatenate(values), np.array(columns), starts), shape=(nodes, nodes))
     return heard, Rows(w_NN, np.arange(nodes))
 
 

@@ -1,7 +1,7 @@
-"""The one door for a user's code: settings that name some become settings with own names.
+"""The only place that loads a user's code, and replaces it in the settings by its own name.
 
-Only what the user of this process says comes here: options, environment variables, and arguments
-in Python. Files of settings, stored runs and members never do.
+Code comes from options, environment variables and arguments in Python, and never from settings
+files, stored runs or peers.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,4 +1,7 @@
-"""Real images of several nodes, batch after batch, gathered from memory that they share."""
+"""Batches of real images for a cohort: plain ones, or Poisson samples for DP-SGD with their cost.
+
+A private batch carries its clipping and noise terms, so no training step can bypass them.
+"""
 
 from collections.abc import Iterator, Sequence
 
@@ -17,7 +20,7 @@ BATCHES_AT_ONCE = 200
 
 
 PIXELS_AT_ONCE = 200_000
-"""Of images turned into floats in one go: it amortises the calls, and stays in the cache."""
+"""Pixels converted to floats at a time: enough to amortise calls, and within the cache."""
 
 
 class ShardBatches:

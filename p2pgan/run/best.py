@@ -19,7 +19,7 @@ from p2pgan.user_code import is_own
 
 @dataclass(frozen=True)
 class Taken:
-    """A node whose generator is taken, and its latest scores in the log up to its checkpoint."""
+    """A chosen node, with its latest logged scores up to its checkpoint."""
 
     node: str
     among: int
@@ -36,7 +36,6 @@ class Taken:
     """Iterations of the node's best checkpoint, if that is taken."""
 
     def __str__(self) -> str:
-        """Who it is, and why, for a line of text."""
         who = f"node {printable(self.node)}"
         if self.among > 1:
             who += f", the best of {self.among}"
@@ -52,10 +51,11 @@ class Taken:
 
 def taken(run: Run, node: str | None) -> Taken:
     """The node of that name, or else the one whose generator has the lowest FID: against
-    everybody's test images if all know it, since a node's own may be easier than another's.
+    the shared reference if all nodes have that score, since a node's own may be easier than
+    another's.
 
     Raises:
-        RecordError: if nobody has saved networks, or several have and the log has no scores.
+        RecordError: if no node has saved networks, or several have and the log has no scores.
         CheckpointError: if all generators have diverged.
     """
     saved = _saved(run) if node is None else [node]
@@ -106,7 +106,7 @@ def _saved(run: Run) -> list[str]:
 
 
 def _scores_at(run: Run, iterations: Mapping[str, int]) -> dict[str, Scores]:
-    """After so many iterations of each node; of several, as around a last step, the lowest."""
+    """Each node's scores at a number of iterations; the best, if a last step left several."""
     found: dict[str, Scores] = {}
     for record in skimmed(run.directory) if run.directory.event_files() else ():
         node, body = record.node, record.body
@@ -120,7 +120,7 @@ def _rank(score: Scores) -> list[float]:
 
 
 def _scores(run: Run, nodes: Sequence[str]) -> dict[str, Scores]:
-    """Of those of the nodes that were scored on the way to what they have saved."""
+    """The latest scores that lead up to each node's checkpoint."""
     latest = LatestScores()
     for record in skimmed(run.directory) if run.directory.event_files() else ():
         latest.add(record)

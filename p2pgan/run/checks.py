@@ -1,7 +1,7 @@
-"""What a configuration may not ask for, told before anything is trained or written.
+"""Checks of a configuration against sizes, networks and images, before anything is written.
 
-What follows from algorithm and settings alone stands in the table of `p2pgan.run.compatibility`.
-These functions apply its rows, and check what depends on sizes, networks and images.
+They also apply the rows of `p2pgan.run.compatibility`. Each raises a `ConfigError` or a `DataError`
+that names the key.
 """
 
 import math
@@ -34,10 +34,10 @@ JUDGED_IMAGES_MIN = 2
 """FID needs a covariance."""
 
 MASKED_MIN = 3
-"""Workers whose updates are added up at least."""
+"""Fewest workers in a masked sum."""
 
 TRIED_ROUNDS = 8
-"""Of a user's draw, before the run."""
+"""Rounds for which a user's draw is tried before the run."""
 
 POSITIONS_MAX = 2**24
 """Whole numbers below it are exact in float32."""
@@ -137,7 +137,7 @@ def check_enough(config: RunConfig, dataset: Dataset, batch_size: int) -> None:
 
 
 def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarray]) -> None:
-    """Refuses shards that nobody can judge on, before the training and not after it."""
+    """Refuses shards too small for the votes of `final=agree`."""
     sizes = [len(shard) for shard in shards]
     if config.final == "agree" and len(sizes) > 1 and min(sizes) < JUDGED_IMAGES_MIN:
         raise DataError(
@@ -149,11 +149,7 @@ def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarra
 
 
 def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
-    """Refuses what cannot be masked, or would be in vain.
-
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses settings under which secure aggregation is impossible or hides nothing."""
     refuse(compatibility.SECURE, config, chosen)
     made_of = count(config.fl.fraction, workers)
     if config.fl.secure and made_of < MASKED_MIN:
@@ -165,35 +161,13 @@ def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
         )
 
 
-def check_told(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses what a coordinator cannot do that does not know its workers' images.
-
-    Raises:
-        ConfigError: naming the key.
-    """
-    refuse(compatibility.WITHOUT_IMAGES, config, chosen)
-
-
 def check_images(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses what cannot be done where discriminators learn from generated images.
-
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses settings that conflict with learning from generated images."""
     refuse(compatibility.IMAGES, config, chosen)
 
 
 def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int) -> None:
-    """Refuses what cannot be dealt out, before anything is made.
-
-    Args:
-        config: of the run.
-        pair: its model.
-        workers: w.
-        batch_size: b.
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses MD-GAN settings that do not fit the number of workers, the model or the batch."""
     discriminators = config.md.discriminators or workers
     if discriminators > workers:
         raise ConfigError(
@@ -238,7 +212,7 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
 
 
 def _other_models(config: RunConfig) -> list[Model]:
-    """Those of `md.models`, which takes built-in names only."""
+    """The models of `md.models`, which takes built-in names only."""
     for name in config.md.models:
         if name not in MODELS:
             raise unknown_name(ConfigError, "a model", name, MODELS, "md.models")
@@ -246,16 +220,7 @@ def _other_models(config: RunConfig) -> list[Model]:
 
 
 def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
-    """Refuses what discriminators cannot judge together, where they are to. With `gossip-feedback`
-    they always do.
-
-    Args:
-        config: of the run.
-        chosen: its algorithm.
-        pair: its model.
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses settings under which the logits of several discriminators cannot be combined."""
     refuse(compatibility.TOGETHER, config, chosen)
     if chosen.reads("judges.asked"):
         where, others = f"`{chosen.name}`", []
@@ -271,15 +236,7 @@ def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
 
 
 def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
-    """Refuses robust rules that would not do what is expected of them.
-
-    Args:
-        config: of the run.
-        chosen: its algorithm.
-        nodes: how many there are.
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses robust rules that the algorithm cannot apply, or that would get too few vectors."""
     refuse(compatibility.RULES, config, chosen)
     if quorum := system_of(config, chosen).quorum(nodes):
         for key, text in _robust_rules(config).items():
@@ -293,45 +250,22 @@ def _robust_rules(config: RunConfig) -> dict[str, str]:
 
 
 def check_weighting(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses to count by images where nodes make no plain mean of both networks.
-
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses weighting by images where nodes make no plain mean of both networks."""
     refuse(compatibility.WEIGHTING, config, chosen)
 
 
 def check_codec(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses to round what has to stay exact, and what would do nothing.
-
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses to round values that must stay exact, and codec settings without effect."""
     refuse(compatibility.CODEC, config, chosen)
 
 
 def check_attack(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses attacks that would do nothing, by which a rule would seem to withstand them.
-
-    Args:
-        config: of the run.
-        chosen: its algorithm.
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses attacks without effect, which any rule would seem to withstand."""
     refuse(compatibility.ATTACKS, config, chosen)
 
 
 def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) -> None:
-    """Refuses hostile members that there are not, or so many that nobody is left to be scored.
-
-    Args:
-        config: of the run.
-        chosen: its algorithm.
-        nodes: ids of all.
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses unknown attackers, and so many that no honest node is left."""
     attack = config.attack
     if attack.kind == "none" or not chosen.reads("attack.kind"):
         return
@@ -345,15 +279,7 @@ def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) ->
 
 
 def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:
-    """Refuses rules that choose among vectors where a node never has enough of them.
-
-    Args:
-        config: of the run.
-        chosen: its algorithm.
-        overlay: of its nodes.
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses robust rules that need more arrivals than a node gets in a round."""
     refuse(compatibility.GATE, config, chosen)
     if not chosen.reads("exchange.fanout"):
         return
@@ -368,19 +294,15 @@ def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> No
         )
 
 
-def check_own_draw(design: RunPlan) -> None:
-    """Tries a user's draw on the first rounds, for all nodes.
-
-    Raises:
-        ConfigError: with file and line if it is wrong, or if a robust rule needs more arrivals.
-    """
-    if not design.algorithm.has_own_draw:
+def check_own_draw(plan: RunPlan) -> None:
+    """Tries a user's draw on the first rounds of all nodes; an error names file and line."""
+    if not plan.algorithm.has_own_draw:
         return
-    rounds = range(1, min(design.rounds, TRIED_ROUNDS) + 1)
-    for nets in design.algorithm.groups:
-        most = max(len(heard) for i in rounds for heard in design.own_exchange.arrivals(i, nets))
+    rounds = range(1, min(plan.rounds, TRIED_ROUNDS) + 1)
+    for nets in plan.algorithm.groups:
+        most = max(len(heard) for i in rounds for heard in plan.own_exchange.arrivals(i, nets))
         for net in nets if most else ():
-            _check_arrivals(design.config, net, most, "draw {} neighbors, or take `clipped-gossip`")
+            _check_arrivals(plan.config, net, most, "draw {} neighbors, or take `clipped-gossip`")
 
 
 def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> None:
@@ -398,14 +320,7 @@ def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> No
 
 
 def check_tracking(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses gradient tracking where exchanges do not keep sums, or are not plain means.
-
-    Args:
-        config: of the run.
-        chosen: its algorithm.
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Refuses gradient tracking where exchanges are not plain means that preserve sums."""
     refuse(compatibility.TRACKING, config, chosen)
 
 
@@ -414,14 +329,7 @@ def _refuse(key: str, text: str, expected: str, hint: str) -> NoReturn:
 
 
 def check_privacy(config: RunConfig, pair: Model) -> None:
-    """Refuses with differential privacy what would let images out past it.
-
-    Args:
-        config: of the run.
-        pair: its model.
-    Raises:
-        ConfigError: naming the key, or if the library that counts ε is not there.
-    """
+    """Refuses settings that would leak images past DP-SGD, or a missing Opacus."""
     check_library()
     for own in (pair, *_other_models(config)):
         if own.discriminator.couples_samples:

@@ -13,7 +13,7 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import EVERYONE
 
 IMAGES: Final = 32
-"""That are looked at of each generator."""
+"""Images of each generator that are examined for a collapse."""
 
 COLLAPSED: Final = 0.1
 """Share of the real images' `variety` below which a generator has collapsed. On digits, collapsed
@@ -28,26 +28,26 @@ def variety(images_KCHW: Tensor) -> float:
     return float(images_KCHW.var(0, correction=0).mean().sqrt())
 
 
-def collapse_warnings(design: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
+def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
     """A line for saved generators that have diverged, and one for those that have collapsed.
 
     Pixels decide, so that it needs neither classes nor a scorer.
     """
-    if not isinstance(design, Experiment):
+    if not isinstance(plan, Experiment):
         return []
-    hubs = [hub for hub in design.system.hubs if directory.checkpoint(hub).is_file()]
+    hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
     found = {
-        node: variety(design.scoring.part_of_all(load(path, design.model).generator, node, IMAGES))
-        for node in hubs or design.generators
-        if node not in design.attackers and (path := directory.checkpoint(node)).is_file()
+        node: variety(plan.scoring.part_of_all(load(path, plan.model).generator, node, IMAGES))
+        for node in hubs or plan.generators
+        if node not in plan.attackers and (path := directory.checkpoint(node)).is_file()
     }
-    least = COLLAPSED * variety(design.scoring.real_images(IMAGES))
+    least = COLLAPSED * variety(plan.scoring.real_images(IMAGES))
     if iterations < SHORT_ITERATIONS:
-        untrained_KCHW = design.scoring.part_of_all(design.random_vectors["G"], EVERYONE, IMAGES)
+        untrained_KCHW = plan.scoring.part_of_all(plan.random_vectors["G"], EVERYONE, IMAGES)
         least = min(least, variety(untrained_KCHW) / 2)
     lines = []
     if diverged := [node for node, value in found.items() if not math.isfinite(value)]:
         lines.append(f"nodes that diverged (no finite score): {names_text(diverged)}")
     if collapsed := [node for node, value in found.items() if value < least]:
         lines.append(f"collapsed, making nearly one image only: {names_text(collapsed)}")
-    return [*lines, design.system.collapse_hint] if lines else []
+    return [*lines, plan.system.collapse_hint] if lines else []

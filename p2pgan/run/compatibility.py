@@ -1,6 +1,6 @@
 """What goes with what: every refusal that follows from algorithm, settings and clock alone.
 
-`p2pgan.run.refusals` explains a row; `docs/reference/compatibility.md` is made of them. What
+A row is a `Refusal`; `docs/reference/compatibility.md` is made of them. What
 depends on sizes, networks or images stands in `p2pgan.run.checks`.
 """
 

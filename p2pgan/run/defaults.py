@@ -41,7 +41,7 @@ DIGITS: Final = tuple("0123456789")
 """The classes of a public data set, for a model that has no outputs for them."""
 
 GAMMA: Final = 0.1
-"""Of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
+"""Weight of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
 
 
 def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, Any]:
@@ -68,13 +68,13 @@ KEYS: Final = (
     "train.projection",
     *OPTIMISERS["mlp-digits"],
 )
-"""All that may be set here."""
+"""The keys that this module may set."""
 
 
 def best_settings(
     config: RunConfig, given: Collection[str], shell: Shell, data_dir: Path
 ) -> dict[str, Any]:
-    """Values by key, of keys that are not `given`.
+    """The best known values of the keys that are not `given`.
 
     Raises:
         P2PGanError: for a model, an algorithm or images that are not there.
@@ -159,7 +159,7 @@ def _is_searched(config: RunConfig, shell: Shell) -> bool:
         return False
     if config.privacy.is_on or config.virtual.train != "networks":
         return False
-    # The handshake of a coordinator holds all settings, whatever version a worker runs.
+    # The handshake of a coordinator holds all settings, and a worker may run another version.
     return shell != "one node" or not algorithm(config.algorithm).has_coordinator
 
 

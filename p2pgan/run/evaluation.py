@@ -20,10 +20,10 @@ COMPARED_MIN: Final = 100
 """Generated images that are held against training images, however many and large those are."""
 
 PRODUCTS_MAX: Final = 100_000_000_000
-"""Of pixels, in a comparison of more images than that: some seconds on a processor."""
+"""Most pixel products in a comparison of more images: some seconds on a processor."""
 
 VALUES_AT_ONCE: Final = 20_000_000
-"""Of training images as floats, and of their distances: 80 MB each."""
+"""Floats of training images, and of their distances, held at a time: 80 MB each."""
 
 SHOWN: Final = 12
 """Pairs of each kind in a picture."""
@@ -34,14 +34,14 @@ class Utility:
     """Two classifiers on the same real test images."""
 
     generated: Accuracy
-    """Of the one that has learned from generated images alone."""
+    """Accuracy after training on generated images alone."""
     real: Accuracy
-    """Of the one that has learned from the real training images."""
+    """Accuracy after training on the real images."""
     commonest: float
     """Share of the commonest class among the test images: the accuracy of always guessing it."""
     classes: tuple[str, ...]
     images: int
-    """Generated ones."""
+    """Number of generated images."""
     training: int
     tests: int
 
@@ -106,7 +106,7 @@ class Neighbors:
     images: Floats
     distances: torch.Tensor
     places: Labels
-    """Among the training images."""
+    """Indices into the training images."""
 
     def closest(self, training: ImagesU8) -> tuple[Floats, Floats]:
         """Up to `SHOWN` images and their neighbors, the closest first, no neighbor twice."""

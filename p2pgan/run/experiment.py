@@ -1,4 +1,4 @@
-"""What a configuration stands for: shards, networks, overlay and scores, ready to run.
+"""A prepared run: its shards, initial networks and random streams, and cohorts to train.
 
 Simulator and daemons prepare their experiment here, from the same streams, so that a node gets the
 same shard, initial weights, batches and latents in both.
@@ -61,7 +61,7 @@ class Experiment(RunPlan):
     tests: Mapping[str, np.ndarray] = field(default_factory=dict)
     """Positions of test images that only one node has; empty: all nodes share them."""
     secret: int | None = field(default=None, repr=False)
-    """Seed of what privacy rests on, where others may know the run's; `None`: that one does."""
+    """Seed of the privacy noise, if peers may know the run's seed; `None`: the run's."""
     own_classes: tuple[str, ...] = field(default=(), repr=False)
     """Names by label, where images are a node's own or in memory; peers may have others."""
 
@@ -73,7 +73,7 @@ class Experiment(RunPlan):
             config.train.conditional,  # the same vectors, but other latents
             [self.moments(net) for net in NETS],  # other vectors, or another use of the same
             [self.codecs[net] for net in NETS],  # other bytes
-            config.final,  # to who takes another last step, its messages are faults
+            config.final,  # the messages of another last step would be faults
         )
         if images := self.algorithm.images_sent(config):
             agreed += (images,)
@@ -116,7 +116,7 @@ class Experiment(RunPlan):
 
     @property
     def machine(self) -> Machine:
-        """What a simulation may use."""
+        """The hardware that a simulation may use."""
         engine = self.config.engine
         return Machine(
             threads=self.threads,
@@ -201,7 +201,7 @@ class Experiment(RunPlan):
         rows: dict[Net, Tensor] | None = None,
         asking: Asking | None = None,
     ) -> Cohort:
-        """These nodes, about to start, each with its streams.
+        """A cohort of these nodes before its first iteration.
 
         Args:
             nodes: ids.
@@ -233,7 +233,7 @@ class Experiment(RunPlan):
         )
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
-        """Where these nodes have their generated images, if they learn from any."""
+        """These nodes' stores of generated images, if they learn from any."""
         config, sent = self.config, self.algorithm.images_sent(self.config)
         if not (sent or self.replays):
             return None
@@ -247,7 +247,7 @@ class Experiment(RunPlan):
         stores = [
             Store(
                 origin_of(node),
-                # Whoever has trained alone knows no other classes.
+                # A node that has trained alone knows no other classes.
                 self.lessons.labels[self.shards[node]] if sent else classes,
                 stream(config.seed, node, "store"),
             )
@@ -258,7 +258,7 @@ class Experiment(RunPlan):
 
     @cached_property
     def lessons(self) -> Dataset:
-        """What the nodes train on: `dataset`, where hostile members may have put other images."""
+        """The training data: `dataset` with the attackers' shards poisoned."""
         kind = self.config.attack.kind
         if kind not in DATA_KINDS:
             return self.dataset
@@ -284,28 +284,24 @@ class Experiment(RunPlan):
         return ShardBatches(self.lessons, samplers, self.device)
 
     def epsilon(self, iterations: int, node: str | None = None) -> float | None:
-        """ε that so many iterations have cost an image of a node; `None`: nothing bounds it.
-
-        Args:
-            iterations: of that node.
-            node: who; `None`: the one with the smallest shard, which pays most.
-        """
+        """See `RunPlan.epsilon`; without a node, the ε of the smallest shard, which is the
+        largest."""
         if not self.config.privacy.is_on:
             return None
         sizes = [self.size_of(each) for each in self.nodes] if node is None else []
-        if None in sizes:  # they count for themselves
+        if None in sizes:  # each node keeps its own account
             return None
         shard = min(map(len, self.shards.values())) if node is None else len(self.shards[node])
         return self.price.epsilon(shard, iterations)
 
     def size_of(self, node: str) -> int | None:
-        """Images of a node's shard, if all nodes can know; `None`: it alone does."""
+        """The size of a node's shard; `None` if that is private."""
         is_known = self.config.dataset != OWN and node in self.shards
         return len(self.shards[node]) if is_known else None
 
     @property
     def price(self) -> Price:
-        """What iterations cost, where there is differential privacy."""
+        """The privacy cost of iterations."""
         return Price.of(self.config)
 
     def latents(self, nodes: Sequence[str]) -> LatentSource:

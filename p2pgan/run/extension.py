@@ -1,4 +1,4 @@
-"""A run that is trained on, to more iterations than it began with."""
+"""Resuming a run with more iterations than it began with."""
 
 from collections.abc import Iterable
 from typing import Final
@@ -36,18 +36,18 @@ def extended(config: RunConfig, total: int) -> RunConfig:
     return replace(config, iterations=total, replay=replay)
 
 
-def check_budget(design: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
+def check_budget(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
     """More iterations at the same noise cost more privacy, which the user has to grant.
 
     Raises:
         ConfigError: if `privacy.budget` does not cover them.
     """
-    total, budget = design.config.iterations, design.config.privacy.budget
+    total, budget = plan.config.iterations, plan.config.privacy.budget
     if budget is None and total <= stored_config(directory).iterations:
         return
-    if not isinstance(design, Experiment) or not design.shards:
+    if not isinstance(plan, Experiment) or not plan.shards:
         return
-    cost = design.epsilon(total, node if node in design.shards else None)
+    cost = plan.epsilon(total, node if node in plan.shards else None)
     if cost is not None and cost > (budget or 0):
         needed = f"{cost + 0.005:.2f}"
         raise ConfigError(
@@ -58,24 +58,24 @@ def check_budget(design: RunPlan, directory: RunDirectory, node: str | None = No
         )
 
 
-def extend_daemons(design: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
+def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:
     """Writes a new total into the `run.toml` of daemons that resume.
 
     Raises:
         ConfigError: if they cannot be trained on.
     """
-    check_budget(design, directory, node)
-    before, every = stored_config(directory).iterations, design.exchange_every
-    if design.config.iterations <= before:
+    check_budget(plan, directory, node)
+    before, every = stored_config(directory).iterations, plan.exchange_every
+    if plan.config.iterations <= before:
         return
-    if before % every and design.algorithm.has_coordinator:
+    if before % every and plan.algorithm.has_coordinator:
         raise ConfigError(
             expected="a run of whole rounds, for a coordinator to train on",
             got=f"{before:,} iterations in rounds of {every}",
             at=str(directory.run_toml),
             hint="begin a new run with its networks: `--from CHECKPOINT`",
         )
-    store(design.config, directory, KEYS)
+    store(plan.config, directory, KEYS)
 
 
 def store(config: RunConfig, directory: RunDirectory, keys: Iterable[str]) -> bool:

@@ -15,25 +15,19 @@ from p2pgan.files import made_whole
 from p2pgan.gan.sampler import Sampler, Shares, even_shares
 
 NAME_BYTES_MAX: Final = 200
-"""Of a folder's name; file systems take 255."""
+"""Longest folder name; file systems take 255 bytes."""
 
 
 def shares(names: tuple[str, ...], count: int, label: int | None) -> Shares:
-    """How many images of each class make `count`: as many of all, or one more of the first.
-
-    Args:
-        names: of the classes that the generators know.
-        count: of all together.
-        label: the only class, if it is one.
-    """
+    """Splits `count` evenly over the named classes, or gives all of it to `label`."""
     if label is not None or not names:
         return {label: count}
     return dict(enumerate(even_shares(count, len(names))))
 
 
 def folder_names(classes: tuple[str, ...]) -> tuple[str, ...]:
-    """Where images of each class lie: their names, or their numbers if not every name can be that
-    of a folder on every system. Other nodes may have chosen them."""
+    """The class names, or their numbers if any name is unsafe as a folder's: peers may have chosen
+    them."""
     folded = {name.casefold() for name in classes}
     if len(folded) == len(classes) and all(map(_names_folder, classes)):
         return classes
@@ -46,16 +40,11 @@ def _names_folder(name: str) -> bool:
 
 
 def write_folder(sampler: Sampler, wanted: Shares, out: Path, made: Callable[[int], None]) -> None:
-    """Writes generated images, some hundred at a time.
+    """Writes generated images into `out` in batches, and reports each batch's size to `made`.
 
     A new folder is there once it is complete. In one that has something in it, files of the same
     names are replaced, and others stay.
 
-    Args:
-        sampler: the generators.
-        wanted: how many images.
-        out: the folder.
-        made: told how many more are there.
     Raises:
         CheckpointError: if a generator has diverged.
         RecordError: if the disk refuses.

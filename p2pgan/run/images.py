@@ -7,7 +7,7 @@ simulation plays the same nodes. Both give a node the same shard, test images an
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 import numpy as np
@@ -24,15 +24,17 @@ from p2pgan.overlay.parts import composed
 from p2pgan.seeds import EVERYONE, stream
 
 BY_HEART: Final = 200
-"""Of fewer training images a discriminator knows which they were: in three of four pairs it finds
-them more real than another image of the same classes (`tools/studies/sites.py`)."""
+"""Below this many training images a discriminator reveals them: in three of four pairs it rates
+them above an unseen image of the same classes (`tools/studies/sites.py`)."""
+
+Site = TypeVar("Site")
 
 Say = Callable[[str], None]
-"""Shows a line to the owner of the images, and to nobody else."""
+"""Shows a line to the owner of the images only."""
 
 
 def unheard(line: str) -> None:
-    """Nobody is there to be told."""
+    """Drops the line."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -66,13 +68,8 @@ def held_images(config: RunConfig) -> Held | None:
 def shared_images(
     config: RunConfig, shape: tuple[int, int, int], data_dir: Path, say: Say = unheard
 ) -> RunImages:
-    """The data set that is cut into shards.
+    """The data set that is cut into shards; a folder's images are fitted to `shape`.
 
-    Args:
-        config: of the run.
-        shape: `(C, H, W)` that images of a folder are made.
-        data_dir: folder of the data sets.
-        say: told how far the reading is, and what a reader of the scores should know.
     Raises:
         DataError: if it is not there, damaged, or has fewer images than `images` asks for.
     """
@@ -101,13 +98,10 @@ def tell_of_shard(dataset: Dataset, shard: Indices, say: Say) -> None:
 
 
 def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
-    """What a coordinator scores with where workers bring their own images: its own, if it has any.
-    What workers have, it does not know.
+    """A coordinator's own test images, if it has any, in a run whose workers bring theirs.
 
-    Args:
-        config, shape, say: as for `own_images`.
     Raises:
-        ConfigError: if classes are told apart, and nobody has named them; or as `own_images`.
+        ConfigError: if classes are told apart, but have no names; or as `own_images`.
         DataError: as `own_images`.
     """
     if config.data is not None or kind_of(config.dataset) == SITES:
@@ -131,19 +125,15 @@ def for_scores(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
 def without_images(
     name: str, shape: tuple[int, int, int], classes: tuple[str, ...] = ()
 ) -> RunImages:
-    """What a node has that has no image of a data set."""
+    """An empty data set."""
     images, labels = np.zeros((0, *shape), np.uint8), np.zeros(0, np.int64)
     nothing = Dataset(name, images, labels, images, labels, classes=max(1, len(classes)))
     return RunImages(nothing, nothing, classes)
 
 
 def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunImages:
-    """What this node brings, or what all nodes of a simulation do.
+    """This node's own images, or those of all sites in a simulation, fitted to `shape`.
 
-    Args:
-        config: of the run.
-        shape: `(C, H, W)` that images are fitted to.
-        say: told what was read.
     Raises:
         ConfigError: for settings that mean nothing there, or if the node has no images.
         DataError: if they cannot be read.
@@ -209,18 +199,18 @@ _TESTS = ("test_images", "test_labels")
 
 
 def by_node(images: RunImages, nodes: tuple[str, ...], *, is_pooled: bool, at: str) -> RunImages:
-    """The same with the names that the overlay has: sites are taken by name, or else in order.
+    """Assigns the sites to the overlay's nodes.
 
     Args:
         images: of a run whose nodes bring them.
         nodes: of the overlay.
-        is_pooled: whether the one node has everybody's.
+        is_pooled: whether the one node gets all images.
         at: where the sites lie.
     Raises:
         DataError: if there are not as many.
     """
     data, sites = images.dataset, images.sites
-    if is_pooled or not sites:  # this process is one node; what others have, it does not know
+    if is_pooled or not sites:  # this process is one node; it has no other node's images
         whole = np.arange(len(data.images)), np.arange(len(data.test_images))
         return replace(images, sites=dict.fromkeys(nodes, whole))
     if len(sites) != len(nodes):
@@ -231,10 +221,15 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, is_pooled: bool, at: s
             at="data" if is_list else at,
             hint="leave out `--nodes`, or take an overlay of as many",
         )
-    named = {composed(name): site for name, site in sites.items()}
-    if named.keys() != {*map(composed, nodes)}:
-        return replace(images, sites=dict(zip(nodes, sites.values(), strict=True)))
-    return replace(images, sites={node: named[composed(node)] for node in nodes})
+    return replace(images, sites=_dealt(sites, nodes))
+
+
+def _dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
+    """Each node's site: by name if all names match, else in order."""
+    by_name = {composed(name): site for name, site in sites.items()}
+    if by_name.keys() != {*map(composed, nodes)}:
+        return dict(zip(nodes, sites.values(), strict=True))
+    return {node: by_name[composed(node)] for node in nodes}
 
 
 def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
@@ -255,15 +250,10 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
 
 
 def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> None:
-    """Tells of shards that are learned by heart, or smaller than a batch. The latter are refused
-    where each image counts.
+    """Warns of shards that a discriminator would memorise, or that are smaller than a batch.
 
-    Args:
-        config: of a run whose nodes have images of their own.
-        shards: of all nodes, or the same for each where only one of them is known.
-        say: told of it.
     Raises:
-        DataError: with differential privacy.
+        DataError: for less than a batch, with differential privacy.
     """
     batch, is_alone = config.batch_size or 1, kind_of(config.dataset) == OWN
     for node, shard in [*shards.items()][: 1 if is_alone else None]:
@@ -299,11 +289,7 @@ def _check_classes(config: RunConfig, own: Own) -> None:
 
 
 def check_apart(config: RunConfig) -> None:
-    """Refuses what needs all images in one place.
-
-    Raises:
-        ConfigError: naming the key.
-    """
+    """Raises a `ConfigError` for settings that need all images in one place."""
     usual = RunConfig()
     for key, hint in (
         ("partition", "every node's images are its shard"),
@@ -324,17 +310,10 @@ def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None
     """Where the images of one node of `sites:PATH` lie, as `by_node` deals them out; `None`: it has
     none of its own.
 
-    Args:
-        config: of the run.
-        nodes: all that bring images, in the run's order.
-        node: one of them, or a coordinator.
     Raises:
         DataError: if the folder has gone.
     """
     kind, _, path = config.dataset.partition(":")
     if kind != SITES or node not in nodes:
         return None
-    places = dict(site_places(Path(path)))
-    if places.keys() != {*nodes}:
-        places = dict(zip(nodes, places.values(), strict=True))
-    return str(places[node])
+    return str(_dealt(dict(site_places(Path(path))), nodes)[node])

@@ -17,25 +17,19 @@ from p2pgan.types import COORDINATOR
 BEST: Final = "best.safetensors"
 
 
-def keep_if_best(design: RunPlan, last: Path, networks: Checkpoint, fid: float | None) -> None:
-    """Saves networks that score better than those that are kept.
+def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | None) -> None:
+    """Saves networks beside the checkpoint `last` if their FID is the node's best so far.
 
     The file holds its own score, so the rule outlasts a restart. It is not flushed to the disk,
     and a disk that refuses it stops no training.
-
-    Args:
-        design: what is run.
-        last: the node's checkpoint.
-        networks: those that were scored.
-        fid: their score.
     """
-    if fid is None or not math.isfinite(fid) or not isinstance(design, Experiment):
+    if fid is None or not math.isfinite(fid) or not isinstance(plan, Experiment):
         return
     path = last.with_name(BEST)
-    if (kept := _kept(design, path)) is not None and kept[0] <= fid:
+    if (kept := _kept(plan, path)) is not None and kept[0] <= fid:
         return
-    rating = Rating(fid=float(fid), scorer=design.scorer_name, samples=design.config.score.samples)
-    data = encode(replace(networks, rating=rating), design.model)
+    rating = Rating(fid=float(fid), scorer=plan.scorer_name, samples=plan.config.score.samples)
+    data = encode(replace(networks, rating=rating), plan.model)
     with (
         suppress(CheckpointError),
         made_whole(path, CheckpointError, outlasts_power_cut=False) as part,
@@ -43,10 +37,10 @@ def keep_if_best(design: RunPlan, last: Path, networks: Checkpoint, fid: float |
         part.write_bytes(data)
 
 
-def best_summary(design: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
+def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
     """`best` of the summary: the best kept networks of all honest nodes; `None`: there are none."""
-    paths = {n: directory.checkpoint(n).with_name(BEST) for n in (COORDINATOR, *design.honest)}
-    kept = {node: found for node, path in paths.items() if (found := _kept(design, path))}
+    paths = {n: directory.checkpoint(n).with_name(BEST) for n in (COORDINATOR, *plan.honest)}
+    kept = {node: found for node, path in paths.items() if (found := _kept(plan, path))}
     if not kept:
         return None
     node = min(kept, key=lambda node: kept[node][0])
@@ -55,10 +49,10 @@ def best_summary(design: RunPlan, directory: RunDirectory) -> dict[str, Any] | N
     return {"node": node, "fid": fid, "iterations": about.iterations, "path": path}
 
 
-def _kept(design: RunPlan, path: Path) -> tuple[float, About] | None:
+def _kept(plan: RunPlan, path: Path) -> tuple[float, About] | None:
     """FID and header of a file, if it was scored as the run scores now."""
     about = about_of(path)
     if about is None or not isinstance(rating := about.rating, Rating):
         return None
-    is_alike = (rating.scorer, rating.samples) == (design.scorer_name, design.config.score.samples)
+    is_alike = (rating.scorer, rating.samples) == (plan.scorer_name, plan.config.score.samples)
     return (rating.fid, about) if is_alike else None

@@ -1,8 +1,4 @@
-"""What a configuration stands for in MD-GAN: the coordinator's generator, the discriminators.
-
-Simulator and daemons take them from here, from the same streams, as they take everything else from
-`p2pgan.run.experiment`.
-"""
+"""MD-GAN's generator, discriminators and payloads, the same for simulators and daemons."""
 
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -13,6 +9,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.compression.formats import WORD_BYTES as WORD_BYTES
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.blocks import Critics, Game
@@ -44,8 +41,8 @@ class Parties:
 
     @property
     def discriminators(self) -> int:
-        """n."""
-        return self.config.md.discriminators or len(self.experiment.nodes)
+        """n, the number of discriminators."""
+        return self.experiment.round_nodes
 
     @property
     def batches(self) -> int:
@@ -103,7 +100,7 @@ class Parties:
             config.ema,
         )
         player.load()
-        latents = self._latents([COORDINATOR])
+        latents = self.experiment.latents([COORDINATOR])
         return Source(player, latents, self.batch_shape[0], self.config.md.staleness)
 
     def discriminator_row(self, slot: int) -> Tensor:
@@ -128,7 +125,7 @@ class Parties:
 
     def proportions(self, workers: Sequence[str]) -> LatentSource:
         """Where gradient penalties look, from the workers' streams' start."""
-        return self._latents(workers)
+        return self.experiment.latents(workers)
 
     @property
     def game(self) -> Game:
@@ -172,9 +169,6 @@ class Parties:
         rule = rule_for(self.config.robust, "G")
         return None if rule is None else partial(aggregate, rule)
 
-    def _latents(self, nodes: Sequence[str]) -> LatentSource:
-        return self.experiment.latents(nodes)
-
 
 # --------------------------------------------------------------------------------------------------
 # What MD-GAN's two sides send each other, as bytes: float32 numbers, one part after another.
@@ -186,8 +180,6 @@ class Parties:
 #
 # Shape letters: B batch, C H W image.
 
-WORD_BYTES = 4
-
 
 @dataclass(frozen=True)
 class Payloads:
@@ -198,37 +190,36 @@ class Payloads:
     classes: int
     """0: no labels are sent."""
     share: float
-    """Of a feedback's values."""
+    """The fraction of a feedback's values that is sent."""
     logits: bool = False
     """Whether logits are sent."""
 
     @classmethod
     def of(cls, parties: Parties) -> "Payloads":
-        """Those of a run."""
         classes = parties.experiment.model.classes if parties.config.train.conditional else 0
         share = parties.config.md.share
         return cls(parties.batch_shape, classes, share, logits=parties.judge_together)
 
     @property
     def values(self) -> int:
-        """Of a batch of images."""
+        """Values in a batch of images."""
         return math.prod(self.shape)
 
     @property
     def batches_bytes(self) -> int:
-        """Of the two batches that a discriminator is sent."""
+        """Size of the two batches that a discriminator receives."""
         labels = self.shape[0] if self.classes else 0
         return 2 * WORD_BYTES * (self.values + labels)
 
     @property
     def feedback_bytes(self) -> int:
-        """Of what comes back."""
+        """Size of a discriminator's answer."""
         values = self.values if self.share == 1 else 2 * kept_values(self.values, self.share)
         return WORD_BYTES * (self.logit_values + values)
 
     @property
     def logit_values(self) -> int:
-        """Numbers before a feedback's own."""
+        """Logits at the head of a feedback."""
         return self.shape[0] if self.logits else 0
 
     def batch(self, images: Tensor, labels_B: Tensor) -> bytes:
@@ -242,7 +233,7 @@ class Payloads:
         return self._fakes(learnt), self._fakes(judged)
 
     def feedback(self, opinion: Opinion) -> bytes:
-        """What a discriminator says, or the largest values of it."""
+        """Encodes a discriminator's feedback, or its largest values."""
         logits = b"" if opinion.logits_B is None else words(opinion.logits_B)
         if self.share == 1:
             return logits + words(opinion.gradient)
@@ -250,7 +241,7 @@ class Payloads:
         return logits + words(values) + words(positions)
 
     def received(self, data: bytes, device: torch.device) -> Opinion:
-        """What a discriminator said; 0 where nothing was sent.
+        """Decodes a feedback, with 0 for values that were not sent.
 
         Raises:
             RemoteProtocolError: for positions that are none, or do not rise.
@@ -274,22 +265,22 @@ class Payloads:
         images = values[: self.values].view(1, *self.shape)
         if not self.classes:
             return Fakes(images, torch.zeros(1, self.shape[0], dtype=torch.int64).to(images.device))
-        # A class that there is not would end the worker: an index out of range.
+        # An unknown class would end the worker: an index out of range.
         labels = values[self.values :].long().clamp_(0, self.classes - 1)
         return Fakes(images, labels[None])
 
 
 def words(values: Tensor) -> bytes:
-    """Numbers as they are sent, copied."""
+    """A tensor as little-endian float32 bytes."""
     return values.detach().cpu().numpy().astype("<f4", copy=False).tobytes()
 
 
 def numbers(data: bytes, device: torch.device | str = "cpu") -> Tensor:
-    """Numbers that came, in memory of their own."""
+    """A new tensor from little-endian float32 bytes."""
     return torch.from_numpy(np.frombuffer(data, dtype="<f4").copy()).to(device)
 
 
 def discriminator_bytes(parties: Parties, slot: int) -> int:
-    """Of a discriminator that moves, with its moments if they go along."""
+    """Size of a moving discriminator, with its moments if they travel."""
     travels = parties.config.md.moments == "travel"
     return WORD_BYTES * parties.network(slot).size * (3 if travels else 1)

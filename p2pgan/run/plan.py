@@ -1,6 +1,6 @@
-"""What a run is, its data and its networks apart: who takes part, in what order, and for how long.
+"""A run without its data and networks: its members, rounds and message formats.
 
-Machines are made from this alone, so that they can be run with and without networks.
+State machines are built from a plan alone, so they run with real networks and with stand-ins.
 """
 
 import hashlib
@@ -32,14 +32,12 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 
 DISTANCE = "distance"
-"""The scorer of nodes that have no networks: how far they are from what they could reach together.
-It takes the place of FID."""
+"""The scorer of stand-ins: a node's distance from the common optimum, in place of FID."""
 
 
 @dataclass(frozen=True)
 class RunPlan(ABC):
-    """A prepared run without what it is trained on. Fields of `config` that depend on others are
-    resolved."""
+    """A prepared run without its data. All dependent fields of `config` are resolved."""
 
     config: RunConfig
     algorithm: Algorithm
@@ -58,8 +56,7 @@ class RunPlan(ABC):
     @property
     @abstractmethod
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        """Networks before the first iteration, `(P,)`, the same for all nodes; where there are
-        none, numbers of the same size as those that stand for them."""
+        """The initial networks of all nodes, `(P,)` each."""
 
     @property
     @abstractmethod
@@ -77,12 +74,11 @@ class RunPlan(ABC):
 
     @abstractmethod
     def score(self, vector_P: Tensor, node: str, everybody: Reference | None = None) -> Scores:
-        """Scores of one node's generator, also against the test images of all, if those are
-        known."""
+        """Scores of a node's generator; `everybody` is the reference that all nodes share."""
 
     @property
     def counts_samples(self) -> bool:
-        """Whether a node counts in a mean by the number of its images."""
+        """Whether a node's weight in a mean is its number of images."""
         wanted = self.config.exchange.weighting
         if wanted == "auto":
             has_own = self.config.dataset.partition(":")[0] in (OWN, SITES)
@@ -91,14 +87,13 @@ class RunPlan(ABC):
         return wanted == "samples"
 
     def counted(self, node: str) -> int | None:
-        """Images that a node counts by in a mean; `None`: all nodes count the same."""
+        """The number of images that a node is weighted by; `None` for uniform weights."""
         del node
         return None
 
     @property
     def sums_bytes(self) -> int:
-        """Size of the statistics of a node's test images, by which nodes score their generators
-        against those of all; 0: they share none."""
+        """Size of the statistics that a node shares of its test images; 0 if none are shared."""
         return 0
 
     def gives_sums(self, node: str) -> bool:
@@ -111,22 +106,21 @@ class RunPlan(ABC):
         raise AssertionError(f"`{node}` shares none")
 
     def everybody(self, totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
-        """What added statistics say of all nodes' test images; as `shared_scores.everybody`."""
+        """The shared reference, from totals of statistics and the number of nodes in each."""
         del totals
         return None
 
     @abstractmethod
     def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
-        """Images `(K, C, H, W)` in [-1, 1] that a node's generator makes of noise that is the same
-        every time and for all; `None`: the node saves none."""
+        """A generator's images `(K, C, H, W)` of fixed latents; `None` if the node saves none."""
 
     @abstractmethod
     def judge(self, vector_P: Tensor, judge: str) -> float:
-        """A node's vote for somebody else's generator; less is better."""
+        """A node's vote for another node's generator; lower is better."""
 
     @abstractmethod
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
-        """What a network is worth to a node, seen at a glance: 0 at least; more is better.
+        """A cheap score of a network on a node's shard: at least 0, and higher is better.
 
         Args:
             net: which network it is.
@@ -137,11 +131,11 @@ class RunPlan(ABC):
 
     @abstractmethod
     def epsilon(self, iterations: int, node: str | None = None) -> float | None:
-        """ε that so many iterations have cost an image of a node; `None`: nothing bounds it."""
+        """The ε that a node spends in so many iterations; `None` without differential privacy."""
 
     @property
     def images_told(self) -> str:
-        """Channels, height and width, where nodes have images of their own; else empty."""
+        """The image shape for the handshake; empty unless nodes bring their own images."""
         has_own = self.config.dataset == OWN
         return " x ".join(map(str, self.model.image_shape)) if has_own else ""
 
@@ -152,7 +146,7 @@ class RunPlan(ABC):
 
     @property
     def classes_told(self) -> str:
-        """A short hash of their names, where classes are told apart by name; else empty."""
+        """A hash of the class names for the handshake; empty for unconditional runs."""
         if not (self.class_names and self.config.train.conditional):
             return ""
         names = repr(self.class_names).encode()
@@ -179,35 +173,34 @@ class RunPlan(ABC):
 
     @property
     def round_nodes(self) -> int:
-        """Nodes that train in a round: all, those that FL-GAN's coordinator selects, or those with
-        one of MD-GAN's discriminators."""
+        """How many nodes train in a round."""
         return self.system.round_nodes(len(self.nodes))
 
     @property
     def generators(self) -> tuple[str, ...]:
-        """Who has a generator: all nodes, or the coordinator alone."""
+        """The members that train a generator."""
         return self.system.generators(self.nodes)
 
     @cached_property
     def attackers(self) -> frozenset[str]:
-        """The hostile members, where the configuration has any and somebody hears of them."""
+        """The hostile members; none if the algorithm exchanges nothing."""
         if not self.algorithm.reads("attack.kind"):
             return frozenset()
         return attackers(self.config.attack, self.nodes, self.config.seed)
 
     @cached_property
     def idle(self) -> frozenset[str]:
-        """Those who only pretend to train."""
+        """The free riders, which only pretend to train."""
         return self.attackers if self.config.attack.kind == "free-rider" else frozenset()
 
     def liar(self, node: str) -> Liar | None:
-        """What a node that talks to a coordinator sends, if it is hostile."""
+        """The forger of a hostile worker's updates; `None` for an honest one."""
         config = self.config
         return Liar(config.attack, node, config.seed) if node in self.attackers else None
 
     @cached_property
     def honest(self) -> tuple[str, ...]:
-        """All other nodes, in the run's order: those whose scores count."""
+        """The nodes whose scores count, in the run's order."""
         return tuple(node for node in self.nodes if node not in self.attackers)
 
     @property
@@ -225,7 +218,7 @@ class RunPlan(ABC):
 
     @cached_property
     def own_exchange(self) -> OwnExchange:
-        """What calls the draw and the mixer; of a run with a user's algorithm only."""
+        """The caller of a user's draw and mixer."""
         assert self.algorithm.own is not None
         rows = zip(self.nodes, self.overlay.neighbor_indices(), strict=True)
         first = {node: tuple(self.nodes[i] for i in sorted(around)) for node, around in rows}
@@ -239,7 +232,7 @@ class RunPlan(ABC):
         return len(self.algorithm.groups) > 1 and self.config.revision > 1
 
     def exchanged(self, round_: int) -> tuple[Net, ...]:
-        """Networks whose exchange is due after that round (counted from 1); 0: all, which begin."""
+        """The networks that are exchanged after a round (counted from 1); both for round 0."""
         return tuple(net for net in NETS if round_ % self.period(net) == 0)
 
     @cached_property
@@ -264,11 +257,11 @@ class RunPlan(ABC):
 
     @property
     def is_plain(self) -> bool:
-        """Whether whatever is exchanged is float32 numbers, and all of them."""
+        """Whether networks travel as complete float32 vectors."""
         return all(codec.is_plain for codec in self.codecs.values())
 
     def sender(self, net: Net) -> Sender:
-        """What writes a network for others, and remembers what it has left out."""
+        """A new encoder of a network, with error feedback if that is configured."""
         has_feedback = self.algorithm.has_error_feedback(net, self.config)
         trained = self.model.networks[net].parameters if has_feedback else 0
         return Sender(self.codecs[net], trained)
@@ -279,8 +272,7 @@ class RunPlan(ABC):
 
     @property
     def replays(self) -> bool:
-        """Whether a node fills its store of generated images anew after every exchange, with such
-        of its own generator."""
+        """Whether a node refills its store from its own generator after every exchange."""
         return bool(self.config.replay.share and self.algorithm.mixed)
 
     @property
@@ -291,13 +283,12 @@ class RunPlan(ABC):
 
     @property
     def rounds_alone(self) -> int:
-        """After so many rounds images are first sent, where they are."""
+        """The round after which generated images are first sent."""
         return self.algorithm.rounds_alone(self.config)
 
     @cached_property
     def rehearsed_rounds(self) -> int:
-        """Rounds that the last step takes where nodes keep their own pace, for averaging or for
-        spreading; found out once, since a simulation has a machine for every node."""
+        """Rounds of averaging or spreading in the last step of nodes at their own pace."""
         rounds = averaging_rounds if self.config.final == "average" else spreading_rounds
         draw = self.algorithm.draw(self.config.exchange, lockstep=False)
         rng = stream(self.config.seed, EVERYONE, "rehearsal")

@@ -16,12 +16,12 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.models import OWN_MODELS, Model, model
+from p2pgan.gan.models import OWN_MODELS, model
 from p2pgan.gan.networks import Network
 from p2pgan.inspect.traffic import Prediction
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.families import Family
-from p2pgan.run.plan import model_of
+from p2pgan.run.plan import for_classes, model_of
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
@@ -45,13 +45,13 @@ class Made:
 
     @property
     def most_rounds(self) -> int:
-        """Those of the coordinator, if they are known."""
+        """The coordinator's rounds if they are known, else the most of any node."""
         return self.rounds.get(COORDINATOR, max(self.rounds.values(), default=0))
 
 
 class Communication(msgspec.Struct, frozen=True, kw_only=True):
-    """Table 5.4 for a configured run that nobody disturbs: bytes of one communication, and how
-    many there are. `None`: the algorithm has none. C: coordinator, W: one worker."""
+    """Table 5.4 for a run without faults: the bytes and the number of each communication. `None`:
+    the algorithm has none. C: coordinator, W: one worker."""
 
     coordinator_sends: int | None = None
     """C → W, at C."""
@@ -66,7 +66,7 @@ class Communication(msgspec.Struct, frozen=True, kw_only=True):
     between_workers: int | None = None
     """W → W, at W: the most, where discriminators differ or networks travel apart."""
     among_workers: int = 0
-    """Number of W ↔ W: one a round; MD-GAN leaves out the last, after which nobody learns."""
+    """Number of W ↔ W: one a round; MD-GAN leaves out the last, since no training follows."""
 
     def to_dict(self) -> dict[str, Any]:
         """Plain values, for JSON."""
@@ -102,7 +102,7 @@ def communication(config: RunConfig) -> Communication:
 
 
 class _Formulas(NamedTuple):
-    """Those of a family of algorithms."""
+    """A family's formulas: of each communication, and of each kind of message sent."""
 
     each: Callable[[RunConfig, int], Communication] = lambda config, rounds: Communication()
     sent: tuple[Callable[[RunConfig, Made], dict[str, Prediction]], ...] = ()
@@ -112,9 +112,9 @@ def _formulas(config: RunConfig) -> _Formulas:
     """There are none for a user's algorithm, nor for networks whose sizes are not known here."""
     if is_own(config.algorithm):
         return _Formulas()
-    family, name = algorithm(config.algorithm).family, config.model
+    chosen, name = algorithm(config.algorithm), config.model
     is_known = name is not None and (not is_own(name) or name in OWN_MODELS)
-    return _FORMULAS[family] if is_known else _Formulas()
+    return _FORMULAS[chosen.family] if is_known and not chosen.has_own_draw else _Formulas()
 
 
 def _each_split(config: RunConfig, rounds: int) -> Communication:
@@ -190,10 +190,12 @@ def _federated(config: RunConfig, made: Made) -> dict[str, Prediction]:
 
 
 def _masked(rounds: int, asked: int, chosen: int, size: int) -> dict[str, Prediction]:
-    """Masked updates, of those alone who make a round, and what is said about masks: keys of 80
-    bytes of all who were asked; then each of the chosen K tells the others something of 48 bytes,
-    and the coordinator something of 16 bytes of all K. It is told the keys, what is for it, and who
-    is in the sum. Every entry has 4 bytes more, for whom it concerns."""
+    """Masked updates of the K chosen workers, and the messages of secure aggregation.
+
+    Every asked worker sends 80 bytes of keys. A chosen one sends 48 bytes of sealed shares for each
+    other one, and reveals K shares of 16 bytes. It receives the keys, its shares and the list of
+    survivors. Every entry of a table has a 4-byte index.
+    """
     others = (4 + 48) * (chosen - 1)
     relayed = (4 + 80) * chosen + others + 4 * chosen
     shared = others + (4 + 16) * chosen
@@ -243,7 +245,7 @@ def _askings(config: RunConfig, made: Made) -> dict[str, Prediction]:
 def _asked_bytes(config: RunConfig) -> dict[str, int]:
     """In an iteration a node sends `bd` values to each neighbor that it asks, and answers as many
     with `b (d + 1)`."""
-    batch, values = config.batch_size or 0, math.prod(_pair(config).image_shape)
+    batch, values = config.batch_size or 0, math.prod(model_of(config).image_shape)
     each = BYTES_PER_VALUE * config.judges.asked * batch
     return {"batches": each * values, "feedback": each * (values + 1)}
 
@@ -280,8 +282,8 @@ def _silent(config: RunConfig) -> int:
 
 
 def _images_bytes(config: RunConfig) -> int:
-    """A byte for every value and every label, in whole float32 numbers, and 8 of whose they are."""
-    count, values = config.replay.images, math.prod(_pair(config).image_shape)
+    """A byte for every value and every label, in whole float32 numbers, and 8 for the origin."""
+    count, values = config.replay.images, math.prod(model_of(config).image_shape)
     return 8 + BYTES_PER_VALUE * math.ceil(count / BYTES_PER_VALUE) + count * values
 
 
@@ -292,14 +294,14 @@ def _periods(made: Made, every: int) -> int:
 
 def _batches_bytes(config: RunConfig) -> int:
     """`2bd`: two batches of images, each with its label if there are any."""
-    values = math.prod(_pair(config).image_shape) + config.train.conditional
+    values = math.prod(model_of(config).image_shape) + config.train.conditional
     return BYTES_PER_VALUE * 2 * (config.batch_size or 0) * values
 
 
 def _feedback_bytes(config: RunConfig) -> int:
-    """`bd`, or of the share that is sent the values and their positions. Labels get none. Who
-    judges together sends `b` logits as well."""
-    values = (config.batch_size or 0) * math.prod(_pair(config).image_shape)
+    """`bd`, or of the share that is sent the values and their positions. Labels get none.
+    Discriminators that judge together send `b` logits as well."""
+    values = (config.batch_size or 0) * math.prod(model_of(config).image_shape)
     if config.md.share < 1:
         share = Fraction(config.md.share).limit_denominator(10**6)  # 0.07 is 7/100
         values = 2 * max(1, math.ceil(values * share))
@@ -311,18 +313,17 @@ def _feedback_bytes(config: RunConfig) -> int:
 def _moved_bytes(config: RunConfig) -> list[int]:
     """`|θ|` of each discriminator, with its moments if they travel."""
     names = config.md.models or (config.model or "",)
-    sizes = [model(name).discriminator.size for name in names]
+    sizes = [for_classes(model(name), config).discriminator.size for name in names]
     times = WITH_MOMENTS if config.md.moments == "travel" else 1
     count = config.md.discriminators or _nodes(config)
     return [BYTES_PER_VALUE * times * sizes[slot % len(sizes)] for slot in range(count)]
 
 
 def _exchanged_bytes(config: RunConfig, group: tuple[str, ...]) -> int:
-    """Of a vector with these networks, and their moments if they travel: of the first, nothing with
-    β₁ = 0, which forgets it at once."""
+    """Size of these networks with travelling moments; with β₁ = 0 the first is not sent."""
     rule = algorithm(config.algorithm)
     total = 0
-    for net, network in _pair(config).networks.items():
+    for net, network in model_of(config).networks.items():
         running = BYTES_PER_VALUE * (network.size - network.parameters)
         size = _written_bytes(config, network.parameters) + running
         if rule.moments(net, config) == "travel":
@@ -347,7 +348,7 @@ def _second_moments_bytes(config: RunConfig, network: Network) -> int:
 
 
 def _written_bytes(config: RunConfig, values: int) -> int:
-    """Of so many values that may be rounded; whole words. Of `int8`, 128 share a word."""
+    """Size of values in the codec's format, in whole words; 128 of `int8` share a scale."""
     each = {"float32": 4, "bfloat16": 2, "int8": 1}[config.codec.format]
     shared = math.ceil(values / 128) if config.codec.format == "int8" else 0
     return 4 * (shared + math.ceil(each * values / 4))
@@ -360,7 +361,3 @@ def _chosen(config: RunConfig) -> int:
 
 def _nodes(config: RunConfig) -> int:
     return config.nodes or 1
-
-
-def _pair(config: RunConfig) -> Model:
-    return model_of(config)

@@ -18,6 +18,7 @@ from p2pgan.gan.scoring.sums import bytes_of, images_min
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
+from p2pgan.run import compatibility
 from p2pgan.run.checks import (
     check_enough,
     check_fits,
@@ -25,7 +26,6 @@ from p2pgan.run.checks import (
     check_scorer,
     check_secure,
     check_settings,
-    check_told,
 )
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
@@ -44,6 +44,7 @@ from p2pgan.run.images import (
 )
 from p2pgan.run.plan import classes_of, model_of, overlay_of
 from p2pgan.run.private_data import with_noise
+from p2pgan.run.refusals import refuse
 from p2pgan.run.shared_scores import most_nodes
 from p2pgan.run.systems import system_of
 from p2pgan.seeds import EVERYONE, stream
@@ -58,10 +59,10 @@ def prepare(
         config: as read; its open fields are resolved here. Nothing of the result has the path of a
             node's own images.
         data_dir: folder of the data sets.
-        say: told of what a node's own images are, which is for their owner alone.
+        say: receives notes on a node's own images, for their owner only.
         is_coordinator: whether it is for a coordinator, which needs no images.
     Raises:
-        ConfigError, OverlayError, DataError: for whatever in it cannot be run.
+        ConfigError, OverlayError, DataError: if it cannot be run.
     """
     chosen = algorithm(config.algorithm)
     loss(config.train.loss)
@@ -95,7 +96,7 @@ def prepare(
     )
     if config.privacy.is_on:
         check_privacy(resolved, pair)
-        if shards:  # else nobody here adds any
+        if shards:  # a coordinator without images adds no noise
             resolved = with_noise(resolved, min(map(len, shards)))
     experiment = Experiment(
         resolved,
@@ -154,22 +155,19 @@ def with_model(config: RunConfig) -> RunConfig:
     return msgspec.structs.replace(config, model=pair.name, train=train)
 
 
-def _numbered_classes(config: RunConfig) -> tuple[str, ...]:
-    """All classes of a user's modules, for a node whose labels are numbers of some of them."""
+def _with_classes(config: RunConfig) -> RunConfig:
+    """Fills in `classes` from the overlay file, or else with all classes of a user's modules if a
+    node's labels are the numbers of some of them."""
+    classes = config.classes or classes_of(config.overlay)
     given, pair = held_images(config), model(config.model or "")
-    if config.data is None or given is None or not (pair.outline and config.train.conditional):
-        return ()
-    return tuple(map(str, range(pair.classes))) if given.is_numbered else ()
+    is_numbered = config.data is not None and given is not None and given.is_numbered
+    if not classes and is_numbered and pair.outline and config.train.conditional:
+        classes = tuple(map(str, range(pair.classes)))
+    return msgspec.structs.replace(config, classes=classes)
 
 
 def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> None:
-    """Why some nodes share no statistics of their test images, though they would.
-
-    Args:
-        experiment: what is run.
-        say: told of it.
-        is_alone: whether this process has the images of one node.
-    """
+    """Explains why nodes share no statistics; `is_alone`: this process has one node's images."""
     if not experiment.tests or not experiment.config.score.shared or len(experiment.nodes) < 2:
         return
     features = experiment.scoring.scorer.features
@@ -213,13 +211,10 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
 
 
 def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
-    """Images that only one node has each."""
+    """Each node's own images."""
     del data_dir
     batch_size = config.batch_size or 1
-    if not config.classes:
-        config = msgspec.structs.replace(
-            config, classes=classes_of(config.overlay) or _numbered_classes(config)
-        )
+    config = _with_classes(config)
     images = own_images(config, model(config.model or "").image_shape, say)
     if images.sites and config.nodes is None and is_family(config.overlay):
         config = msgspec.structs.replace(config, nodes=len(images.sites))
@@ -236,10 +231,7 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
     """Test images to score with, if there are any; a coordinator needs no others."""
     shape = model(config.model or "").image_shape
     if has_own(config):
-        if not config.classes:
-            config = msgspec.structs.replace(
-                config, classes=classes_of(config.overlay) or _numbered_classes(config)
-            )
+        config = _with_classes(config)
         images = for_scores(config, shape, say)
         config = msgspec.structs.replace(named(config, images, say), dataset=OWN)
     else:
@@ -250,16 +242,16 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
             images = without_images(kind_of(config.dataset), shape)
     overlay = overlay_of(config, chosen)
     check_secure(config, chosen, len(overlay.nodes))
-    check_told(config, chosen)
+    refuse(compatibility.WITHOUT_IMAGES, config, chosen)
     check_fits(model_of(config), images.dataset, config, config.batch_size or 1)
     return config, overlay, images
 
 
 def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
-    """The experiment with images for a worker that has come to a run with a coordinator.
+    """The experiment with a shard for a worker that has joined a run with a coordinator.
 
-    Who has images of its own has these. Of a data set that is shared, it has the last shard of as
-    many as there are workers with it: parts of the shards that others have.
+    A worker with its own images keeps them. Otherwise the data set is cut anew for the larger
+    number of workers, and it takes the last shard, which overlaps those of the others.
 
     Args:
         experiment: of the run as it began.
@@ -272,8 +264,8 @@ def with_worker(experiment: Experiment, node: str, since: int) -> Experiment:
         return experiment
     config, shards, tests = experiment.config, dict(experiment.shards), dict(experiment.tests)
     if config.dataset == OWN:
-        somebody = experiment.nodes[0]  # all have the images of this process
-        shards[node], tests[node] = shards[somebody], tests[somebody]
+        first = experiment.nodes[0]  # all have the images of this process
+        shards[node], tests[node] = shards[first], tests[first]
     else:
         rng = stream(config.seed, EVERYONE, "partition")
         count = len(experiment.nodes) + since

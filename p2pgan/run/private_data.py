@@ -1,8 +1,4 @@
-"""The private side of an experiment: batches that may be learned from by DP-SGD alone, and their
-price.
-
-A batch carries its terms, so that no training, whichever system it belongs to, can pass them by.
-"""
+"""Batches for DP-SGD, and their privacy cost."""
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
@@ -23,7 +19,7 @@ from p2pgan.seeds import stream
 
 
 class PrivateBatches:
-    """Real batches of some nodes, each image drawn on its own, with their terms."""
+    """Poisson-sampled batches of some nodes, with their DP-SGD terms."""
 
     STATE = ("streams",)
 
@@ -35,15 +31,7 @@ class PrivateBatches:
         seed: int,
         device: torch.device,
     ) -> None:
-        """As they begin.
-
-        Args:
-            config: of the run, resolved.
-            dataset: the images.
-            shards: of these nodes, in order.
-            seed: of batches and noise. Who can guess it has the images without the noise.
-            device: where the images go.
-        """
+        """`seed` draws batches and noise; an attacker who guesses it can subtract the noise."""
         assert config.batch_size is not None
         self._privacy, self._batch = config.privacy, config.batch_size
         self._images = torch.from_numpy(dataset.images).to(device)
@@ -52,7 +40,8 @@ class PrivateBatches:
             [stream(seed, node, "privacy-batches"), stream(seed, node, "privacy-noise")]
             for node in shards
         ]
-        """Of each node's batches and noise. Only simulations save them: their seed is no secret."""
+        """Each node's streams of batches and noise. Only simulations, with a public seed, save
+        them."""
         self.samplers = [
             PoissonSampler(shard, self._batch, rng)
             for shard, (rng, _) in zip(shards.values(), self.streams, strict=True)
@@ -83,7 +72,7 @@ class PrivateBatches:
 
 @dataclass(frozen=True)
 class Price:
-    """What the iterations of a run cost an image, by the size of its shard."""
+    """The privacy cost of a run's iterations, by the size of a shard."""
 
     privacy: PrivacyConfig
     batch: int
@@ -94,7 +83,7 @@ class Price:
 
     @classmethod
     def of(cls, config: RunConfig, *, is_split: bool | None = None) -> "Price":
-        """That of a run; its batch size is resolved."""
+        """The cost for a configuration whose batch size is resolved."""
         assert config.batch_size is not None
         if is_split is None:
             is_split = system_of(config).steps_per_batch > 1
@@ -111,7 +100,6 @@ class Price:
         return Spending(noise=noise, rate=rate, steps=iterations * self.steps)
 
     def epsilon(self, shard: int, iterations: int) -> float:
-        """ε so far."""
         return epsilon([self.spending(shard, iterations)], self.privacy.delta)
 
     def noise(self, shard: int, iterations: int) -> float:
@@ -125,11 +113,11 @@ class Price:
 
 
 def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -> RunConfig:
-    """The configuration with the noise that `privacy.epsilon` asks for in its place, if it does.
+    """Replaces `privacy.epsilon`, if it is set, by the noise that achieves it.
 
     Args:
         config: its batch size is resolved.
-        shard: images of the smallest.
+        shard: the size of the smallest shard.
         is_split: as in `Price`; `None`: as the algorithm has it.
     Raises:
         ConfigError: if no noise is enough.

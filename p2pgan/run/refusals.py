@@ -1,4 +1,4 @@
-"""A row of the table of what goes with what (`p2pgan.run.compatibility`), and how it is applied.
+"""The notation of rows.
 
 A row's conditions are text, so that the reference page shows exactly what is checked:
 
@@ -49,7 +49,6 @@ class Refusal(NamedTuple):
     """Another setting that the error's place names."""
 
     def concerns(self, chosen: Algorithm) -> bool:
-        """Whether the row is about that algorithm."""
         return not chosen.kinds.isdisjoint(self.kinds)
 
     def refused(self, config: RunConfig) -> list[str]:
@@ -62,11 +61,7 @@ class Refusal(NamedTuple):
 
 
 def refuse(rows: Iterable[Refusal], config: RunConfig, chosen: Algorithm) -> None:
-    """Applies rows in their order.
-
-    Raises:
-        ConfigError: of the first that holds.
-    """
+    """Raises the `ConfigError` of the first row that holds."""
     for row in rows:
         for key in row.refused(config) if row.concerns(chosen) else ():
             words = {"name": chosen.name, "default": _text(_DEFAULT, key), "config": config}

@@ -1,7 +1,7 @@
-"""A run directory opened again, and asked for networks, images, scores and pictures.
+"""A run directory opened again, for its networks, images, scores, pictures and best node.
 
-Everything is read from the directory alone, so that simulated runs and those of real daemons are
-looked at in the same way."""
+Only the directory is read, so runs of simulators and of daemons are treated alike.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -32,6 +32,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment, spread_out
 from p2pgan.run.images import Say, unheard
+from p2pgan.run.keeping import BEST
 from p2pgan.run.plan import model_of
 from p2pgan.run.prepare import prepare
 from p2pgan.run.summary import quality_summary
@@ -45,7 +46,7 @@ PICTURED_NODES = 5
 PICTURED_SAMPLES = 12
 
 QUALITY_SAMPLES = 10_000
-"""Images per generator when nobody says: as many as MNIST and CIFAR-10 have test images."""
+"""Default images per generator: as many as MNIST and CIFAR-10 have test images."""
 
 CHECKPOINTS = ("last", "best")
 """What a node keeps: its latest networks, and those with its best score."""
@@ -57,11 +58,11 @@ class Run:
 
     directory: RunDirectory
     config: RunConfig
-    """As it was, but for a GPU: one that is not here is no reason to refuse the run."""
+    """The stored configuration, with `cuda` relaxed to `auto`."""
     networks: Model | None = None
-    """The user's, held since later modules of the same structure take their name."""
+    """A user's networks, held since later modules of the same structure take their name."""
     say: Say = unheard
-    """Told what is read of the images that it is scored against."""
+    """Receives notes on the images that are read for scores."""
     kept: str = "last"
     """Which of each node's `CHECKPOINTS` is read."""
 
@@ -109,7 +110,7 @@ class Run:
 
     def _file(self, node: str) -> Path:
         last = self.directory.checkpoint(node)
-        return last.with_name("best.safetensors") if self.kept == "best" else last
+        return last.with_name(BEST) if self.kept == "best" else last
 
     def scored_by(self, scorer: str) -> "Run":
         """The same with another scorer than during the run."""
@@ -135,7 +136,7 @@ class Run:
 
     @property
     def _overlay_file(self) -> Path:
-        """That of the run, or on a newcomer's machine the one that it was told of last."""
+        """The run's overlay file, or on a newcomer's machine the latest that it received."""
         first = self.directory.overlay_json
         later = () if first.is_file() else self.directory.path.glob(f"nodes/*/{first.name}")
         return max(later, key=lambda path: path.stat().st_mtime_ns, default=first)
@@ -176,7 +177,7 @@ class Run:
 
     @property
     def class_names(self) -> tuple[str, ...]:
-        """Of the classes that generators can be asked for, by label; none if they know none."""
+        """The classes that generators can be asked for, by label; empty if unconditional."""
         if not self.config.train.conditional:
             return ()
         known = self.config.classes or LABELS.get(self.config.dataset)
@@ -192,13 +193,9 @@ class Run:
         return plain_generator(self.model, vector_P, conditional=conditional).native
 
     def images(self, node: str, count: int, seed: int, label: int | None = None) -> np.ndarray:
-        """Images of a node's generator, `[K, C, H, W]` float32 in [-1, 1].
+        """`count` images of a node's generator, `(K, C, H, W)` in [-1, 1]; of one class with
+        `label`.
 
-        Args:
-            node: whose generator.
-            count: K.
-            seed: decides the latents.
-            label: the class of all of them, a place in `class_names`; `None`: any.
         Raises:
             as `checkpoint`.
         """

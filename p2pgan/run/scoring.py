@@ -302,7 +302,7 @@ def sample_noise(seed: int) -> np.random.Generator:
 def _choose(images_u8: np.ndarray, count: int, rng: np.random.Generator) -> Tensor:
     """`count` images without repetition (all, if there are fewer), as floats.
 
-    They stay in the order drawn, so that whoever takes only the first of them has a fair sample:
+    They stay in the order drawn, so that any first part of them is a fair sample:
     the first half of MNIST's test images is cleaner than the second.
     """
     chosen = rng.permutation(len(images_u8))[:count]

@@ -1,7 +1,4 @@
-"""Statistics of test images that only one node has, and what all of them are together.
-
-Shape letters: K images, F features.
-"""
+"""Statistics of each node's own test images, and their sum."""
 
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
@@ -16,16 +13,16 @@ from p2pgan.gan.scoring.scores import Reference, activations
 from p2pgan.gan.scoring.sums import Sums, noisy
 
 SUMS_BYTES_MAX: Final = 67_108_864
-"""Of masked statistics that a node keeps at a time."""
+"""Most bytes of masked statistics that a node holds."""
 
 SUMMANDS_MAX: Final = 200
-"""Nodes whose statistics are added up, if they are that small: a message names those that came."""
+"""Most nodes in a sum, since one message lists them all."""
 
 MOST_IMAGES: Final = 10_000
-"""Of one node, chosen at random if it has more: a slow scorer takes minutes for them."""
+"""Most test images of one node, chosen at random: a slow scorer takes minutes for them."""
 
 NOISE_IMAGES: Final = 64
-"""Images of random pixels, by which long features are told without looking at any real one."""
+"""Images of random pixels from which the clipping norm is estimated, at no privacy cost."""
 
 LONGER: Final = 1.5
 """Features of real images have up to so many times the length of those of random pixels, but for
@@ -40,7 +37,7 @@ class SharedReference(NamedTuple):
 
 
 class Guard(NamedTuple):
-    """What a node's test images are owed."""
+    """The privacy budget of a node's test images."""
 
     epsilon: float
     delta: float
@@ -52,11 +49,7 @@ def most_nodes(sums_bytes: int) -> int:
 
 
 def everybody(totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
-    """What totals say together; `None`: there are none.
-
-    Args:
-        totals: of how many nodes each is, and its sums as they travel; no node is in two.
-    """
+    """Adds up encoded totals of disjoint groups, each with its number of nodes; `None` for none."""
     known = [(nodes, Sums.decode(data)) for nodes, data in totals]
     if not known:
         return None
@@ -72,14 +65,8 @@ def sums_of(
     guard: Guard | None = None,
     rng: np.random.Generator | None = None,
 ) -> bytes:
-    """Statistics of images, as they travel.
-
-    Args:
-        scorer: sees the features.
-        parts: the images, `(K, C, H, W)` in [-1, 1], some at a time.
-        guard: with which noise; `None`: without.
-        rng: of the noise; nobody else may know it.
-    """
+    """Encoded statistics of batches of images in [-1, 1]; with a `guard`, noised by a secret
+    `rng`."""
     features_KF = torch.cat([activations(scorer, part)[1] for part in parts])
     if guard is None:
         return Sums.of(features_KF).encode()

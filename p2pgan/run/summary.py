@@ -1,126 +1,36 @@
-"""A run directory begun, and the summary that it ends with."""
+"""The summary that a run ends with, and its warnings of collapsed generators."""
 
 import math
-import platform
-import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Literal
 
-import msgspec
 import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan import __version__
-from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import RUN_TABLE, to_toml, without_places
 from p2pgan.data.partition import unheld
-from p2pgan.errors import ConfigError
-from p2pgan.gan.checkpoint import Checkpoint, load, save
+from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.inspect.recognition import recognition_statistics
 from p2pgan.inspect.scores import OfAll
 from p2pgan.inspect.summary import quality_statistics, score_statistics, traffic
 from p2pgan.inspect.traffic import vectors_of
 from p2pgan.mixing.rules import consensus_of
-from p2pgan.overlay import files as overlay_files
-from p2pgan.overlay.graph import Overlay
 from p2pgan.record import schema
-from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.collapse import collapse_warnings
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.first_record import attacks as attacks
+from p2pgan.run.first_record import begin as begin
+from p2pgan.run.first_record import commit as commit
+from p2pgan.run.first_record import run_started as run_started
+from p2pgan.run.first_record import start_of as start_of
+from p2pgan.run.first_record import versions as versions
 from p2pgan.run.keeping import best_summary
 from p2pgan.run.plan import RunPlan
 from p2pgan.types import Net
-
-
-def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
-    """A new run directory with its configuration and overlay.
-
-    Args:
-        design: what will run.
-        out: the directory; `None`: a new one under `runs/`.
-        overlay: the overlay to save, with addresses where nodes are daemons.
-        about: what else `run.toml` is to say of the run, such as its clock.
-    Raises:
-        RecordError: if there is something already, or nothing can be written.
-    """
-    config = design.config
-    name = f"{config.algorithm}-{design.data_name}-n{config.nodes}-s{config.seed}"
-    start = start_of(design)
-    directory = RunDirectory.create(out, name=name)
-    if start is not None:
-        save(directory.start, start, design.model)
-    about = {
-        "name": directory.path.name,
-        "versions": versions(),
-        "commit": commit() or "",
-        "threads": design.threads,  # blocks, and so bits, depend on it
-        **about,
-    }
-    if design.model.fingerprint:
-        about["fingerprint"] = design.model.fingerprint
-    write_text_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}))
-    overlay_files.write(overlay, directory.overlay_json)
-    return directory
-
-
-def start_of(design: RunPlan) -> Checkpoint | None:
-    """The networks of `start_from`, of which a run keeps a copy; `None`: it names none.
-
-    Raises:
-        P2PGanError: if the run cannot begin with them.
-    """
-    if design.config.start_from is None:
-        return None
-    if not isinstance(design, Experiment):
-        raise ConfigError(expected="a run that trains networks", got="a stand-in", at="--from")
-    return Checkpoint(vectors=design.given_vectors, run="", node="", iterations=0)
-
-
-def run_started(
-    config: RunConfig, time: Literal["virtual"] | None = None, *, is_anew: bool = False
-) -> schema.RunStarted:
-    """The first record of a log, or of a start that found nothing to go on from."""
-    return schema.RunStarted(
-        config=msgspec.to_builtins(without_places(config)),
-        versions=versions(),
-        commit=commit(),
-        time=time,
-        is_anew=is_anew or None,
-    )
-
-
-def attacks(config: RunConfig) -> schema.FaultInjected:
-    """The record of a hostile member."""
-    nets = " and ".join(config.attack.poisoned)
-    detail = f"{config.attack.kind} of {nets}" if nets else config.attack.kind
-    return schema.FaultInjected(fault="attack", detail=detail)
-
-
-def versions() -> dict[str, str]:
-    """Versions of what decides the numbers."""
-    return {
-        "p2pgan": __version__,
-        "python": platform.python_version(),
-        "torch": torch.__version__,
-        "numpy": np.__version__,
-    }
-
-
-def commit() -> str | None:
-    """Commit of the checkout that p2pgan runs from; `None` if it is installed elsewhere."""
-    checkout = Path(__file__).parents[2]
-    if not (checkout / ".git").exists():
-        return None
-    command = ["git", "-C", str(checkout), "rev-parse", "HEAD"]
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=5, check=True)
-    except (OSError, subprocess.SubprocessError):
-        return None
-    return done.stdout.strip()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -145,17 +55,17 @@ NodeScores = Sequence[tuple[float | None, float | None]]
 
 @dataclass(frozen=True, kw_only=True)
 class Standing:
-    """What the nodes are worth at some time."""
+    """The nodes' scores at one time."""
 
     scores: NodeScores
     consensus: Mapping[Net, float]
-    """Empty: nobody knows."""
+    """The consensus distance of each network, where it is known."""
     quality: Mapping[str, Quality] = field(default_factory=dict)
     """Of each measured node; empty where it was not asked for, or the run was interrupted."""
     of_all: Sequence[OfAll] = ()
-    """Of the nodes that know everybody's test images."""
+    """Scores against the shared reference, of the nodes that have it."""
     recognition: Mapping[str, Sequence[float | None]] = field(default_factory=dict)
-    """What the discriminator of each node knows of each class; empty where nobody asked."""
+    """How well each node's discriminator knows each class, if that was measured."""
 
     def to_dict(self, samples: int) -> dict[str, Any]:
         """`scores`, `consensus` and `quality` as in `summary.json`, but for real images."""
@@ -177,13 +87,13 @@ class LastStep:
     agreed: int | None
     """Nodes that hold the same pair; `None` after averaging."""
     origin: str | None
-    """Who has trained it; `None` after averaging, or where all were equal before."""
+    """The node that trained that pair; `None` after averaging, or if all were equal before."""
     before: Standing
 
 
 @dataclass(frozen=True, kw_only=True)
 class Outcome:
-    """What a shell knows at the end of a run, whoever ran it."""
+    """What a simulator or a supervisor of daemons knows at the end of a run."""
 
     rounds: int
     iterations: int
@@ -201,30 +111,21 @@ class Outcome:
     last_step: LastStep | None = None
     """If there was one, and it came to its end."""
     costs: Costs | None = None
-    """Where the time went, if somebody measured it (the lockstep simulator does)."""
+    """Where the time went; only lockstep measures it."""
     epsilon: float | None = None
-    """ε that the run has cost the images of the node that paid most; `None`: nothing bounds it."""
+    """The largest ε of any node; `None` without differential privacy."""
     kinds: Mapping[str, schema.Tally] = field(default_factory=dict)
     """What all nodes sent, by kind of message. In MD-GAN `messages` and `bytes_total` follow from
     it, since its batches and feedback are no networks."""
 
 
 def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
-    """The content of `summary.json`, as the contract names it.
+    """The content of `summary.json`.
 
-    Beyond the contract: `data_note`, what a reader should know of the data's files, `overlay`,
-    `model`, `scorer`, `interrupted`; `final`, what the last step
-    changed, or `null`; `real`, the scores of real training images in place of generated ones, which
-    no generator can be expected to beat; `hostile`, the members that attacked, whose scores and
-    networks are not in `scores` and `consensus`; `unheld`, classes of which no node has an image,
-    though real data has them; `quality`, the `quality_summary` or `null`;
-    `together`, the scores of all nodes' generators as one, with an equal share of the images from
-    each, or `null` where there is one generator (`quality` has its quality); `recognition`, what
-    the discriminators know of the classes, or `null`; `privacy`, what the
-    run has cost the images of the node that paid most, or `null`; in `traffic`
-    the `kinds`; and in `speed` the `Costs`, left out where nobody measured them: daemons train,
-    send and log side by side. `warnings` name generators that have collapsed or diverged.
-    `best` names the kept networks with the lowest FID, or is `null`.
+    `real` scores training images in place of generated ones, a bound for any generator; `together`
+    scores all generators as an `Ensemble`. `hostile` members are left out of `scores` and
+    `consensus`. `unheld` are classes in no shard. `speed` has `Costs` in lockstep only, since
+    daemons train, send and log at the same time.
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)
@@ -267,11 +168,11 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     }
 
 
-def _unheld(design: RunPlan) -> list[int]:
-    if not isinstance(design, Experiment):
+def _unheld(plan: RunPlan) -> list[int]:
+    if not isinstance(plan, Experiment):
         return []
-    data = design.dataset
-    return unheld(design.shards.values(), data.labels, data.classes)
+    data = plan.dataset
+    return unheld(plan.shards.values(), data.labels, data.classes)
 
 
 @dataclass(frozen=True)
@@ -279,7 +180,7 @@ class Ensemble:
     """All nodes' generators as one: an equal share of the images from each.
 
     Where every node knows a part of the data, they may be far better together than any of them; a
-    method that exchanges something should do better than those who never met.
+    method that exchanges something should do better than an ensemble of isolated nodes.
     """
 
     experiment: Experiment
@@ -288,7 +189,7 @@ class Ensemble:
 
     @classmethod
     def of(cls, design: RunPlan, directory: RunDirectory) -> "Ensemble | None":
-        """Those who have saved; `None`: there are no generators, or one alone."""
+        """The honest peers with checkpoints; `None` for fewer than two."""
         paths = {node: directory.checkpoint(node) for node in design.system.peers(design.honest)}
         saved = {node: path for node, path in paths.items() if path.is_file()}
         return cls(design, saved) if isinstance(design, Experiment) and len(saved) > 1 else None
@@ -316,10 +217,10 @@ class Ensemble:
         return torch.cat(parts)
 
 
-def _privacy(design: RunPlan, outcome: Outcome) -> dict[str, float] | None:
+def _privacy(plan: RunPlan, outcome: Outcome) -> dict[str, float] | None:
     if outcome.epsilon is None:
         return None
-    privacy = design.config.privacy
+    privacy = plan.config.privacy
     return {
         "epsilon": outcome.epsilon,
         "delta": privacy.delta,
@@ -328,12 +229,12 @@ def _privacy(design: RunPlan, outcome: Outcome) -> dict[str, float] | None:
     }
 
 
-def _traffic(design: RunPlan, outcome: Outcome) -> dict[str, Any]:
+def _traffic(plan: RunPlan, outcome: Outcome) -> dict[str, Any]:
     messages, bytes_total = outcome.messages, outcome.bytes_total
-    if design.algorithm.is_split:
+    if plan.algorithm.is_split:
         sent = vectors_of(outcome.kinds)
         messages, bytes_total = sent.messages, sent.payload_bytes
-    return traffic(messages, bytes_total, len(design.nodes), outcome.kinds)
+    return traffic(messages, bytes_total, len(plan.nodes), outcome.kinds)
 
 
 def consensus_record(
@@ -367,7 +268,7 @@ def quality_summary(
     design: RunPlan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
 ) -> dict[str, Any] | None:
     """Spread of each figure over the measured nodes; `real`, those of real images in place of
-    generated ones; and `together`, if all are given. `None` if nobody was measured.
+    generated ones; and `together`, if all are given. `None` if no node was measured.
     """
     if not measured:
         return None

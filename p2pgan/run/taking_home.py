@@ -1,4 +1,4 @@
-"""A generator of a run as files that its owner keeps, and what is to be known of it."""
+"""Exports of a run: a generator with its metadata, or a folder of generated images."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,22 +20,17 @@ from p2pgan.run.saved import Run
 
 @dataclass(frozen=True)
 class Export:
-    """What is written, and shown."""
+    """An exported generator, not yet written."""
 
     files: dict[str, bytes]
-    """By ending."""
+    """Contents by file ending."""
     usage: str
     """Three lines of Python that load the file where it lies now."""
 
 
 def export(run: Run, taken: Taken, out: Path, found: Copies | None) -> Export:
-    """A generator in the format that the ending of `out` names.
+    """A generator in the format of `out`'s ending, with the copies `found`; nothing is written.
 
-    Args:
-        run: whose.
-        taken: the node.
-        out: the file; nothing is written.
-        found: what a comparison with training images has found, if there was one.
     Raises:
         CheckpointError: if the node has no generator, or one that has diverged.
         ConfigError: if a package is missing.
@@ -73,7 +68,7 @@ def training_images(
     """Images that the run has trained on, as far as this machine has them.
 
     Args:
-        run: whose.
+        run: the saved run.
         node: whose own images they are, if nodes have such.
         path: where they lie; `None`: where the run or this machine's memory says.
         data_dir: folder of the data sets.

@@ -23,7 +23,7 @@ from p2pgan.gan.modules.state import EXCLUSIVE, Entry, copied, entries_of, seede
 from p2pgan.user_code import blamed
 
 SEED_VALUES: Final = 256
-"""Of inputs and of weights that a seed is made from."""
+"""Values of inputs and of weights that a seed is hashed from."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -148,7 +148,7 @@ class ModuleLayer(Layer):
         return y, *(state[entry.names[0]] for entry in self.entries[self.trained :])
 
     def seed(self, tensors: Sequence[Tensor], x: Tensor) -> int:
-        """Of the random numbers of one pass: a hash of some inputs and weights.
+        """The seed of one pass: a hash of some inputs and weights.
 
         Both differ from pass to pass and from node to node, and follow from the run's seed. So a
         run repeats, and goes on from a checkpoint to the bit, with no stream to keep.

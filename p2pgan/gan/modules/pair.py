@@ -73,7 +73,7 @@ def pair_of(code: Brought) -> models.Model:
     """The networks of two modules, a `Model`, or a function that returns either.
 
     Raises:
-        ConfigError: naming file and line, for whatever cannot be trained.
+        ConfigError: naming file and line, if they cannot be trained.
     """
     with torch.inference_mode(False), torch.enable_grad(), seeded(0):
         model = _made(code)

@@ -15,7 +15,7 @@ from torch.nn.utils.spectral_norm import SpectralNorm
 from p2pgan.gan.modules.state import Entry
 
 ROUNDING: Final = 1e-5
-"""Of the length of a unit vector in float32."""
+"""Tolerance for the length of a unit vector in float32."""
 
 
 def renewed(module: nn.Module, entries: Sequence[Entry], values: Sequence[Tensor]) -> list[Tensor]:

@@ -22,7 +22,7 @@ from p2pgan.gan.modules.state import copied, seeded, tensors_of, values_of
 from p2pgan.user_code import blamed, defined_at
 
 BATCH: Final = 8
-"""Of a trial; groups of mini-batch statistics divide it."""
+"""Batch size of a trial; the usual groups of mini-batch statistics divide it."""
 
 CHANNELS: Final = (1, 3)
 

@@ -1,0 +1,1 @@
+"""Measures of generated images: FID and MS, precision and recall, memorisation and utility."""

@@ -1,6 +1,6 @@
 """Whether a generator makes training images again.
 
-Images that nobody has trained on lie at some distance from their nearest training images. Generated
+Held-out images lie at some distance from their nearest training images. Generated
 ones that lie nearer than nearly all of those are copies, or next to it.
 
 Shape letters: K generated images, M test images.
@@ -24,7 +24,7 @@ class Copies:
     """What a comparison with training images has found."""
 
     images: int
-    """Generated ones."""
+    """Number of generated images."""
     near: int
     """Those of them that lie nearer to a training image than 99 % of test images do."""
     training: int

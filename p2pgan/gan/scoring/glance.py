@@ -1,7 +1,7 @@
-"""What a network that came from elsewhere is worth on a node's own images, at little cost.
+"""Cheap measures of a network: its merit on a node's shard, and its recognition of classes.
 
-FID needs hundreds of images and the roots of large matrices, for every arrival. That a network is
-none at all shows in a hundred images already.
+FID needs hundreds of images and the roots of large matrices, for every arrival. A forged network
+shows in a hundred images already.
 
 Shape letters: K images, C H W image, F features.
 """
@@ -16,22 +16,17 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.scoring.scorer import Scorer
 
 IMAGES = 100
-"""That a merit rests on; of a smaller shard, all."""
+"""Most images that a merit rests on."""
 
 
 def mean_features(scorer: Scorer, images_KCHW: Tensor) -> Tensor:
-    """What a generator is held against, `(F,)`."""
+    """The mean of the scorer's features, `(F,)`."""
     return scorer(images_KCHW)[1].mean(0).double().cpu()
 
 
 def generator_merit(scorer: Scorer, real_F: Tensor, images_KCHW: Tensor) -> float:
-    """One over the first term of FID, `‖μ_r - μ_g‖²`; 0 where images are no numbers.
-
-    Args:
-        scorer: the classifier that made `real_F`.
-        real_F: `mean_features` of real images.
-        images_KCHW: of the generator.
-    """
+    """One over FID's first term `‖μ_r - μ_g‖²`, with μ_r in `real_F`; 0 if images are not
+    finite."""
     if not images_KCHW.isfinite().all():
         return 0.0
     apart = float((mean_features(scorer, images_KCHW) - real_F).square().sum())
@@ -59,7 +54,7 @@ def discriminator_merit(
         y_2KO = model.discriminator.apply(views, both, training=False).double()
     logits_2K = (y_2KO[..., :1] + y_2KO[..., 1:]).flatten(1) if projection else y_2KO[..., 0]
     agreement = float(torch.corrcoef(logits_2K)[0, 1])
-    return agreement if agreement > 0 else 0.0  # neither is what is no number
+    return agreement if agreement > 0 else 0.0  # also for NaN
 
 
 # --------------------------------------------------------------------------------------------------
@@ -103,7 +98,7 @@ def recognition(real_M: Tensor, labels_M: Tensor, fake_K: Tensor, classes: int) 
         fake_K: logits of generated images, at least one.
         classes: C.
     Returns:
-        C numbers in [0, 1]; NaN for a class without an image, and for all if a logit is no number.
+        C numbers in [0, 1]; NaN for a class without an image, and for all if a logit is not finite.
     """
     if not (real_M.isfinite().all() and fake_K.isfinite().all()):
         return [math.nan] * classes

@@ -11,7 +11,7 @@ from pathlib import Path
 from p2pgan.errors import CheckpointError, ConfigError
 
 INSTEAD = "`score.scorer=random` needs no file"
-"""What to do without."""
+"""The hint for a machine without the weights."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -27,11 +27,8 @@ class HubFile:
 
 
 def fetched(file: HubFile, scorer: str) -> Path:
-    """Where a file lies; it is fetched if this machine has not got it.
+    """The path of a file, downloaded if need be; `scorer` also names the extra to install.
 
-    Args:
-        file: which.
-        scorer: what it is for, which is also the name of the extra.
     Raises:
         ConfigError: without the extra, or where neither cache nor hub has the file.
         CheckpointError: if its contents are not those of the pinned one.

@@ -15,7 +15,7 @@ import torch
 from torch import Tensor
 
 DRAWS: Final = 12
-"""Of noise, to find its effect; the error left is far below that of the one draw at hand."""
+"""Draws that estimate the noise's effect; their error is far below that of the actual draw."""
 
 
 class Noise(NamedTuple):
@@ -36,13 +36,7 @@ def symmetric(features: int, rng: np.random.Generator) -> Tensor:
 def distance_to_noisy(
     real: tuple[Tensor, Tensor], noise: Noise, generated: tuple[Tensor, Tensor]
 ) -> float:
-    """FID, the usual effect of the noise taken off.
-
-    Args:
-        real: mean and covariance, with noise.
-        noise: how much.
-        generated: mean and covariance of generated images.
-    """
+    """FID between two means and covariances, less the expected effect of the noise in `real`."""
     (mean_F, noisy_FF), (other_F, covariance_FF) = real, generated
     values, vectors = torch.linalg.eigh(covariance_FF)
     root_FF = (vectors * values.clamp(min=0).sqrt()) @ vectors.mT

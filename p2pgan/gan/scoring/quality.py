@@ -31,10 +31,10 @@ NEIGHBORS = 3
 """k: the authors' choice, which they found to be a fair trade of recall against precision."""
 
 ROWS_AT_ONCE = 1000
-"""Of a matrix of distances; with 5,000 columns it takes 40 MB."""
+"""Rows of a distance matrix computed at a time: 40 MB with 5,000 columns."""
 
 ROUNDING = 1e-10
-"""Of the largest squared length: what squared distances are allowed to be off by. A ball of radius
+"""Tolerance of squared distances, relative to the largest squared length. A ball of radius
 0 (equal vectors: a generator that lost its modes) must hold its own center."""
 
 
@@ -156,9 +156,9 @@ NEAREST_MAX = 1_000
 The mean of so many is known to about 1 %."""
 
 SEEN_SHARE = 1 / 1000
-"""Of the images that a class must have to count as seen. MNIST's scorer misreads 0.4 % of real
-images, so a class that is never generated gets about 0.04 % of them by mistake: less than this,
-while a fair share is a hundred times as much."""
+"""The share of images that a class must have to count as seen. MNIST's scorer misreads 0.4 % of
+real images, so a class that is never generated gets about 0.04 % of them by mistake: less than
+this, while a fair share is a hundred times as much."""
 
 SURE = 0.9
 """Probability of one class from which the scorer counts as sure of an image."""
@@ -166,7 +166,7 @@ SURE = 0.9
 
 @dataclass(frozen=True, kw_only=True)
 class Quality:
-    """What one set of images is worth. Every figure is NaN if an image is not finite."""
+    """All measures of one set of images. Every figure is NaN if an image is not finite."""
 
     samples: int
     """Images that FID, MS and the classes rest on."""
@@ -196,7 +196,7 @@ class Quality:
 
     @classmethod
     def of_numbers(cls, numbers: Sequence[float]) -> "Quality":
-        """What gave these `numbers`."""
+        """The inverse of `numbers`."""
         figures = dict(zip(_FIGURES, numbers, strict=False))
         counts = {name: int(figures.pop(name)) for name in _COUNTS}
         return cls(**figures, **counts, histogram=tuple(numbers[len(_FIGURES) :]))  # type: ignore[arg-type]
@@ -227,7 +227,7 @@ class Yardstick:
     """Share of each class among them, float64, by their labels."""
 
     def quality(self, images_KCHW: Tensor, *, probes_KCHW: Tensor | None = None) -> Quality:
-        """What these images are worth.
+        """Measures generated images.
 
         Args:
             images_KCHW: generated images in [-1, 1], float32; at least 2.
@@ -283,7 +283,7 @@ class Yardstick:
         return Manifold.of(self._features_MF[: self._compared])
 
     def _manifold(self, count: int) -> Manifold:
-        """Of so many test images: both sides take as many."""
+        """The manifold of `count` test images: both sides must have equally many."""
         return self._whole if count == self._compared else Manifold.of(self._features_MF[:count])
 
     def _histogram(self, probabilities_KC: Tensor) -> Tensor:

@@ -1,4 +1,4 @@
-"""What a small pretrained network sees in images, for data that nobody has trained a scorer on.
+"""Features of a small pretrained network, for data without a scorer of its own.
 
 A ResNet-18 (He et al. 2016) that timm trained on ImageNet-1k, without its last stage: that one
 knows photographs by what they show, and tells worse images from real ones less well. Its 256 maps
@@ -31,7 +31,7 @@ WEIGHTS = HubFile(
 """47 MB, under the Apache licence 2.0."""
 
 MAPS = (64, 128, 256)
-"""Of each stage, which has two blocks."""
+"""Feature maps of each stage, which has two blocks."""
 
 FEATURES = 64
 

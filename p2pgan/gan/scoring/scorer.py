@@ -9,6 +9,7 @@ Shape letters: B batch, C channels, H height, W width, F features.
 
 import hashlib
 from dataclasses import dataclass
+from functools import cache
 from http.client import HTTPException
 from importlib.resources import files
 from importlib.resources.abc import Traversable
@@ -33,7 +34,7 @@ from p2pgan.gan.scoring.hub import INSTEAD, fetched
 from p2pgan.seeds import EVERYONE, stream
 
 # --------------------------------------------------------------------------------------------------
-# What an untrained network sees in images, for data that nobody has trained a scorer on.
+# Features of an untrained network, for data without a scorer of its own.
 #
 # Features of random filters tell colours, contrasts, textures and where they are, and nothing of
 # what a picture shows. On 500 images of CIFAR-10 their FID is 7 for real images, 8 for real
@@ -237,15 +238,26 @@ def load_scorer(
         raise unknown_name(
             ConfigError, "a known scorer", name=name, known=scorer_names(), at="score.scorer"
         )
+    if folder is None:
+        return _packaged(name, torch.device(device))
+    return _trained(name, torch.device(device), folder)
+
+
+@cache
+def _packaged(name: str, device: torch.device) -> Scorer:
+    """Read once, and shared by all runs of a process."""
+    return _trained(name, device, files("p2pgan.gan") / "scorers")
+
+
+def _trained(name: str, device: torch.device, place: Traversable) -> Scorer:
     architecture = ARCHITECTURES[name]
-    place = folder if folder is not None else files("p2pgan.gan") / "scorers"
     card = read_card(place / f"{name}.json")
     network = Classifier(architecture)
     _fill(network, place / f"{name}.safetensors", card)
     return Scorer(
         name=name,
         network=_fast(network).to(device),
-        device=torch.device(device),
+        device=device,
         classes=architecture.classes,
         features=architecture.features,
         image_shape=architecture.image_shape,

@@ -54,12 +54,8 @@ class Scores:
 
 
 def reference(scorer: Scorer, images_KCHW: Tensor, *, batch: int = _BATCH) -> Reference:
-    """Feature statistics of real images, to be used for every generator of a run.
+    """Feature statistics of test images in [-1, 1], for all generators of a run.
 
-    Args:
-        scorer: the classifier.
-        images_KCHW: real images in [-1, 1], float32; test images, not those trained on.
-        batch: images per pass.
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
     """
@@ -70,13 +66,8 @@ def reference(scorer: Scorer, images_KCHW: Tensor, *, batch: int = _BATCH) -> Re
 def score(
     scorer: Scorer, real: Reference, images_KCHW: Tensor, everybody: Reference | None = None
 ) -> Scores:
-    """MS and FID of one generator's images.
+    """MS and FID of images in [-1, 1] against `real`, and FID against a shared reference if given.
 
-    Args:
-        scorer: the classifier that made `real`.
-        real: statistics of the real data.
-        images_KCHW: generated images in [-1, 1], float32.
-        everybody: statistics of the real data of all nodes, if they are known.
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
     """
@@ -94,10 +85,6 @@ def score(
 def score_nodes(scorer: Scorer, real: Reference, images_NKCHW: Tensor) -> list[Scores]:
     """MS and FID of each node's images, the classifier run once over all of them.
 
-    Args:
-        scorer: the classifier that made `real`.
-        real: statistics of the real data.
-        images_NKCHW: generated images in [-1, 1], float32, equally many per node.
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
     """
@@ -112,7 +99,7 @@ def score_nodes(scorer: Scorer, real: Reference, images_NKCHW: Tensor) -> list[S
 
 
 def scores_of(real: Reference, probabilities_NKC: Tensor, features_NKF: Tensor) -> list[Scores]:
-    """MS and FID of each node's images, of which the classifier said this."""
+    """MS and FID of each node's images, from the classifier's outputs."""
     samples = probabilities_NKC.shape[1]
     _check_samples(samples)
     ms_N = mode_scores(probabilities_NKC)

@@ -22,10 +22,10 @@ WORD: Final = np.dtype("<u8")
 """A sum as it travels: whole steps modulo 2⁶⁴, in which masks cancel to the last bit."""
 
 STEP: Final = 2.0**-24
-"""What one more means. Features that are a thousandth on average still have four digits."""
+"""The value of one unit. Features that average a thousandth still have four digits."""
 
 NODES_MAX: Final = 1024
-"""Whose sums are added up at most."""
+"""Most nodes whose sums can be added without overflow."""
 
 LARGEST: Final = 2**63 // NODES_MAX
 """Steps of one node, either side of 0: no total leaves the range."""
@@ -42,7 +42,7 @@ NOISE_UNIT: Final = 2.0**24
 """So that variances of products, which are large, fit among the other values."""
 
 COUNT_WEIGHT: Final = 0.25
-"""Of an image's count beside its features: the number of images needs little precision."""
+"""Weight of an image's count beside its features: the count needs little precision."""
 
 SENSITIVITY: Final = (COUNT_WEIGHT**2 + 1 + 1) ** 0.5
 """Length of what one image adds: its count, and features and products of length 1 at most."""
@@ -50,7 +50,7 @@ SENSITIVITY: Final = (COUNT_WEIGHT**2 + 1 + 1) ** 0.5
 
 @dataclass(frozen=True, eq=False)
 class Sums:
-    """Of the features of some images."""
+    """Count, sum and sum of outer products of some images' features."""
 
     count: float
     """K; no whole number where noise was added."""
@@ -65,7 +65,6 @@ class Sums:
 
     @classmethod
     def of(cls, features_KF: Tensor) -> "Sums":
-        """Of the features of K images."""
         features = features_KF.double()
         return cls(len(features), features.sum(0), features.mT @ features)
 
@@ -100,7 +99,7 @@ class Sums:
         return Reference(mean_F, covariance_FF, samples=round(self.count), noise=noise)
 
     def encode(self) -> bytes:
-        """As they travel: `(P,)` words.
+        """The sums as `(P,)` fixed-point words.
 
         Raises:
             ConfigError: if the features are too large for that, or not finite.
@@ -120,7 +119,7 @@ class Sums:
 
     @classmethod
     def decode(cls, data: bytes) -> "Sums":
-        """Those that travelled, or a total of such, modulo 2⁶⁴."""
+        """The inverse of `encode`, also for a total modulo 2⁶⁴."""
         values_P = torch.from_numpy(np.frombuffer(data, "<i8").astype(np.float64) * STEP)
         features = features_of(len(data))
         rows, columns = torch.triu_indices(features, features)

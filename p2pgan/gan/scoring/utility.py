@@ -1,6 +1,6 @@
 """What labelled images are good for: a small classifier learns from them, and sorts real ones.
 
-Network, steps and rates are the same whatever it learns from, so that two accuracies differ by the
+Network, steps and rates are the same for all training sets, so that two accuracies differ by the
 images alone. Nothing is chosen by the test images.
 
 Source: the classification accuracy score of Ravuri and Vinyals 2019; deviation: a small network.
@@ -25,11 +25,11 @@ Labels = npt.NDArray[np.int64]
 
 BATCH: Final = 64
 PASSES: Final = 20
-"""Over the images, within the next two bounds."""
+"""Epochs, within the next two bounds on steps."""
 STEPS_MIN: Final = 100
 STEPS_MAX: Final = 1500
 RATE: Final = 4e-3
-"""Adam's at the first step; it falls to 0 in a line."""
+"""Adam's first learning rate; it falls linearly to 0."""
 
 CHANNELS_MIN: Final = 16
 CHANNELS_MAX: Final = 64

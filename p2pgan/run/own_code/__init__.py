@@ -1,0 +1,1 @@
+"""How a user's networks, algorithms, rules and losses are loaded, checked and named."""
