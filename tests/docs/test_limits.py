@@ -1,4 +1,4 @@
-"""The page about limits says what the code says, and whatever others can say has one."""
+"""The documented limits match the code, and every field of a message has one."""
 
 import importlib
 import re
@@ -23,7 +23,7 @@ ROWS: Final = [row.groups() for line in PAGE.splitlines() if (row := ROW.fullmat
 """Value, module and name of every limit."""
 
 FACING: Final = ("protocol/**/*.py", "node/sending.py", "daemon/desk.py")
-"""Modules that what others say reaches."""
+"""Modules that handle input from peers."""
 
 OWN: Final = {"MAX_TIMES", "MAX_HERD", "MAX_FACTOR", "HEALTH_MAX", "COPIES_MAX"}
 """Bounds of what a node does by itself."""
@@ -54,7 +54,7 @@ def test_no_limit_is_missing() -> None:
 
 
 def unbounded(kind: inspect.Type, at: str) -> Iterator[str]:
-    """Places of a type where somebody could say as much as he likes."""
+    """Paths of the unbounded fields of a type."""
     match kind:
         case inspect.StructType():
             for field in kind.fields:

@@ -1,65 +1,34 @@
-"""The page about one's own networks, run as it stands, and its file in every kind of run."""
+"""The guide's own networks work in every kind of run, and are loaded only on request."""
 
 import json
-import os
 import re
-import runpy
-import shlex
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
-import torch
-from typer.testing import CliRunner
 
-from p2pgan.cli.app import app
-from p2pgan.gan.models import OWN_MODELS
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.run.admission import admit
 from p2pgan.run.saved import Run
+from tests.docs.pages import files
+from tests.docs.terminal import done, p2pgan, write_files
 
-PAGE = (Path(__file__).parents[2] / "docs/guides/own-networks.md").read_text("utf-8")
-FILE = re.search(r"```python\n(.*?)```", PAGE, re.DOTALL)[1]
+FILE = files("own-code")["nets.py"]
 BRIEF = "-n 3 -i 4 --exchange-every 2 --set score.samples=20 --out run"
 MODEL = "--model nets.py:pair"
 
 
 @pytest.fixture(autouse=True)
-def in_a_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    Path("nets.py").write_text(FILE)
+def guide_files(empty_folder, blank_figures):
+    write_files("own-code")
     Path("other.py").write_text(FILE.replace("0.2", "0.1"))
-
-
-def p2pgan(command):
-    """A command in a process that has loaded no networks yet."""
-    OWN_MODELS._values.clear()
-    return CliRunner().invoke(app, shlex.split(command))
-
-
-def done(command):
-    result = p2pgan(command)
-    assert result.exit_code == 0, (result.output, result.exception)
-    return result.stdout
 
 
 def simulate(options=""):
     return json.loads(done(f"simulate {MODEL} {BRIEF} --no-pictures --json {options}"))
 
 
-def test_the_commands_of_the_page():
+def test_the_file_is_short():
     assert len(FILE.splitlines()) <= 15
-    for command in re.findall(r"^\$ p2pgan (.+)$", PAGE, re.MULTILINE):
-        done(command)
-    run, z = Run.open(Path("runs/mine")), torch.randn(5, 16)
-    trained = run.module(json.loads(Path("mine.json").read_text())["node"])
-    torch.testing.assert_close(torch.export.load("mine.pt2").module()(z).flatten(1), trained(z))
-    generator, _ = runpy.run_path("nets.py")["pair"]()
-    exec(done(f"export runs/mine {MODEL} --out nets.safetensors"), {"generator": generator})
-    torch.testing.assert_close(generator.eval()(z), trained(z))
-    assert Path("nets.py").read_text() == FILE
-    assert not [p for p in Path("runs").rglob("*.*") if b"nets.py" in p.read_bytes()]
 
 
 @pytest.mark.parametrize(
@@ -119,11 +88,7 @@ def test_images_of_another_shape_are_told_with_file_and_line():
 
 @pytest.mark.slow
 def test_daemons_train_them_and_go_on_with_the_same_alone():
-    subprocess.run(
-        [sys.executable, "-m", "p2pgan", *shlex.split(f"up {MODEL} {BRIEF}")],
-        env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])},
-        check=True,
-    )
+    done(f"up {MODEL} {BRIEF} --no-pictures")
     assert Run.open(Path("run"), admit("model", "nets.py:pair")).checkpoint("2").iterations == 4
     assert "vector_mixed" in "".join(log.read_text() for log in Path("run").rglob("events.jsonl"))
     resume = "node start --resume --out run --id 0"

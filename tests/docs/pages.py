@@ -1,0 +1,55 @@
+"""Reads code blocks, commands and links from the manual."""
+
+import re
+import shlex
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+GUIDES = {page.stem: page for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/guides/*.md"))]}
+
+FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
+INDENTED = re.compile(r"(?:^ {4}\S.*\n?)+", re.MULTILINE)
+PROMPT = re.compile(r"^([a-z]?)\$ (.+?)(?: +# .*)?\n((?:(?![a-z]?\$ ).*\n)*)", re.MULTILINE)
+FILE_NAME = re.compile(r"# (\w+\.\w+)\n")
+
+
+def blocks(guide):
+    """Language and text of each fenced block."""
+    return FENCE.findall(GUIDES[guide].read_text("utf-8"))
+
+
+def files(guide):
+    """The blocks whose first line names a file, by that name."""
+    named = ((FILE_NAME.match(text), text) for _, text in blocks(guide))
+    return {name[1]: text[name.end() :] for name, text in named if name}
+
+
+def prompts(block):
+    """Machine, command and shown output of each prompt."""
+    return PROMPT.findall(re.sub(r"\\\n *", "", block))
+
+
+def commands(text):
+    """The arguments after `p2pgan` of every command line in code blocks and help examples."""
+    fenced = [block for _, block in FENCE.findall(text)]
+    for block in fenced + INDENTED.findall(FENCE.sub("", text)):
+        examples = re.sub(r"(Example: p2pgan [^\n]+)\n +(?=\S)", r"\1 ", block)
+        for line in examples.replace("\\\n", " ").splitlines():
+            start = r" *(?:[a-z]?\$ |Example: )?(?:[A-Z0-9_]+=\S* )*(?:(?:ssh|torchrun) .*? )?"
+            if found := re.fullmatch(start + r"p2pgan (.*?)(?: &)?", line):
+                yield tuple(shlex.split(found[1], comments=True))
+
+
+def links(page):
+    """Path and anchor of each relative link."""
+    found = re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", _prose(page))
+    return [(page.parent / path if path else page, anchor) for path, anchor in found]
+
+
+def anchors(page):
+    headings = re.findall(r"^#+ (.+)$", _prose(page), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def _prose(page):
+    return FENCE.sub("", page.read_text("utf-8"))

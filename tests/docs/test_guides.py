@@ -1,0 +1,83 @@
+"""The README and the guides work as written, each from top to bottom in an empty folder."""
+
+import json
+import runpy
+from pathlib import Path
+
+import pytest
+import torch
+
+from p2pgan.run.admission import admit
+from p2pgan.run.saved import Run
+from tests.daemon.forked import Forked
+from tests.docs.pages import FENCE, GUIDES, INDENTED, blocks, files, prompts
+from tests.docs.terminal import NOT_RUN, Terminal, done, follow
+
+pytestmark = pytest.mark.usefixtures("empty_folder", "brief_library", "blank_figures")
+
+
+def check_generators(printed):
+    programs = [code for command, code in printed.items() if " export " in command]
+    assert len(programs) == 3
+    blocked = "import sys\nsys.modules.update({m: None for m in sys.modules if 'p2pgan' in m})\n"
+    checked = "".join(f"{code}assert images.shape == (16, 1, 8, 8)\n" for code in programs)
+    with Forked("-c", blocked + checked) as process:
+        assert process.wait() == 0, process.output
+    assert len(list(Path("samples").rglob("*.png"))) == 1000
+
+
+def check_own_code(printed):
+    run, z = Run.open(Path("runs/mine"), admit("model", "nets.py:pair")), torch.randn(5, 16)
+    trained = run.module(json.loads(Path("mine.json").read_text())["node"])
+    torch.testing.assert_close(torch.export.load("mine.pt2").module()(z).flatten(1), trained(z))
+    generator, _ = runpy.run_path("nets.py")["pair"]()
+    code = done("export runs/mine --model nets.py:pair --out nets.safetensors")
+    exec(code, {"generator": generator})
+    torch.testing.assert_close(generator.eval()(z), trained(z))
+    assert Path("nets.py").read_text() == files("own-code")["nets.py"]
+    assert not [p for p in Path("runs").rglob("*.*") if b"nets.py" in p.read_bytes()]
+
+
+def check_comparing(printed):
+    assert [len(list(Path("runs", grid, "runs").iterdir())) for grid in ("first", "mine")] == [3, 4]
+
+
+def check_long_runs(printed):
+    assert Run.open(Path("runs/long")).checkpoint("0").iterations == 60
+
+
+CHECKS = {
+    "generators": check_generators,
+    "own-code": check_own_code,
+    "comparing": check_comparing,
+    "long-runs": check_long_runs,
+}
+"""What a guide promises beyond the success of its commands."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("guide", [name for name in GUIDES if name != "three-hospitals"])
+def test_a_guide_works_as_written(guide):
+    """The hospitals need several machines: see `test_three_hospitals.py`."""
+    printed = follow(guide)
+    if guide in CHECKS:
+        CHECKS[guide](printed)
+
+
+def test_each_exemption_is_for_one_command():
+    typed = [line for guide in GUIDES for _, text in blocks(guide) for _, line, _ in prompts(text)]
+    counts = {start: sum(line.startswith(start) for line in typed) for start in NOT_RUN}
+    assert counts == dict.fromkeys(NOT_RUN, 1)
+
+
+def test_no_command_hides_in_another_kind_of_block():
+    for guide, page in GUIDES.items():
+        assert not INDENTED.search(FENCE.sub("", page.read_text("utf-8"))), guide
+        for language, text in blocks(guide):
+            assert language in ("console", "python", "toml", "json", "sql", "text"), guide
+            assert bool(prompts(text)) == (language == "console"), guide
+
+
+def test_a_file_that_no_command_has_made_is_noticed():
+    with Terminal() as terminal, pytest.raises(AssertionError, match="OverlayError"):
+        terminal.run("p2pgan overlay show three.json")

@@ -1,0 +1,78 @@
+"""Every command in the manual parses, and every link has a target."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+import typer
+
+from p2pgan.cli.app import app
+from tests.docs.pages import ROOT, anchors, commands, links
+
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
+ROOT_COMMAND: Any = typer.main.get_command(app)
+EXAMPLES = [(page, words) for page in PAGES for words in commands(page.read_text("utf-8"))]
+
+
+def parse(words: tuple[str, ...]) -> None:
+    """Parses a command line down to its last command, which is not run.
+
+    Raises:
+        Exception: of the command line, for an unknown command or option or a value of a wrong type.
+    """
+    command, name, rest, parent = ROOT_COMMAND, "p2pgan", list(words), None
+    while True:
+        context = command.make_context(name, rest, parent=parent)
+        if not hasattr(command, "commands"):
+            return
+        name, command, rest = command.resolve_command(
+            context, [*context._protected_args, *context.args]
+        )
+        parent = context
+
+
+def test_the_pages_have_examples() -> None:
+    assert {page.name for page, _ in EXAMPLES} >= {"README.md", "overlays.md", "commands.md"}
+    assert len(EXAMPLES) > 25
+
+
+@pytest.mark.parametrize(
+    ("page", "words"), EXAMPLES, ids=[f"{page.name}: {' '.join(w)}" for page, w in EXAMPLES]
+)
+def test_it_is_understood(page: Path, words: tuple[str, ...]) -> None:
+    parse(words)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [("simulate", "--nodess", "3"), ("simulate", "-n", "x"), ("simulat",), ("topology", "nww")],
+)
+def test_what_is_wrong_would_be_found(words: tuple[str, ...]) -> None:
+    with pytest.raises(Exception, match=r"(?i)no such|valid integer|whole number"):
+        parse(words)
+
+
+def test_the_reader_of_pages_finds_what_it_should() -> None:
+    text = (
+        "Say `p2pgan inline`.\n\n```console\n$ A=1 p2pgan up -n 5 \\\n    --seed 1  # five\nother\n"
+        "```\n\n    p2pgan sample RUN --node 2\n\n```text\n  Example: p2pgan data\n  list\n\n```\n"
+    )
+    assert list(commands(text)) == [
+        ("up", "-n", "5", "--seed", "1"),
+        ("data", "list"),
+        ("sample", "RUN", "--node", "2"),
+    ]
+
+
+def test_the_readme_is_short() -> None:
+    assert len((ROOT / "README.md").read_text("utf-8").splitlines()) < 80
+
+
+@pytest.mark.parametrize("page", PAGES, ids=[str(page.relative_to(ROOT)) for page in PAGES])
+def test_links_lead_somewhere(page: Path) -> None:
+    assert [path for path, _ in links(page) if not path.exists()] == []
+    assert [(path, name) for path, name in links(page) if name and name not in anchors(path)] == []
+
+
+def test_the_readme_links_to_every_page() -> None:
+    assert set(ROOT.glob("docs/**/*.md")) <= {path for path, _ in links(ROOT / "README.md")}
