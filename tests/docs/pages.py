@@ -30,12 +30,11 @@ def prompts(block):
 
 
 def commands(text):
-    """The arguments after `p2pgan` of every command line in code blocks and help examples."""
+    """The arguments after `p2pgan` of every command line in code blocks."""
     fenced = [block for _, block in FENCE.findall(text)]
     for block in fenced + INDENTED.findall(FENCE.sub("", text)):
-        examples = re.sub(r"(Example: p2pgan [^\n]+)\n +(?=\S)", r"\1 ", block)
-        for line in examples.replace("\\\n", " ").splitlines():
-            start = r" *(?:[a-z]?\$ |Example: )?(?:[A-Z0-9_]+=\S* )*(?:(?:ssh|torchrun) .*? )?"
+        for line in block.replace("\\\n", " ").splitlines():
+            start = r" *(?:[a-z]?\$ )?(?:[A-Z0-9_]+=\S* )*(?:(?:ssh|torchrun) .*? )?"
             if found := re.fullmatch(start + r"p2pgan (.*?)(?: &)?", line):
                 yield tuple(shlex.split(found[1], comments=True))
 

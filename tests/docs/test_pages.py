@@ -1,5 +1,7 @@
-"""Every command in the manual parses, and every link has a target."""
+"""Every command in the manual and in `--help` parses, and every link has a target."""
 
+import re
+import shlex
 from pathlib import Path
 from typing import Any
 
@@ -7,11 +9,30 @@ import pytest
 import typer
 
 from p2pgan.cli.app import app
+from p2pgan.record.rundir import RunDirectory
 from tests.docs.pages import ROOT, anchors, commands, links
 
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])
 ROOT_COMMAND: Any = typer.main.get_command(app)
+
+
+def help_examples(command):
+    for example in re.findall(r"Example: p2pgan (.+?)(?:\n\s*\n|\Z)", command.help, re.DOTALL):
+        yield tuple(shlex.split(example))
+    for subcommand in getattr(command, "commands", {}).values():
+        yield from help_examples(subcommand)
+
+
 EXAMPLES = [(page, words) for page in PAGES for words in commands(page.read_text("utf-8"))]
+EXAMPLES += [(Path("--help"), words) for words in help_examples(ROOT_COMMAND)]
+
+
+@pytest.fixture
+def latest_run(empty_folder):
+    """A run for the commands that name none."""
+    run = RunDirectory.create(Path("runs/demo"), name="demo")
+    run.run_toml.touch()
+    run.events.touch()
 
 
 def parse(words: tuple[str, ...]) -> None:
@@ -32,13 +53,14 @@ def parse(words: tuple[str, ...]) -> None:
 
 
 def test_the_pages_have_examples() -> None:
-    assert {page.name for page, _ in EXAMPLES} >= {"README.md", "overlays.md", "commands.md"}
+    assert {page.name for page, _ in EXAMPLES} >= {"README.md", "overlays.md", "--help"}
     assert len(EXAMPLES) > 25
 
 
 @pytest.mark.parametrize(
     ("page", "words"), EXAMPLES, ids=[f"{page.name}: {' '.join(w)}" for page, w in EXAMPLES]
 )
+@pytest.mark.usefixtures("latest_run")
 def test_it_is_understood(page: Path, words: tuple[str, ...]) -> None:
     parse(words)
 
@@ -55,7 +77,7 @@ def test_what_is_wrong_would_be_found(words: tuple[str, ...]) -> None:
 def test_the_reader_of_pages_finds_what_it_should() -> None:
     text = (
         "Say `p2pgan inline`.\n\n```console\n$ A=1 p2pgan up -n 5 \\\n    --seed 1  # five\nother\n"
-        "```\n\n    p2pgan sample RUN --node 2\n\n```text\n  Example: p2pgan data\n  list\n\n```\n"
+        "```\n\n    p2pgan sample RUN --node 2\n\n```console\na$ ssh b p2pgan data list &\n```\n"
     )
     assert list(commands(text)) == [
         ("up", "-n", "5", "--seed", "1"),
