@@ -125,7 +125,7 @@ def test_only_the_marked_block_of_a_page_is_replaced(tmp_path: Path) -> None:
     assert text.startswith(f"# Before\n\n{BEGIN}\n")
     assert text.endswith(f"{END}\n\nafter\n")
     assert "old" not in text
-    assert "| W1: digits | 202 | 2,000 | 9.88x | 8.00 to 12.3 | ≥ 8x, aim 14 | yes |" in text
+    assert "| W1: digits | 202 | 2,000 | 9.88x | 8.00 to 12.3 | 18.7 (19%) |" in text
     assert "(../pictures/performance.svg)" in text
     assert (tmp_path / "pictures" / "performance.svg").is_file()
     bench_report.write_page(FULL, page)
