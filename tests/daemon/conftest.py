@@ -1,7 +1,9 @@
 """Waiting with deadlines, and tiny work in the place of training."""
 
+import socket
 import time
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -76,3 +78,22 @@ def until() -> Callable[[Callable[[], Any]], Any]:
         return value
 
     return wait
+
+
+@pytest.fixture
+def closed_address():
+    """Makes addresses whose port is held by the test and refuses connections."""
+    with ExitStack() as stack:
+
+        def hold():
+            held = stack.enter_context(socket.socket())
+            held.bind(("127.0.0.1", 0))
+            return f"tcp://127.0.0.1:{held.getsockname()[1]}"
+
+        yield hold
+
+
+@pytest.fixture
+def alert_supervisor(monkeypatch):
+    """A supervisor that reports progress often, so that short runs can be disturbed in time."""
+    monkeypatch.setattr("p2pgan.daemon.up.family.WATCH_S", 0.03)

@@ -7,6 +7,7 @@ import pytest
 
 import p2pgan
 from p2pgan.daemon.background import can_fork
+from tests.daemon.forked import Forked
 
 PROGRAM = """
 import os, sys, p2pgan
@@ -18,9 +19,16 @@ while not node.status()["iterations"]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("end", ["", *["os._exit(0)"] * can_fork()])
-def test_it_saves_and_leaves_however_the_program_ends(end, tmp_path):
+def test_it_saves_and_leaves_when_the_program_ends(tmp_path):
     # The output is read to its end, which comes when the fork has closed it too.
-    subprocess.run([sys.executable, "-c", PROGRAM + end, tmp_path], capture_output=True, check=True)
+    subprocess.run([sys.executable, "-c", PROGRAM, tmp_path], capture_output=True, check=True)
     assert "node_stopped" in (tmp_path / "nodes/0/events.jsonl").read_text()
+    assert p2pgan.open(tmp_path).nodes == ["0"]
+
+
+@pytest.mark.skipif(not can_fork(), reason="a thread cannot outlive its program")
+def test_it_saves_and_leaves_when_the_program_dies(tmp_path, until):
+    with Forked("-c", PROGRAM + "os._exit(0)", tmp_path) as program:
+        assert program.wait() == 0, program.output
+    until(lambda: "node_stopped" in (tmp_path / "nodes/0/events.jsonl").read_text())
     assert p2pgan.open(tmp_path).nodes == ["0"]

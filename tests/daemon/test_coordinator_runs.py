@@ -2,10 +2,9 @@
 
 import os
 import signal
-import subprocess
-import sys
 import threading
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +19,7 @@ from p2pgan.config.training import JudgesConfig, ScoreConfig
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.trainer import Trainer
-from p2pgan.daemon.up import children, supervisor
+from p2pgan.daemon.up import children, restarts, supervisor
 from p2pgan.daemon.up.family import Progress
 from p2pgan.daemon.up.restarts import RestartPolicy
 from p2pgan.daemon.up.supervisor import UpOptions, reserve_ports
@@ -44,7 +43,11 @@ from p2pgan.record.schema import (
 )
 from p2pgan.run.prepare import prepare
 from p2pgan.run.saved import Run
+from tests.daemon.forked import node_start
+from tests.daemon.logs import bodies, is_gone, kill, pid_of
 from tests.node.seats import seat_of
+
+pytestmark = pytest.mark.usefixtures("alert_supervisor")
 
 HUB = "coordinator"
 
@@ -80,28 +83,19 @@ def run(
     )
 
 
-def bodies(out: Path, kind: type, node: str | None = None) -> list[Any]:
-    return [
-        record.body
-        for record in records_of(RunDirectory(out))
-        if isinstance(record.body, kind) and node in (None, record.node)
-    ]
+@pytest.fixture
+def restarted(until):
+    """Kills a node and starts it again by hand, with `node start --resume`."""
+    with ExitStack() as stack:
 
+        def restart(out, node):
+            pid = pid_of(out, node)
+            kill(out, node)
+            until(lambda: is_gone(pid))
+            files = "--config", out / "run.toml", "--overlay", out / "overlay.json", "--out", out
+            return stack.enter_context(node_start("--id", node, "--resume", "--run", "run", *files))
 
-def pid_of(out: Path, node: str) -> int:
-    pid = bodies(out, NodeStarted, node)[-1].pid
-    assert isinstance(pid, int)
-    return pid
-
-
-def started_again(out: Path, node: str) -> "subprocess.Popen[str]":
-    """That node in a process by hand, where it was."""
-    command = [
-        *(sys.executable, "-m", "p2pgan", "node", "start", "--id", node, "--resume"),
-        *("--config", str(out / "run.toml"), "--overlay", str(out / "overlay.json")),
-        *("--run", "run", "--out", str(out)),
-    ]
-    return subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+        yield restart
 
 
 class Once:
@@ -206,10 +200,10 @@ def test_a_killed_worker_costs_a_deadline_and_no_more(tmp_path: Path) -> None:
     out = tmp_path / "run"
     limits = CoordinatorConfig(deadline_first_s=5.0, deadline_min_s=0.3, lost_after_s=100.0)
     config = config_of(
-        nodes=10, iterations=120, coordinator=limits, md=SplitConfig(discriminators=9)
+        nodes=5, iterations=120, coordinator=limits, md=SplitConfig(discriminators=4)
     )
-    kill = Once(40, lambda: os.kill(pid_of(out, "3"), signal.SIGKILL))
-    outcome = run(config, out, kill)
+    killing = Once(40, lambda: kill(out, "3"))
+    outcome = run(config, out, killing)
     assert list(outcome.failed) == ["3"]
     stopped = {
         record.node: record.body
@@ -218,7 +212,7 @@ def test_a_killed_worker_costs_a_deadline_and_no_more(tmp_path: Path) -> None:
     }
     assert stopped[HUB].iterations == 120
     assert {body.reason for body in stopped.values()} == {"finished"}
-    assert stopped.keys() == {HUB, *map(str, range(10))} - {"3"}
+    assert stopped.keys() == {HUB, *map(str, range(5))} - {"3"}
     assert "3" in {body.peer for body in bodies(out, PeerLost, HUB)}
     rounds = bodies(out, RoundFinished, HUB)
     usual_s = max(body.exchange_s for body in rounds if body.iterations <= 40)
@@ -237,7 +231,7 @@ def test_updates_are_masked_and_a_killed_worker_spoils_no_sum(tmp_path: Path) ->
         coordinator=PATIENT,
         fl=FederatedConfig(secure=True),
     )
-    outcome = run(config, out, Once(40, lambda: os.kill(pid_of(out, "3"), signal.SIGKILL)))
+    outcome = run(config, out, Once(40, lambda: kill(out, "3")))
     assert list(outcome.failed) == ["3"]
     assert bodies(out, NodeStopped, HUB)[0].reason == "finished"
     assert bodies(out, NodeStopped, HUB)[0].iterations == 120
@@ -253,7 +247,7 @@ def test_a_frozen_worker_is_waited_for_no_longer_than_the_deadline(tmp_path: Pat
     back."""
     out = tmp_path / "run"
     limits = CoordinatorConfig(deadline_first_s=5.0, deadline_min_s=0.2, lost_after_s=60.0)
-    config = config_of(iterations=10**6, coordinator=limits, md=SplitConfig(moves=False))
+    config = config_of(nodes=3, iterations=10**6, coordinator=limits, md=SplitConfig(moves=False))
     frozen: list[int] = []
 
     def on_progress(progress: Progress) -> None:
@@ -283,7 +277,7 @@ def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(
         deadline_first_s=5.0, deadline_min_s=0.2, lost_after_s=1.0, wait_s=4.0
     )
     daemon = DaemonConfig(wait_s=60.0, drain_s=1.0)
-    config = config_of(iterations=100, coordinator=limits, daemon=daemon)
+    config = config_of(nodes=3, iterations=100, coordinator=limits, daemon=daemon)
     freeze = Once(40, lambda: os.kill(pid_of(out, "2"), signal.SIGSTOP))
     outcome = run(config, out, freeze)
     assert outcome.failed == {"2": "still there 5.5 s after its coordinator had ended: killed"}
@@ -292,46 +286,45 @@ def test_a_worker_that_stays_frozen_is_killed_when_all_is_over(
 
 
 @pytest.mark.slow
-def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path: Path) -> None:
+def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path, restarted) -> None:
     """Workers wait; the run ends with all iterations, and one log tells of both starts."""
     out = tmp_path / "run"
-    config = config_of(iterations=300, exchange_every=10)
-    again: list[subprocess.Popen[str]] = []
+    config = config_of(nodes=2, iterations=200, exchange_every=10)
+    again = []
 
     def restart() -> None:
-        os.kill(pid_of(out, HUB), signal.SIGKILL)
-        again.append(started_again(out, HUB))
+        again.append(restarted(out, HUB))
 
     outcome = run(config, out, Once(50, restart))
-    _, said = again[0].communicate(timeout=60)
-    assert again[0].returncode == 0, said
+    assert again[0].wait() == 0, again[0].output
     assert list(outcome.failed) == [HUB]
     (restored,) = bodies(out, CheckpointRestored, HUB)
     assert restored.iterations >= 40
     assert [body.reason for body in bodies(out, NodeStopped, HUB)] == ["finished"]
     ends = [body.iterations for body in bodies(out, RoundFinished, HUB)]
-    assert ends[-1] == 300
-    assert {*ends} == {*range(10, 301, 10)}
+    assert ends[-1] == 200
+    assert {*ends} == {*range(10, 201, 10)}
     numbers = [r.seq for r in records_of(RunDirectory(out)) if r.node == HUB]
     assert sorted(numbers) == list(range(len(numbers)))
-    workers = {body.reason for node in "0123" for body in bodies(out, NodeStopped, node)}
+    workers = {body.reason for node in "01" for body in bodies(out, NodeStopped, node)}
     assert workers == {"finished"}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path: Path, algorithm: str) -> None:
+def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path, monkeypatch, algorithm):
     """Workers wait for it, and no round is left out."""
+    monkeypatch.setattr(restarts, "BACKOFF_S", 0.0)
     out = tmp_path / "run"
-    config = config_of(algorithm=algorithm, iterations=300, exchange_every=10)
-    kill = Once(50, lambda: os.kill(pid_of(out, HUB), signal.SIGKILL))
+    config = config_of(algorithm=algorithm, nodes=2, iterations=200, exchange_every=10)
+    killing = Once(50, lambda: kill(out, HUB))
     options = UpOptions(policy=RestartPolicy(when="on-failure"))
-    outcome = run(config, out, kill, options)
+    outcome = run(config, out, killing, options)
     assert outcome.failed == {}
     assert outcome.summary["restarts"] == {HUB: 1}
     (restored,) = bodies(out, CheckpointRestored, HUB)
     assert restored.iterations >= 40
-    assert {body.iterations for body in bodies(out, RoundFinished, HUB)} == {*range(10, 301, 10)}
+    assert {body.iterations for body in bodies(out, RoundFinished, HUB)} == {*range(10, 201, 10)}
     assert len({body.address for body in bodies(out, NodeStarted, HUB)}) == 1
     assert {body.reason for body in bodies(out, NodeStopped)} == {"finished"}
 
@@ -339,7 +332,7 @@ def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path: Path, algor
 @pytest.mark.slow
 def test_a_run_that_was_stopped_goes_on_where_it_lies(tmp_path: Path) -> None:
     out = tmp_path / "run"
-    config = config_of(algorithm="fl-gan", iterations=300, exchange_every=10)
+    config = config_of(algorithm="fl-gan", nodes=2, iterations=200, exchange_every=10)
     stop = Once(50, lambda: os.kill(os.getpid(), signal.SIGTERM))
     assert run(config, out, stop).interrupted
     moved = tmp_path / "moved"
@@ -347,29 +340,27 @@ def test_a_run_that_was_stopped_goes_on_where_it_lies(tmp_path: Path) -> None:
     options = UpOptions(resume=RunDirectory(moved))
     outcome = run(config_of_run(RunDirectory(moved), {}), moved, options=options)
     assert (outcome.failed, outcome.interrupted) == ({}, False)
-    assert outcome.summary["iterations"] == 300
-    assert {body.iterations for body in bodies(moved, RoundFinished, HUB)} == {*range(10, 301, 10)}
+    assert outcome.summary["iterations"] == 200
+    assert {body.iterations for body in bodies(moved, RoundFinished, HUB)} == {*range(10, 201, 10)}
     assert {record.run for record in records_of(RunDirectory(moved))} == {"run"}
-    for node in (HUB, *"0123"):
+    for node in (HUB, *"01"):
         assert len({body.address for body in bodies(moved, NodeStarted, node)}) == 1
 
 
 @pytest.mark.slow
-def test_a_coordinator_that_has_saved_nothing_begins_anew(tmp_path: Path) -> None:
+def test_a_coordinator_that_has_saved_nothing_begins_anew(tmp_path, restarted) -> None:
     """With workers that are further on; the run ends with all iterations."""
     out = tmp_path / "run"
-    again: list[subprocess.Popen[str]] = []
+    again = []
 
     def restart() -> None:
-        os.kill(pid_of(out, HUB), signal.SIGKILL)
-        again.append(started_again(out, HUB))
+        again.append(restarted(out, HUB))
 
     limits = CoordinatorConfig(checkpoint_every=0)
-    config = config_of(iterations=100, exchange_every=10, coordinator=limits)
+    config = config_of(nodes=2, iterations=100, exchange_every=10, coordinator=limits)
     outcome = run(config, out, Once(30, restart))
-    _, said = again[0].communicate(timeout=60)
-    assert again[0].returncode == 0, said
-    assert "the run begins anew" in said
+    assert again[0].wait() == 0, again[0].output
+    assert "the run begins anew" in again[0].output
     assert list(outcome.failed) == [HUB]
     ends = [body.iterations for body in bodies(out, RoundFinished, HUB)]
     assert ends[-10:] == [*range(10, 101, 10)]
@@ -378,16 +369,15 @@ def test_a_coordinator_that_has_saved_nothing_begins_anew(tmp_path: Path) -> Non
 
 @pytest.mark.slow
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path: Path, algorithm: str) -> None:
+def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path, restarted, algorithm) -> None:
     """It is given the current model, or a discriminator, and makes rounds again."""
     out = tmp_path / "run"
-    again: list[subprocess.Popen[str]] = []
+    again = []
     stopped: list[bool] = []
 
     def on_progress(progress: Progress) -> None:
         if not again and progress.iterations >= 40:
-            os.kill(pid_of(out, "2"), signal.SIGKILL)
-            again.append(started_again(out, "2"))
+            again.append(restarted(out, "2"))
         elif again and not stopped and (again[0].poll() is not None or is_back()):
             stopped.append(True)
             again[0].terminate()
@@ -402,8 +392,7 @@ def test_a_worker_that_was_killed_comes_back_into_its_log(tmp_path: Path, algori
 
     config = config_of(algorithm=algorithm, nodes=3, iterations=10**7, exchange_every=5)
     outcome = run(config, out, on_progress)
-    _, said = again[0].communicate(timeout=60)
-    assert again[0].returncode == 0, said
+    assert again[0].wait() == 0, again[0].output
     assert list(outcome.failed) == ["2"]
     numbers = [record.seq for record in records_of(RunDirectory(out)) if record.node == "2"]
     assert sorted(numbers) == list(range(len(numbers)))

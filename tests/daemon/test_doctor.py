@@ -145,7 +145,8 @@ def test_a_node_that_runs_already_is_no_fault() -> None:
     assert "answers there" in own.found
 
 
-def test_an_address_of_another_machine_cannot_be_bound() -> None:
+def test_an_address_of_another_machine_cannot_be_bound(monkeypatch) -> None:
+    monkeypatch.setattr(doctor, "reach", lambda address, timeout_s: "no answer")
     place = doctor.Place(node="A", address="tcp://192.0.2.1:5550", neighbors={})
     own, transport = doctor.stand_in(place)
     assert transport is None

@@ -1,9 +1,5 @@
 """Coming to a run that is under way."""
 
-import os
-import signal
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -26,7 +22,7 @@ from p2pgan.overlay import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
-from p2pgan.record.rundir import RunDirectory, records_of
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
@@ -36,6 +32,8 @@ from p2pgan.record.schema import (
     VectorReceived,
 )
 from p2pgan.run.prepare import prepare, with_worker
+from tests.daemon.forked import node_start
+from tests.daemon.logs import bodies
 from tests.sites import write_sites
 
 CONFIG = RunConfig(
@@ -153,12 +151,9 @@ def family(tmp_path: Path, until: Until) -> Iterator[Family]:
         yield found
 
 
-def bodies(directory: RunDirectory, kind: type, node: str | None = None) -> list[Any]:
-    return [
-        record.body
-        for record in records_of(directory)
-        if isinstance(record.body, kind) and node in (None, record.node)
-    ]
+def newcomer(member, run, out, *more):
+    own = "--id", "new", "--address", "tcp://127.0.0.1:*", "--out", out, "--keys", run.keys
+    return node_start("--join", member, *own, *more)
 
 
 @pytest.mark.timeout(180)
@@ -167,14 +162,7 @@ def test_a_node_comes_to_daemons_that_run(family: Family, tmp_path: Path, until:
     since its key has been put beside theirs."""
     member = bodies(family.directory, NodeStarted)[0].address
     create(family.directory.keys, "new")
-    command = [
-        *(sys.executable, "-m", "p2pgan", "node", "start", "--join", member, "--id", "new"),
-        *("--address", "tcp://127.0.0.1:*", "--out", str(tmp_path / "new")),
-        *("--keys", str(family.directory.keys)),
-    ]
-    environment = {**os.environ, "P2PGAN_DATA_DIR": str(tmp_path)}
-    process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment)
-    try:
+    with newcomer(member, family.directory, tmp_path / "new") as process:
         own = RunDirectory(tmp_path / "new")
         until(lambda: own.node_events("new").exists() and bodies(own, RoundFinished))
         gifts = [body for body in bodies(own, VectorReceived) if body.purpose == "gift"]
@@ -188,12 +176,9 @@ def test_a_node_comes_to_daemons_that_run(family: Family, tmp_path: Path, until:
             )
         )
         until(lambda: [b for b in bodies(family.directory, VectorMixed) if b.peer == "new"])
-        process.send_signal(signal.SIGTERM)
+        process.terminate()
         assert process.wait(30) == 0
         assert bodies(own, NodeStopped)[0].reason == "terminated"
-    finally:
-        process.kill()
-        process.communicate()
 
 
 @pytest.mark.timeout(240)
@@ -216,22 +201,13 @@ def test_a_worker_comes_to_a_coordinator_that_runs(
         until(lambda: run.event_files() and len(bodies(run, RoundFinished, "coordinator")) > 2)
         hub = bodies(run, NodeStarted, "coordinator")[0].address
         create(run.keys, "new")
-        command = [
-            *(sys.executable, "-m", "p2pgan", "node", "start", "--join", hub, "--id", "new"),
-            *("--address", "tcp://127.0.0.1:*", "--out", str(tmp_path / "new")),
-            *("--keys", str(run.keys), "--data", str(sites / "a")),
-        ]
-        process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
-        try:
+        with newcomer(hub, run, tmp_path / "new", "--data", sites / "a") as process:
             own = RunDirectory(tmp_path / "new")
             until(lambda: own.node_events("new").exists() and bodies(own, RoundFinished))
             if algorithm == "fl-gan":
                 until(lambda: "new" in {b.peer for b in bodies(run, VectorMixed, "coordinator")})
             else:  # a copy at first, and later one that another worker has trained
                 until(lambda: len(bodies(own, VectorMixed)) > 1)
-            process.send_signal(signal.SIGTERM)
+            process.terminate()
             assert process.wait(30) == 0
-        finally:
-            process.kill()
-            _, said = process.communicate()
-        assert "refused" not in said
+        assert "refused" not in process.output

@@ -41,14 +41,13 @@ def command(words):
         return CliRunner().invoke(app, words.split())
 
 
-def test_nodes_with_other_networks_refuse_each_other_and_both_say_why(graph, capsys):  # noqa: F811
+def test_nodes_with_other_networks_refuse_each_other_and_both_say_why(graph, capsys, until):  # noqa: F811
     common = QUICK | {"overlay": graph, "iterations": 10**7, "progress": False}
     with (
         p2pgan.Node(0, model=pair, out="a", **common) as a,
         p2pgan.Node(1, model=other, out="b", **common) as b,
     ):
-        while any(node.status()["refusal_reasons"].get("architecture", 0) < 2 for node in (a, b)):
-            pass
+        until(lambda: all(n.status()["refusal_reasons"].get("architecture", 0) > 1 for n in (a, b)))
     assert [node.run.summary["received"] for node in (a, b)] == [0, 0]
     lines = capsys.readouterr().err.splitlines()
     for node in "01":
@@ -73,20 +72,18 @@ def test_a_newcomer_needs_its_own_copy_of_the_same_networks(member, monkeypatch)
     assert not Path("ran").exists()
 
 
-def test_a_newcomer_in_the_runs_directory_is_sampled_and_scored(member):
+def test_a_newcomer_in_the_runs_directory_is_sampled_and_scored(member, until):
     with p2pgan.Node("late", join=member.address, address=ANY, out="run", model=pair) as late:
-        while not late.status()["iterations"]:
-            pass
+        until(lambda: late.status()["iterations"])
     member.stop()
     assert "late" in command(f"score run {MODEL}").stdout
     assert command(f"sample run {MODEL} --node late --out late.png").exit_code == 0
 
 
-def test_a_node_with_dropout_resumes_to_the_bit():
+def test_a_node_with_dropout_resumes_to_the_bit(until):
     def trained(node, iterations):
         with node:
-            while node.status()["iterations"] < iterations:
-                pass
+            until(lambda: node.status()["iterations"] >= iterations)
         return Run.open(node.run.path).checkpoint("0")
 
     given = QUICK | {"nodes": 1, "address": ANY, "model": pair, "iterations": 10**7}

@@ -1,10 +1,7 @@
 """Daemons whose images nobody else has: what they learn from, and what others hear of it."""
 
 import json
-import os
 import socket
-import subprocess
-import sys
 import threading
 from collections.abc import Iterator
 from contextlib import suppress
@@ -17,6 +14,7 @@ from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.data.own import Wanted, read_own
 from p2pgan.pixels import to_float
 from p2pgan.run.images import unheard
+from tests.daemon.forked import node_start
 from tests.sites import write_sites
 
 NODES = ("a", "b")
@@ -88,18 +86,11 @@ def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str
         words = ("--id", node, "--overlay", "two.json", "--data", "./private-scans", "-i", "60")
         place = f"tcp://127.0.0.1:{taps[node]._port}"
         common = ("--model", "mlp-digits", "--device", "cpu", "--set", "score.samples=20")
-        command = (sys.executable, "-m", "p2pgan", "node", "start", *words, *common)
-        started.append(
-            subprocess.Popen(
-                [*command, "--address", place],
-                cwd=home,
-                stderr=subprocess.PIPE,
-                text=True,
-                env={**os.environ, "PYTHONPATH": os.pathsep.join(p for p in sys.path if p)},
-            )
-        )
-    told = [process.communicate(timeout=240)[1] for process in started]
-    assert [process.returncode for process in started] == [0, 0], told
+        started.append(node_start(*words, *common, "--address", place, cwd=home))
+    with started[0], started[1]:
+        statuses = [process.wait() for process in started]
+    told = [process.output for process in started]
+    assert statuses == [0, 0], told
     assert "digit-0" in told[0]  # their owner's terminal has the names
     assert "no neighbor" not in told[0]
     runs = {path.name for path in tmp_path.glob("machine-*/runs/*")}
@@ -129,14 +120,6 @@ def test_a_node_that_has_met_nobody_says_so(tmp_path: Path, taps: dict[str, Wire
     (tmp_path / "two.json").write_text(json.dumps({"nodes": rows, "edges": edges}))
     words = ("--id", "a", "--overlay", "two.json", "--data", "scans", "--model", "mlp-digits")
     brief = ("-i", "2", "--set", "score.samples=20", "--set", "daemon.wait_s=0")
-    done = subprocess.run(
-        [sys.executable, "-m", "p2pgan", "node", "start", *words, *brief],
-        cwd=tmp_path,
-        capture_output=True,
-        text=True,
-        env={**os.environ, "PYTHONPATH": os.pathsep.join(p for p in sys.path if p)},
-        timeout=240,
-        check=False,
-    )
-    assert done.returncode == 3
-    assert "no neighbor was ever there" in done.stderr
+    with node_start(*words, *brief, cwd=tmp_path) as process:
+        assert process.wait() == 3
+    assert "no neighbor was ever there" in process.output

@@ -313,7 +313,7 @@ def test_only_who_has_a_log_can_go_on(tmp_path: Path, node: str) -> None:
 
 
 @pytest.mark.parametrize("node", ["coordinator", "0"])
-def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path: Path, node: str) -> None:
+def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path, closed_address, node) -> None:
     """As after a kill in the first round; a worker keeps nothing at any time. Both start without
     the others, and give up soon."""
     experiment = experiment_of(
@@ -324,9 +324,7 @@ def test_who_has_no_checkpoint_begins_anew_in_its_log(tmp_path: Path, node: str)
     )
     star = roles.whole_overlay(experiment)
     overlay_files.write(
-        star.with_addresses(
-            {name: f"tcp://127.0.0.1:{9 + i}" for i, name in enumerate(star.nodes)}
-        ),
+        star.with_addresses({name: closed_address() for name in star.nodes}),
         tmp_path / "star.json",
     )
     plan = plan_of(experiment, tmp_path, node=node, overlay_file=tmp_path / "star.json")
@@ -545,13 +543,13 @@ def test_plans_are_plain_data(tmp_path: Path) -> None:
     assert dataclasses.is_dataclass(plan)
 
 
-def test_a_worker_without_its_coordinator_gives_up(tmp_path: Path) -> None:
+def test_a_worker_without_its_coordinator_gives_up(tmp_path, closed_address) -> None:
     """After `coordinator.wait_s`; it has saved, and its user is told what to do."""
     limits = CoordinatorConfig(wait_s=0.3)
     experiment = experiment_of(tmp_path, algorithm="fl-gan", coordinator=limits)
     overlay_file = tmp_path / "hub.json"
     star = roles.whole_overlay(experiment)
-    overlay_files.write(star.with_addresses({"coordinator": "tcp://127.0.0.1:9"}), overlay_file)
+    overlay_files.write(star.with_addresses({"coordinator": closed_address()}), overlay_file)
     plan = plan_of(experiment, tmp_path, overlay_file=overlay_file)
     with pytest.raises(TransportError, match="coordinator gone") as caught:
         process.run_node(plan, lambda line: None, experiment)

@@ -14,18 +14,19 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import process
 from p2pgan.node.saving import previous_of
-from p2pgan.record.rundir import RunDirectory, records_of
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import CheckpointFailed, CheckpointRestored, CheckpointSaved
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
+from tests.daemon.logs import bodies
 from tests.daemon.test_process import plan_of
 from tests.node.seats import contents
 
 CONFIG = RunConfig(
     algorithm="standalone",
     nodes=2,
-    iterations=230,
-    exchange_every=50,
+    iterations=92,
+    exchange_every=20,
     device="cpu",
     score=ScoreConfig(samples=20, every=1),
     daemon=DaemonConfig(wait_s=0.0),
@@ -34,10 +35,6 @@ CONFIG = RunConfig(
 
 def experiment_of(tmp_path: Path, **changes: Any) -> Experiment:
     return prepare(msgspec.structs.replace(CONFIG, **changes), tmp_path)
-
-
-def bodies(tmp_path: Path, kind: type) -> list[Any]:
-    return [r.body for r in records_of(RunDirectory(tmp_path)) if isinstance(r.body, kind)]
 
 
 def stopped_after(plan: process.NodePlan, experiment: Experiment, scores: int) -> None:
@@ -56,16 +53,14 @@ def stopped_after(plan: process.NodePlan, experiment: Experiment, scores: int) -
     "algorithm", ["standalone", "gossip", "gosgd", "push-sum", "ad-psgd", "gossip-samples"]
 )
 def test_a_run_that_was_stopped_twice_ends_as_one_that_was_not(
-    tmp_path: Path, algorithm: str
+    tmp_path: Path, closed_address, algorithm: str
 ) -> None:
     """A node whose neighbor never comes; its draws, weight and streams are what it goes on with."""
     paths = [tmp_path / name for name in ("whole", "cut")]
     for path in paths:
         path.mkdir()
     experiment = experiment_of(tmp_path, algorithm=algorithm)
-    overlay = experiment.overlay.with_addresses(
-        {node: f"tcp://127.0.0.1:{9 + int(node)}" for node in "01"}
-    )
+    overlay = experiment.overlay.with_addresses({node: closed_address() for node in "01"})
     experiment = dataclasses.replace(experiment, overlay=overlay)
     whole, cut = (plan_of(experiment, path) for path in paths)
     status = process.EXIT_DONE if algorithm == "standalone" else process.EXIT_ALONE
@@ -76,10 +71,10 @@ def test_a_run_that_was_stopped_twice_ends_as_one_that_was_not(
     assert process.run_node(again, lambda line: None, experiment) == status
     restored = [body.iterations for body in bodies(paths[1], CheckpointRestored)]
     assert len(restored) == 2
-    assert 0 < restored[0] < restored[1] <= 230
+    assert 0 < restored[0] < restored[1] <= 92
     ends = [contents(RunDirectory(path).checkpoint("0"), experiment.model) for path in paths]
     assert ends[0] == ends[1]
-    assert ends[0]["iterations"] == "230"
+    assert ends[0]["iterations"] == "92"
 
 
 def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path) -> None:
@@ -97,7 +92,7 @@ def test_who_cannot_read_its_last_checkpoint_takes_the_one_before(tmp_path: Path
     assert f"goes on from {previous_of(path)}" in said[0]
     (restored,) = bodies(tmp_path, CheckpointRestored)
     assert restored.path == "nodes/0/checkpoint.previous.safetensors"
-    assert restored.iterations == 200
+    assert restored.iterations == 80
     assert contents(path, experiment.model) == expected
     assert not list(path.parent.glob(".*"))
 
@@ -107,8 +102,8 @@ def test_time_saves_as_well(tmp_path: Path) -> None:
     experiment = experiment_of(tmp_path, daemon=daemon)
     assert process.run_node(plan_of(experiment, tmp_path), lambda line: None, experiment) == 0
     assert [body.iterations for body in bodies(tmp_path, CheckpointSaved)] == [
-        *(50, 100, 150, 200),
-        230,
+        *(20, 40, 60, 80),
+        92,
     ]
 
 
@@ -132,4 +127,4 @@ def test_a_disk_that_fails_for_a_while_is_borne(
     reasons = [body.reason for body in bodies(tmp_path, CheckpointFailed)]
     assert len(reasons) == 2
     assert all("Input/output error" in reason for reason in reasons)
-    assert bodies(tmp_path, CheckpointSaved)[-1].iterations == 230
+    assert bodies(tmp_path, CheckpointSaved)[-1].iterations == 92

@@ -221,6 +221,7 @@ def test_who_belongs_may_not_call_without_end(
 ) -> None:  # fmt: skip
     """C could hit a route that ZeroMQ is about to give to somebody, which ends the process."""
     monkeypatch.setattr(auth, "CALLS_MAX", 0)
+    dealer.setsockopt(zmq.HANDSHAKE_IVL, 500)  # a busy server gives no answer
     hostile = Keyring(folder, "C").own
     encrypt(dealer, called, (hostile.public.encode(), hostile.secret.encode()))
     assert is_turned_away(dealer, called, until)

@@ -33,12 +33,17 @@ def test_a_silent_name_server_keeps_no_other_peer_away(zone, node, until):
     until(lambda: reached(a) == {"b"} and "not known" in a.ways()["y"].reason)
 
 
-def test_a_name_is_looked_up_again_and_all_its_numbers_are_tried(ipv6, zone, node, until):
-    a = node(b=with_host(node("[::1]").address, "b.test"))
+def test_a_name_is_looked_up_again_and_all_its_numbers_are_tried(
+    ipv6, zone, node, until, closed_address, request
+):
+    closed = closed_address()
+    b = Transport(with_host(closed, "::1"), {})
+    request.addfinalizer(lambda: b.close(0))
+    a = node(b=with_host(closed, "b.test"))
     until(lambda: not reached(a) and "not known" in a.ways()["b"].reason)
-    zone["b.test"] = ["127.0.0.9"]
+    zone["b.test"] = ["127.0.0.1"]
     until(lambda: not reached(a) and "no answer" in a.ways()["b"].reason)
-    zone["b.test"] = ["127.0.0.9", "::1"]
+    zone["b.test"] = ["127.0.0.1", "::1"]
     until(lambda: reached(a) == {"b"})
 
 

@@ -32,7 +32,7 @@ def test_what_only_this_machine_reaches(address: str) -> None:
         "tcp://no.such.host.invalid:5550",
     ],
 )
-def test_what_others_may_reach_wants_keys_or_a_word(address: str) -> None:
+def test_what_others_may_reach_wants_keys_or_a_word(zone, address: str) -> None:
     with pytest.raises(ConfigError, match=r"p2pgan keys new.*--keys FOLDER.*--insecure"):
         check_exposure(address, has_keys=False, is_insecure=False)
     check_exposure(address, has_keys=True, is_insecure=False)

@@ -30,6 +30,6 @@ def test_a_dead_peer_is_knocked_at_less_and_less_often(monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize("address", ["tcp://192.0.2.7:5000", "nonsense", "tcp://no.such.host:1"])
-def test_an_address_that_is_not_ours_is_one_clear_line(address: str) -> None:
+def test_an_address_that_is_not_ours_is_one_clear_line(zone, address: str) -> None:
     with zmq.Context() as context, pytest.raises(TransportError, match="address"):
         sockets.listen(context, address)

@@ -6,7 +6,6 @@ of the run is what is left of the session.
 
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -17,6 +16,7 @@ import pytest
 
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import NodeStarted, NodeStopped, RoundFinished
+from tests.daemon.forked import Forked
 from tests.daemon.hung import HUNG
 
 pytestmark = [
@@ -51,19 +51,18 @@ sys.exit(1 if ended.failed else 0)
 """A supervisor that gives its nodes a second to stop; the nodes give themselves ten more."""
 
 
+def is_running(pid: int) -> bool:
+    with suppress(OSError):
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    return False
+
+
 class Session:
     """A supervisor, and all processes that descend from it."""
 
     def __init__(self, out: Path, *more: str) -> None:
-        command = [sys.executable, "-c", IMPATIENT, str(out), *more]
-        self.out = out
-        self.supervisor = subprocess.Popen(
-            command,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-            cwd=Path(__file__).parents[3],
-        )
+        self.out, self._nodes = out, ()
+        self.supervisor = Forked("-c", IMPATIENT, out, *more, cwd=Path(__file__).parents[3])
 
     def pids(self) -> set[int]:
         """Who is there; zombies are not."""
@@ -74,6 +73,10 @@ class Session:
                 if int(session) == self.supervisor.pid and state != "Z":
                     found.add(int(path.parent.name))
         return found
+
+    def is_over(self) -> bool:
+        """Asks for all processes only once the nodes are gone, since that takes a while."""
+        return not any(map(is_running, self._nodes)) and not self.pids()
 
     def started(self) -> dict[str, int]:
         """Process id of each node that is up."""
@@ -86,7 +89,8 @@ class Session:
         }
 
     def is_training(self) -> bool:
-        if len(self.started()) < 3:
+        self._nodes = self.started().values()
+        if len(self._nodes) < 3:
             return False
         records = records_of(RunDirectory(self.out))
         return len({r.node for r in records if isinstance(r.body, RoundFinished)}) == 3
@@ -105,10 +109,10 @@ class Session:
         return {record.node for record in records if isinstance(record.body, NodeStopped)}
 
     def close(self) -> None:
-        for pid in self.pids():
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        self.supervisor.communicate()
+        with self.supervisor:
+            for pid in self.pids():
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
 
 
 @pytest.fixture
@@ -127,7 +131,7 @@ def test_a_frozen_node_does_not_outlive_a_supervisor_that_was_killed(
     """The others stop in good order; the guard ends the frozen one and the fork server."""
     os.kill(session.started()["1"], signal.SIGSTOP)
     session.supervisor.kill()
-    until(lambda: not session.pids())
+    until(session.is_over)
     assert session.stopped() == {"0", "2"}
 
 
@@ -137,7 +141,7 @@ def test_a_node_that_hangs_does_not_either(tmp_path: Path, until: Until) -> None
     try:
         until(session.is_training)
         session.supervisor.kill()
-        until(lambda: not session.pids())
+        until(session.is_over)
         assert HUNG not in session.stopped()
     finally:
         session.close()
@@ -146,9 +150,10 @@ def test_a_node_that_hangs_does_not_either(tmp_path: Path, until: Until) -> None
 def test_without_the_fork_server_nobody_goes_on(session: Session, until: Until) -> None:
     """And the supervisor says so."""
     os.kill(session.fork_server(), signal.SIGKILL)
-    said, _ = session.supervisor.communicate(timeout=60)
-    assert said.count(b" died: its parent process, the fork server, has ended") == 3
-    until(lambda: not session.pids())
+    session.supervisor.wait()
+    said = session.supervisor.output
+    assert said.count(" died: its parent process, the fork server, has ended") == 3
+    until(session.is_over)
 
 
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM, signal.SIGINT])
@@ -157,7 +162,6 @@ def test_what_reaches_the_whole_group_stops_the_nodes_in_good_order(
 ) -> None:
     """A terminal that is closed, or a service manager that ends all processes of a service."""
     os.killpg(session.supervisor.pid, number)
-    said, _ = session.supervisor.communicate(timeout=60)
-    assert session.supervisor.returncode == 0, said
+    assert session.supervisor.wait() == 0, session.supervisor.output
     assert session.stopped() == {"0", "1", "2"}
-    until(lambda: not session.pids())
+    until(session.is_over)

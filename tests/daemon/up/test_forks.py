@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from importlib import import_module
 
 import pytest
 
@@ -17,8 +18,7 @@ def test_importing_it_imports_nothing_slow() -> None:
 
 def test_what_is_preloaded_can_be_imported() -> None:
     """The fork server swallows import errors, and every child would be slow without a word."""
-    code = "; ".join(f"import {name}" for name in PRELOADED)
-    subprocess.run([sys.executable, "-c", code], check=True)
+    assert [import_module(name).__name__ for name in PRELOADED] == PRELOADED
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
@@ -30,6 +30,7 @@ def test_the_server_is_deaf_from_its_start_and_we_are_not() -> None:
         "from p2pgan.daemon.up.forks import warm_up; warm_up()\n"
         "pid = forkserver._forkserver._forkserver_pid\n"
         "print(pathlib.Path(f'/proc/{pid}/status').read_text())\n"
+        "import os; os.kill(pid, signal.SIGKILL)\n"
         "assert signal.pthread_sigmask(signal.SIG_BLOCK, ()) == set()"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

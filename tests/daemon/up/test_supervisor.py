@@ -37,6 +37,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.run.prepare import prepare
 from p2pgan.run.saved import Run
+from tests.daemon.logs import bodies, is_gone, pid_of
 
 CONFIG = RunConfig(
     nodes=3,
@@ -46,8 +47,9 @@ CONFIG = RunConfig(
     score=ScoreConfig(samples=20, every=3),
     daemon=DaemonConfig(wait_s=60.0, drain_s=20.0),
 )
-ENDLESS = RunConfig(**{**{f: getattr(CONFIG, f) for f in CONFIG.__struct_fields__},
-                       "iterations": 10**8, "score": ScoreConfig(samples=20, every=0)})  # fmt: skip
+ENDLESS = msgspec.structs.replace(CONFIG, iterations=10**8, score=ScoreConfig(samples=20, every=0))
+
+pytestmark = pytest.mark.usefixtures("alert_supervisor")
 
 
 def run(config: RunConfig, out: Path, on_progress: Callable[[Progress], None]) -> Any:
@@ -56,17 +58,11 @@ def run(config: RunConfig, out: Path, on_progress: Callable[[Progress], None]) -
     return outcome, said
 
 
-def bodies(out: Path, kind: type) -> list[Any]:
-    return [r.body for r in records_of(RunDirectory(out)) if isinstance(r.body, kind)]
-
-
 def check_gone(out: Path) -> None:
     """No process of the run is left."""
     started = bodies(out, NodeStarted)
     assert started
-    for body in started:
-        with pytest.raises(ProcessLookupError):
-            os.kill(body.pid, 0)
+    assert all(is_gone(body.pid) for body in started)
 
 
 def check_books(directory: RunDirectory, *, dead: frozenset[str]) -> None:
@@ -210,16 +206,10 @@ def test_a_killed_node_is_named_and_the_others_go_on(tmp_path: Path) -> None:
 
     def on_progress(progress: Progress) -> None:
         if progress.iterations >= 100 and not killed:
-            pid = next(r.body.pid for r in records_of(RunDirectory(out))
-                       if r.node == "1" and isinstance(r.body, NodeStarted))  # fmt: skip
-            assert pid is not None
-            killed.append(pid)
-            os.kill(pid, signal.SIGKILL)
+            killed.append(pid_of(out, "1"))
+            os.kill(killed[0], signal.SIGKILL)
 
-    config = RunConfig(
-        **{f: getattr(ENDLESS, f) for f in ENDLESS.__struct_fields__ if f != "iterations"},
-        iterations=1_000,
-    )
+    config = msgspec.structs.replace(ENDLESS, iterations=400)
     outcome, said = run(config, out, on_progress)
     assert list(outcome.failed) == ["1"]
     assert any("node 1 died: ended by signal 9" in line for line in said)
@@ -237,20 +227,18 @@ def test_a_killed_node_can_be_started_again(tmp_path: Path) -> None:
     killed: list[int] = []
 
     def on_progress(progress: Progress) -> None:
-        if progress.iterations < 100:  # there may be no log yet
+        if not killed and progress.iterations < 100:  # there may be no log yet
             return
-        starts = [r.body.pid for r in records_of(RunDirectory(out))
-                  if r.node == "1" and isinstance(r.body, NodeStarted)]  # fmt: skip
-        if len(starts) > len(killed):
-            assert starts[-1] is not None
-            killed.append(starts[-1])
+        if sum("node 1 died" in line for line in said) == 2:
+            signal.raise_signal(signal.SIGTERM)
+        elif progress.ready == 3 and pid_of(out, "1") not in killed:
+            killed.append(pid_of(out, "1"))
             os.kill(killed[-1], signal.SIGKILL)
 
-    config = msgspec.structs.replace(ENDLESS, iterations=10_000)
     options = UpOptions(policy=RestartPolicy(when="on-failure", most=1))
     said: list[str] = []
     outcome = supervisor.up(
-        config, tmp_path, out, on_progress=on_progress, say=said.append, options=options
+        ENDLESS, tmp_path, out, on_progress=on_progress, say=said.append, options=options
     )
     assert len(killed) == 2
     assert outcome.summary["restarts"] == {"1": 1}

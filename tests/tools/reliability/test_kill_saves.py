@@ -1,26 +1,20 @@
 """A daemon that is killed while it saves."""
 
-import subprocess
 import sys
 
 import pytest
 
 from p2pgan.files import POINTS
+from tests.daemon.forked import Forked
 from tools.reliability import kill_saves
 
 
 @pytest.mark.skipif(not sys.platform.startswith("linux"), reason="forks")
 def test_nothing_is_lost_at_any_point_in_saving() -> None:
     """In a process of its own, which has no threads that a fork would miss."""
-    done = subprocess.run(
-        [sys.executable, "-m", "tools.reliability.kill_saves", "--kills", "2"],
-        capture_output=True,
-        text=True,
-        timeout=250,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    lines = done.stdout.splitlines()
+    with Forked("-m", "tools.reliability.kill_saves", "--kills", "2") as tool:
+        assert tool.wait() == 0, tool.output
+    lines = tool.output.splitlines()
     assert [line.split(":")[0] for line in lines[: len(POINTS)]] == [
         f"killed at `{point}`" for point in POINTS
     ]
