@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
-from p2pgan.daemon import local_socket
+from p2pgan.daemon.local_socket import check_alive, new_address, path_of, protect, remove
 from p2pgan.errors import TransportError
 
 MAX_BYTES: Final = 65_536
@@ -38,7 +38,7 @@ class Desk:
     """
 
     def __init__(self) -> None:
-        self.address = local_socket.new_address()
+        self.address = new_address()
         self._listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._selector = selectors.DefaultSelector()
         self._askers: dict[socket.socket, bytearray] = {}
@@ -49,8 +49,8 @@ class Desk:
         """What is left of answers that a socket did not take at once."""
         self._deaf_until_s: float | None = None
         try:
-            self._listening.bind(local_socket.path_of(self.address))
-            local_socket.protect(self.address)
+            self._listening.bind(path_of(self.address))
+            protect(self.address)
             self._listening.listen()
         except OSError as error:
             self.close()
@@ -112,7 +112,7 @@ class Desk:
             self._forget(asker)
         self._selector.close()
         self._listening.close()
-        local_socket.remove(self.address)
+        remove(self.address)
 
     def _accept(self) -> None:
         try:
@@ -153,12 +153,12 @@ def ask(address: str, body: bytes, timeout_s: float) -> bytes:
     Raises:
         TransportError: if nobody answers in time, or nobody can.
     """
-    local_socket.check_alive(address)
+    check_alive(address)
     until_s = time.monotonic() + timeout_s
     answer = bytearray()
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking, _told(address, timeout_s):
         asking.settimeout(timeout_s)
-        asking.connect(local_socket.path_of(address))
+        asking.connect(path_of(address))
         asking.sendall(body)
         asking.shutdown(socket.SHUT_WR)
         while len(answer) <= ANSWER_BYTES:

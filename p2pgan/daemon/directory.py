@@ -72,7 +72,7 @@ def share_directory(
     if resume and name_of(directory) == run and is_there(directory.node_events(node)):
         extend_daemons(experiment, directory, node)
     _check_same_run(experiment.config, directory, run)
-    _check_log(experiment, directory, node, resume=resume)
+    _check_log(directory, node, resume=resume)
     _follow_addresses(whole_overlay(experiment), directory)
     return directory
 
@@ -106,13 +106,13 @@ def join_directory(
             at=str(directory.run_toml),
             hint="choose another place with `--out`",
         )
-    _check_log(experiment, directory, node, resume=resume)
+    _check_log(directory, node, resume=resume)
     if resume:
         extend_daemons(experiment, directory, node)
     return directory
 
 
-def _check_log(experiment: Experiment, directory: RunDirectory, node: str, *, resume: bool) -> None:
+def _check_log(directory: RunDirectory, node: str, *, resume: bool) -> None:
     """A node that goes on has a log, and one that begins has none."""
     log = directory.node_events(node)
     if resume and not is_there(log):

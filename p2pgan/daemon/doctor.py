@@ -122,7 +122,7 @@ def _sockets() -> Iterator[Finding]:
         "curve", able.has_curve, "supported" if able.has_curve else "missing in libzmq", hint
     )
     try:
-        found = str(Path(local_socket.new_address().removeprefix(local_socket.SCHEME)).parent)
+        found = str(Path(local_socket.path_of(local_socket.new_address())).parent)
     except TransportError as error:
         yield Finding(check="control folder", verdict="failed", found=error.got, hint=error.hint)
     else:

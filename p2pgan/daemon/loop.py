@@ -25,6 +25,7 @@ from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import ReadLog
 from p2pgan.protocol.statistics import PeerMachineStatistics
+from p2pgan.record.schema import PeerRefused
 from p2pgan.types import Net
 
 POLL_MAX_S: Final = 1.0
@@ -72,7 +73,7 @@ class NodeLoop:
         )
         self._record, self._observed = record, Observed()
         self._watchers: list[Watcher] = []
-        self._told: Health | None = None
+        self._health: Health | None = None
         self._is_stalled = False
         self._machine, self._host = machine, Host(machine, around)
         self._begun_s = clock()
@@ -81,7 +82,7 @@ class NodeLoop:
         self._wishes: deque[ev.Event] = deque()
         self._settle: Callable[[], None] = lambda: None
         self._records_lost: Callable[[], int] = lambda: 0
-        self._librarian: Librarian | None = None
+        self._log_server: Librarian | None = None
 
     @property
     def addresses(self) -> tuple[str, str]:
@@ -112,7 +113,7 @@ class NodeLoop:
 
     def lend(self, librarian: Librarian) -> None:
         """Has somebody answer those who want to read the log; else nobody does."""
-        self._librarian = librarian
+        self._log_server = librarian
 
     def watch(self, watcher: Watcher) -> None:
         """Has somebody told how the node is, from now on until its end."""
@@ -130,7 +131,7 @@ class NodeLoop:
             pid=pid, address=self._transport.address, control=self._transport.control
         )
         self._host.feed([started])
-        self._tell()
+        self._publish_health()
         while self._host.ended is None:
             found = self._poll()
             self._host.feed(found)
@@ -139,10 +140,10 @@ class NodeLoop:
             self._host.feed(self._due())
             while self._wishes:
                 self._host.feed([self._wishes.popleft()])
-            self._look_at_trainer()
-            self._look_at_links()
-            self._lend()
-            self._tell()
+            self._check_trainer()
+            self._check_links()
+            self._serve_log()
+            self._publish_health()
         return self._host.ended
 
     def relay_on(self, most_s: float, say: Callable[[str], None]) -> None:
@@ -155,16 +156,16 @@ class NodeLoop:
         until_s = self._clock() + most_s
         while self._transport.relayed[0] and not self._wishes and self._clock() < until_s:
             self._poll()
-            self._tell()
+            self._publish_health()
 
-    def _look_at_trainer(self) -> None:
+    def _check_trainer(self) -> None:
         """Tells the machine when the training begins to hang, and when it goes on."""
         is_stalled = self._trainer.is_stalled()
         if is_stalled != self._is_stalled:
             self._is_stalled = is_stalled
             self._host.feed([ev.WorkStalled(is_stalled=is_stalled)])
 
-    def _look_at_links(self) -> None:
+    def _check_links(self) -> None:
         """Logs the ways of links. Peers that have left, have died or refuse us lack none."""
         now = self._clock()
         if now < self._links_s or standing(self._machine.phase.value) == "ending":
@@ -175,9 +176,9 @@ class NodeLoop:
         for link in self._reach.look(awaited, now):
             self._host.note(link)
 
-    def _tell(self) -> None:
+    def _publish_health(self) -> None:
         """Tells all watchers how the node is, if that is news."""
-        now, told = self._clock(), self._told
+        now, told = self._clock(), self._health
         if not self._watchers:
             return
         stands = standing(self._machine.phase.value)
@@ -186,9 +187,9 @@ class NodeLoop:
         statistics = self._machine.statistics()
         entrance = self._transport.entrance
         health = self._observed.health(statistics, entrance, now=now, begun_s=self._begun_s)
-        self._told = replace(health, gaps=tuple(self._reach.gaps))
+        self._health = replace(health, gaps=tuple(self._reach.gaps))
         for watcher in self._watchers:
-            watcher(self._told)
+            watcher(self._health)
 
     def _write(self, record: Record) -> None:
         if self._is_of_former_process(record):
@@ -198,10 +199,10 @@ class NodeLoop:
 
     def _is_of_former_process(self, record: Record) -> bool:
         """Whether the machine refuses a restarted peer's last call, which has ended."""
-        fields = record.fields
-        if record.kind != "peer_refused" or fields["by"] != "us":
-            return False
-        return fields["reason"] == "identity_taken" and self._transport.has_hung_up(fields["peer"])
+        match record.body:
+            case PeerRefused(peer=peer, reason="identity_taken", by="us"):
+                return self._transport.has_hung_up(peer)
+        return False
 
     def _poll(self) -> list[ev.Event]:
         due = [at_s - self._clock() for at_s in self._timers.values()]
@@ -210,16 +211,16 @@ class NodeLoop:
             if isinstance(found, ControlRequest):
                 self._transport.answer_control(self._answer(found))
             elif isinstance(found, ev.Received) and isinstance(found.message, ReadLog):
-                if self._librarian is not None:
-                    self._librarian.ask(found.route, found.caller, found.message)
+                if self._log_server is not None:
+                    self._log_server.ask(found.route, found.caller, found.message)
             else:
                 events.append(found)
         return events
 
-    def _lend(self) -> None:
+    def _serve_log(self) -> None:
         """Hands out what the librarian has found."""
-        if self._librarian is not None:
-            for route, part in self._librarian.answers():
+        if self._log_server is not None:
+            for route, part in self._log_server.answers():
                 self._transport.reply(route, part)
 
     def _due(self) -> list[ev.Event]:

@@ -68,5 +68,4 @@ class Speaker:
 def speaker(design: RunPlan, node: str) -> Speaker | None:
     """What speaks for a node, if it is a hostile one. Those that have a coordinator lie to it in
     their work, which knows what is a network and what is feedback."""
-    is_peer = not design.algorithm.has_coordinator
-    return Speaker(design, node) if is_peer and node in design.attackers else None
+    return Speaker(design, node) if node in design.system.peers(design.attackers) else None

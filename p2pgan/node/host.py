@@ -6,10 +6,10 @@ and timers; what becomes of an instruction is the same, and is here.
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, MutableMapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
-import msgspec
+from msgspec.structs import replace
 
 from p2pgan.errors import P2PGanError
 from p2pgan.node.jobs import Job, JobDone
@@ -18,7 +18,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Chunk, Credit, Message, Nets, VectorAck
-from p2pgan.record.schema import Body, kind_of
+from p2pgan.record.schema import Body, PeerRefused, Traffic
 from p2pgan.types import Net
 
 REDIAL: Final = "redial"
@@ -153,8 +153,8 @@ class Host:
         self._machine = machine
         self._around = around
         self._seal: Callable[[bytes], bytes] = lambda state: state
-        self._voice: Voice | None = None
-        self._written: Callable[[Net, bytes], bytes] = lambda net, data: data
+        self._attacker: Voice | None = None
+        self._encode: Callable[[Net, bytes], bytes] = lambda net, data: data
         self._events: deque[ev.Event] = deque()
         self._snapshot: Mapping[Net, bytes] = {}
         self._joined: dict[Nets, bytes] = {}
@@ -192,7 +192,7 @@ class Host:
             voice: speaks for a hostile member; `None`: the node is honest.
             write: makes of a network in a snapshot what is sent of it.
         """
-        self._snapshot, self._seal, self._voice, self._written = snapshot, seal, voice, write
+        self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, voice, write
         self._joined.clear()
 
     def overhear(self, through: Callable[[Machinery], Machinery]) -> None:
@@ -257,8 +257,8 @@ class Host:
                 self._undialled.pop(instruction.peer, None)
                 around.network.hang_up(instruction.peer)
             case do.Mix():
-                if self._voice is not None:
-                    self._voice.hear(instruction.came)
+                if self._attacker is not None:
+                    self._attacker.hear(instruction.came)
                 around.worker.give(self.complete(instruction))
             case do.Save():
                 # Sealed now: by the time that it is saved, more may have been drawn.
@@ -292,8 +292,8 @@ class Host:
             self._around.timers.setdefault(REDIAL, self._around.clock() + REDIAL_S)
             if peer not in self._refused:
                 self._refused.add(peer)
-                fields = {"peer": peer, "reason": "no_connection", "by": "us"}
-                self._write(do.Record(kind="peer_refused", fields=fields, clock=0))
+                refusal = PeerRefused(peer=peer, reason="no_connection", by="us")
+                self._write(do.Record.of(refusal, 0))
 
     def _redial(self) -> None:
         """Tries all once more that could not be dialled."""
@@ -319,22 +319,21 @@ class Host:
 
     def note(self, body: Body) -> None:
         """Records what the machine does not know of, at the clock of its latest record."""
-        kind, fields = kind_of(type(body)), msgspec.structs.asdict(body)
         self._has_written = True
-        self._around.record(do.Record(kind=kind, fields=fields, clock=self._clock))
+        self._around.record(do.Record.of(body, self._clock))
 
     def _write_traffic(self, round_: int, clock: int) -> None:
         sent, received = self._around.network.tallies.take()
         if sent or received:
-            fields = {"round": round_, "sent": sent, "received": received}
-            self._around.record(do.Record(kind="traffic", fields=fields, clock=clock))
+            traffic = Traffic(round=round_, sent=sent, received=received)
+            self._around.record(do.Record.of(traffic, clock))
 
     def _obey_about_vectors(self, instruction: do.SendVector | do.Resend | do.Forget) -> None:
         match instruction:
             case do.SendVector():
                 data = instruction.data or self._own(instruction.nets)
-                if self._voice is not None:
-                    data = self._voice.tell(instruction, data)
+                if self._attacker is not None:
+                    data = self._attacker.tell(instruction, data)
                 if instruction.keep:
                     self._kept[instruction.exchange] = Kept(instruction, data)
                 self._send_vector(instruction, data)
@@ -349,7 +348,7 @@ class Host:
         if not nets:
             return self._images
         if nets not in self._joined:
-            self._joined[nets] = b"".join(self._written(net, self._snapshot[net]) for net in nets)
+            self._joined[nets] = b"".join(self._encode(net, self._snapshot[net]) for net in nets)
         return self._joined[nets]
 
     def _send_vector(self, order: do.SendVector, data: bytes) -> None:

@@ -145,17 +145,20 @@ def arrivals_of(design: RunPlan, seat: NodePlace, company: KnownMembers | None) 
         return ""
     if not config.membership.joins:
         return "`membership.joins=false`"
-    if config.fl.secure:
-        return "with `fl.secure=true` masks are agreed on among those who have begun the run"
-    if design.algorithm.is_split and config.judges.rule != "mean" and not config.md.moves:
-        return "discriminators that stay count by the shards that all have agreed on"
+    if reason := design.system.closed_because:
+        return reason
     workers = (Member(node=n, address=company.base.address(n) or "") for n in design.nodes)
     return Arrivals(
         workers=tuple(workers),
         charter=_charter_of(seat, company),
         knows=_known_to(seat),
-        are_told=design.algorithm.is_split,
+        are_told=links_workers(design),
     )
+
+
+def links_workers(design: RunPlan) -> bool:
+    """Whether workers connect to each other: MD-GAN's pass discriminators on, or copies of them."""
+    return design.algorithm.system == "split"
 
 
 def _charter_of(seat: NodePlace, company: KnownMembers) -> Callable[[Sequence[Member]], bytes]:

@@ -10,72 +10,23 @@ import torch
 from torch import Tensor
 
 from p2pgan.compression.codec import Codec
-from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
 from p2pgan.mixing.norms import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
-from p2pgan.node.sending import Tallies
-from p2pgan.protocol import events as ev
-from p2pgan.protocol.frames import Arrival, decode
-from p2pgan.protocol.messages import NET_WORD_BYTES, OPAQUE
+from p2pgan.node.sending import INFINITY as INFINITY
+from p2pgan.node.sending import MINUS_INFINITY as MINUS_INFINITY
+from p2pgan.node.sending import Frames as Frames
+from p2pgan.node.sending import answered as answered
+from p2pgan.node.sending import is_finite as is_finite
+from p2pgan.node.sending import received as received
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.messages import OPAQUE
 from p2pgan.protocol.settings import Inspection
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import WORD_BYTES, Parties, Payloads
 from p2pgan.run.plan import RunPlan
 from p2pgan.types import NETS, Net
-
-Frames = Sequence[bytes | memoryview]
-
-INFINITY: Final = 0x7F800000
-MINUS_INFINITY: Final = 0xFF800000
-"""Bits of the two as float32; a NaN has more, with the same sign."""
-
-
-def received(
-    route: bytes, frames: Frames, tallies: Tallies, caller: str | None = None
-) -> ev.Received | ev.Malformed:
-    """What a caller said.
-
-    Args:
-        route: stands for its connection.
-        frames: without the route.
-        tallies: count it; what cannot be read is not counted.
-        caller: whose key the connection has; `None`: nodes have no keys.
-    """
-    try:
-        message, payload = decode(frames)
-    except RemoteProtocolError:
-        return ev.Malformed(route=route, caller=caller)
-    tallies.received(message, frames)
-    return ev.Received(
-        route=route, message=message, payload=payload, finite=is_finite(payload), caller=caller
-    )
-
-
-def answered(peer: str, frames: Frames, tallies: Tallies) -> ev.Answered | ev.Malformed:
-    """What came back over our own connection to a peer; counted as `received`."""
-    try:
-        message, _ = decode(frames)
-    except RemoteProtocolError:
-        return ev.Malformed(peer=peer)
-    tallies.received(message, frames)
-    return ev.Answered(peer=peer, message=message)
-
-
-def is_finite(payload: bytes | memoryview) -> bool:
-    """Whether the bytes, read as float32, have neither NaN nor infinity."""
-    whole = len(payload) - len(payload) % NET_WORD_BYTES
-    if not whole:
-        return True
-    # Compared as integers, which float32 numbers of one sign are ordered as: nothing is copied.
-    above_0 = np.frombuffer(payload, dtype="<i4", count=whole // NET_WORD_BYTES).max()
-    below_0 = np.frombuffer(payload, dtype="<u4", count=whole // NET_WORD_BYTES).max()
-    return bool(above_0 < INFINITY and below_0 < MINUS_INFINITY)
-
-
-# --------------------------------------------------------------------------------------------------
-# Networks of a node become bytes for others, and those of others become numbers.
 
 
 class Writer:
@@ -192,9 +143,9 @@ def _gate(
 def _stride(design: RunPlan, net: Net) -> float:
     """How far a round moves a value of a network: a random walk of Adam's steps, which are about
     as long as the learning rate, and further where FL-GAN's coordinator goes beyond the mean."""
-    train, fl = design.config.train, design.config.fl
+    train = design.config.train
     steps = design.exchange_every * (train.discriminator_steps if net == "D" else 1)
-    gain = max(1.0, fl.step_size / (1 - fl.momentum)) if design.algorithm.is_federated else 1.0
+    gain = design.system.step_gain
     return gain * adam_of(train, design.model, net).learning_rate * math.sqrt(steps)
 
 

@@ -19,7 +19,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.summary import LastStep, Outcome, Standing, summary
-from p2pgan.types import COORDINATOR, NETS, Net
+from p2pgan.types import COORDINATOR, Net
 
 
 def sum_up(
@@ -139,16 +139,15 @@ def consensus(
     With a coordinator there is one generator. FL-GAN's workers have no model of their own between
     rounds; MD-GAN's discriminators differ, and have a distance if they are of one architecture.
     """
-    algorithm = design.algorithm
-    if algorithm.is_federated:
+    nets = design.system.consensus_nets
+    if not nets:
         return {}
-    nets: tuple[Net, ...] = NETS
     nodes = [node for node in design.nodes if counted is None or node in counted]
     model = design.model
-    if algorithm.is_split:
+    if "G" not in nets:
         assert isinstance(design, Experiment), "discriminators without data"
         parties = Parties(design)
-        nets, model = ("D",), parties.model(0)
+        model = parties.model(0)
         nodes = [node for node in nodes if directory.checkpoint(node).is_file()]
         if len(parties.kinds) > 1 or len(nodes) < parties.discriminators:
             return {}
@@ -164,10 +163,10 @@ def quality(design: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
     if not design.config.score.final_samples:
         return {}
     assert isinstance(design, Experiment), "quality of what is no network"
-    measured = [COORDINATOR] if design.algorithm.has_coordinator else design.measured_nodes
+    measured = design.system.owners(design.scoring.measured_nodes)
     saved = {node: directory.checkpoint(node) for node in measured}
     return {
-        node: design.quality(load(path, design.model).generator, node)
+        node: design.scoring.quality(load(path, design.model).generator, node)
         for node, path in saved.items()
         if path.is_file()
     }

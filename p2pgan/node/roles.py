@@ -20,17 +20,22 @@ from p2pgan.mixing.fl_gan import asked, count, select
 from p2pgan.mixing.last_step import Schedule, Voter, judges_of
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.secure_sum import least_of, most_bytes
-from p2pgan.mixing.weights import weighting
 from p2pgan.node.attacker import Speaker, speaker
 from p2pgan.node.jobs import NodeWork
-from p2pgan.node.members import KnownMembers, Views, around_of, arrivals_of, timing_of
+from p2pgan.node.members import (
+    KnownMembers,
+    Views,
+    around_of,
+    arrivals_of,
+    links_workers,
+    timing_of,
+)
 from p2pgan.node.receiving import Writer, of_discriminators, of_feedback, of_networks, of_updates
 from p2pgan.node.saving import NodePlace, Resumption, Sealed, positions, set_positions
 from p2pgan.node.work.fl_gan import MaskedModelWork, MaskedUpdateWork, ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork, Row, alone
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.resolve import resolve
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.coordinator.settings import (
     CoordinatorSettings,
@@ -155,14 +160,13 @@ def _with_data(design: RunPlan) -> Experiment:
 
 def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
     """The nodes that a node connects to, in the run's order."""
-    system = _system_of(design)
-    if system is None:
+    if not design.system.hubs:
         exchanges = design.algorithm.groups or design.config.final != "none"
         return overlay.neighbors(node) if exchanges else ()
     if node == COORDINATOR:
         return design.nodes
     others = tuple(other for other in design.nodes if other != node)
-    return (COORDINATOR, *(others if system.links_workers else ()))
+    return (COORDINATOR, *(others if links_workers(design) else ()))
 
 
 def check_apart(chosen: Algorithm) -> None:
@@ -194,12 +198,7 @@ def check_algorithm(experiment: Experiment) -> None:
 def whole_overlay(design: RunPlan) -> Overlay:
     """The overlay with everybody in it: where there is a coordinator, the star around it, with what
     the overlay's file says of the coordinator, such as its address and its key."""
-    if _system_of(design) is None:
-        return design.overlay
-    rng = stream(design.config.seed, EVERYONE, "overlay")
-    found = resolve(design.config.overlay, None, rng, allow_disconnected=True)
-    about = found.graph.nodes[COORDINATOR] if COORDINATOR in found.nodes else None
-    return design.overlay.with_hub(COORDINATOR, about)
+    return design.system.with_hubs(design.overlay)
 
 
 def _seal(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
@@ -283,7 +282,7 @@ def peer_settings(design: RunPlan, overlay: Overlay, seat: NodePlace, draws: Pee
         swap=_swap(design, rng) if design.algorithm.swapped else None,
         images_bytes=design.images_bytes,
         rounds_alone=design.rounds_alone,
-        weighting=weighting(design.algorithm.merging, exchange, design.counted(seat.node)),
+        weighting=design.algorithm.weighting(exchange, design.counted(seat.node)),
         is_scored=design.is_scored,
         patience=config.score.patience,
         checkpoint_every=config.daemon.checkpoint_every,
@@ -349,7 +348,7 @@ def _last_step(
     if config.final == "average":
         return LastStepSettings(
             name="average",
-            groups=design.algorithm.groups or (NETS,),
+            groups=design.algorithm.last_step_groups,
             around=around,
             rounds=design.rehearsed_rounds,
             wait_s=daemon.final_wait_s,
@@ -374,8 +373,6 @@ def _last_step(
 
 class _FlGan:
     """The parts that set FL-GAN's coordinator and workers apart."""
-
-    links_workers = False
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         self.experiment, self.seat = experiment, seat
@@ -418,9 +415,6 @@ class _FlGan:
 
 class _MdGan:
     """The parts that set MD-GAN's coordinator and workers apart."""
-
-    links_workers = True
-    """Even where discriminators do not move, a late worker gets a copy of one."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         self.experiment, self.seat = experiment, seat
@@ -476,7 +470,7 @@ _SYSTEMS: Final[Mapping[str, type[_System]]] = {"federated": _FlGan, "split": _M
 
 def _system_of(design: RunPlan) -> type[_System] | None:
     """`None`: the run has peers and no coordinator."""
-    return _SYSTEMS.get(design.algorithm.family)
+    return _SYSTEMS.get(design.algorithm.system)
 
 
 def _worker(system: _System, company: KnownMembers | None) -> MachineInputs:

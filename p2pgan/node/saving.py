@@ -2,7 +2,7 @@
 
 import itertools
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from os import urandom
 from pathlib import Path
 from typing import Final
@@ -17,6 +17,7 @@ from p2pgan.files import Reached, unwatched, write_atomic
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
 from p2pgan.gan.privacy import Spending, epsilon
+from p2pgan.node.sending import Keys as Keys
 from p2pgan.record.schema import SamplesSaved
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
@@ -293,15 +294,6 @@ def write_checkpoint(path: Path, data: bytes, reached: Reached = unwatched) -> N
         CheckpointError: if the disk refuses; the files that were there stay.
     """
     write_atomic(path, data, CheckpointError, previous=previous_of(path), reached=reached)
-
-
-@dataclass(frozen=True, kw_only=True)
-class Keys:
-    """A node's own secret key, and what it knows of others; 32 bytes each, for X25519."""
-
-    secret: bytes = field(repr=False)
-    public_of: Callable[[str], bytes | None]
-    """That of a node, as it is known now."""
 
 
 @dataclass(frozen=True, kw_only=True)

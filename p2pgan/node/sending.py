@@ -5,9 +5,22 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, get_args
 
-from p2pgan.protocol.frames import Splitter, encode
+import numpy as np
+
+from p2pgan.errors import RemoteProtocolError
+from p2pgan.protocol import events as ev
+from p2pgan.protocol.frames import Splitter, decode, encode
 from p2pgan.protocol.instructions import SendVector
-from p2pgan.protocol.messages import Chunk, Credit, Message, Nets, Purpose, Talk, VectorAck
+from p2pgan.protocol.messages import (
+    NET_WORD_BYTES,
+    Chunk,
+    Credit,
+    Message,
+    Nets,
+    Purpose,
+    Talk,
+    VectorAck,
+)
 from p2pgan.record.schema import Tally
 
 HIGH_WATER_MARK: Final = 64
@@ -23,6 +36,15 @@ RECONNECT_MS: Final = 100
 RECONNECT_MAX_MS: Final = 5_000
 """Attempts back off from the first to the second: nobody knocks at a dead peer's door for ever ten
 times a second."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Keys:
+    """A node's own secret key, and what it knows of others; 32 bytes each, for X25519."""
+
+    secret: bytes = field(repr=False)
+    public_of: Callable[[str], bytes | None]
+    """That of a node, as it is known now."""
 
 
 # --------------------------------------------------------------------------------------------------
@@ -383,3 +405,52 @@ def queued(order: SendVector, data: bytes, chunk_bytes: int, tallies: Tallies) -
         chunk_bytes=chunk_bytes,
         seal=lambda chunk, payload: counted(chunk, tallies, payload),
     )
+
+
+# -- receiving -------------------------------------------------------------------------------------
+
+INFINITY: Final = 0x7F800000
+MINUS_INFINITY: Final = 0xFF800000
+"""Bits of the two as float32; a NaN has more, with the same sign."""
+
+
+def received(
+    route: bytes, frames: CountedFrames, tallies: Tallies, caller: str | None = None
+) -> ev.Received | ev.Malformed:
+    """What a caller said.
+
+    Args:
+        route: stands for its connection.
+        frames: without the route.
+        tallies: count it; what cannot be read is not counted.
+        caller: whose key the connection has; `None`: nodes have no keys.
+    """
+    try:
+        message, payload = decode(frames)
+    except RemoteProtocolError:
+        return ev.Malformed(route=route, caller=caller)
+    tallies.received(message, frames)
+    return ev.Received(
+        route=route, message=message, payload=payload, finite=is_finite(payload), caller=caller
+    )
+
+
+def answered(peer: str, frames: CountedFrames, tallies: Tallies) -> ev.Answered | ev.Malformed:
+    """What came back over our own connection to a peer; counted as `received`."""
+    try:
+        message, _ = decode(frames)
+    except RemoteProtocolError:
+        return ev.Malformed(peer=peer)
+    tallies.received(message, frames)
+    return ev.Answered(peer=peer, message=message)
+
+
+def is_finite(payload: bytes | memoryview) -> bool:
+    """Whether the bytes, read as float32, have neither NaN nor infinity."""
+    whole = len(payload) - len(payload) % NET_WORD_BYTES
+    if not whole:
+        return True
+    # Compared as integers, which float32 numbers of one sign are ordered as: nothing is copied.
+    above_0 = np.frombuffer(payload, dtype="<i4", count=whole // NET_WORD_BYTES).max()
+    below_0 = np.frombuffer(payload, dtype="<u4", count=whole // NET_WORD_BYTES).max()
+    return bool(above_0 < INFINITY and below_0 < MINUS_INFINITY)

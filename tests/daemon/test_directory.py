@@ -5,8 +5,9 @@ from typing import Any
 
 import pytest
 
+from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
-from p2pgan.config.training import TrainConfig
+from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.daemon.directory import (
     find_run,
     name_of,
@@ -15,8 +16,10 @@ from p2pgan.daemon.directory import (
     share_directory,
 )
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.prepare import prepare
+from tests.daemon.test_process import addressed, experiment_of
 
 
 def started(runs: Path, node: str = "0", **settings: Any) -> RunDirectory:
@@ -88,3 +91,107 @@ def test_the_place_of_a_folder_is_no_part_of_a_name(tmp_path: Path) -> None:
 def test_a_run_goes_on_with_its_test_images(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="other values of `site`"):
         resumed_config(started(tmp_path), {"site": {"together": "folder"}})
+
+
+@pytest.mark.parametrize("node", ["coordinator", "0"])
+def test_only_who_has_a_log_can_go_on(tmp_path: Path, node: str) -> None:
+    experiment = experiment_of(tmp_path, algorithm="fl-gan")
+    path = tmp_path / "run"
+    with pytest.raises(RecordError, match=r"a run directory, with a `run.toml`"):
+        share_directory(experiment, path, "name", node, resume=True)
+    directory = share_directory(experiment, path, "name", node)
+    with pytest.raises(RecordError, match=f"the log of node `{node}`.*without `--resume`"):
+        share_directory(experiment, path, "name", node, resume=True)
+    log = directory.node_events(node)
+    log.parent.mkdir(parents=True)
+    log.write_text("")
+    share_directory(experiment, path, "name", node, resume=True)
+    with pytest.raises(RecordError, match="or go on in it with `--resume`"):
+        share_directory(experiment, path, "name", node)
+
+
+def test_equal_settings_give_equal_names(tmp_path: Path) -> None:
+    name = run_name(experiment_of(tmp_path))
+    assert name.startswith("standalone-digits-n2-s0-")
+    local = {"daemon": DaemonConfig(wait_s=1.0), "score": ScoreConfig(samples=30)}
+    assert run_name(experiment_of(tmp_path, **local)) == name
+    for change in ({"seed": 1}, {"iterations": 7}, {"nodes": 3}, {"batch_size": 8}):
+        assert run_name(experiment_of(tmp_path, **change)) != name
+
+
+def test_the_second_node_joins_the_directory_of_the_first(tmp_path: Path) -> None:
+    experiment = experiment_of(tmp_path)
+    first = share_directory(experiment, tmp_path / "run", "name", "0")
+    written = first.run_toml.read_bytes()
+    second = share_directory(experiment, tmp_path / "run", "name", "1")
+    assert second.run_toml.read_bytes() == written
+    assert RunDirectory.open(tmp_path / "run").overlay_json.is_file()
+
+
+@pytest.mark.parametrize(
+    ("changes", "name", "message"),
+    [
+        ({"seed": 5}, "name", "settings: `seed = 5`, got run `name`: `seed = 0` - at"),
+        (
+            {"seed": 5, "train": TrainConfig(beta1=0.1, beta2=0.9), "partition": "by-class"},
+            "name",
+            "`partition = by-class`, `seed = 5`, `train.beta1 = 0.1` and 1 more, got",
+        ),
+        ({}, "another", "run `name`"),
+    ],
+)
+def test_another_run_in_the_directory_is_refused(
+    tmp_path: Path, changes: dict[str, Any], name: str, message: str
+) -> None:
+    share_directory(experiment_of(tmp_path), tmp_path / "run", "name", "0")
+    before = (tmp_path / "run" / "run.toml").read_bytes()
+    with pytest.raises(RecordError, match=message):
+        share_directory(experiment_of(tmp_path, **changes), tmp_path / "run", name, "1")
+    assert (tmp_path / "run" / "run.toml").read_bytes() == before
+
+
+def test_an_earlier_log_of_the_node_is_not_written_over(tmp_path: Path) -> None:
+    experiment = experiment_of(tmp_path)
+    directory = share_directory(experiment, tmp_path / "run", "name", "0")
+    log = directory.node_events("0")
+    log.parent.mkdir(parents=True)
+    log.write_text("precious\n")
+    with pytest.raises(RecordError, match="`0`"):
+        share_directory(experiment, tmp_path / "run", "name", "0")
+    assert log.read_text() == "precious\n"
+
+
+@pytest.mark.parametrize("is_written", [False, True], ids=["half made", "made meanwhile"])
+def test_two_nodes_may_make_the_directory_side_by_side(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_written: bool
+) -> None:
+    """As `node start … & node start …` do: the other comes between our look and our making."""
+    experiment = experiment_of(tmp_path)
+    create = RunDirectory.create
+
+    def late(path: Path, *, name: str) -> RunDirectory:
+        monkeypatch.undo()
+        if is_written:
+            share_directory(experiment, path, name, "0")
+        else:
+            overlay_files.write(experiment.overlay, create(path, name=name).overlay_json)
+        return create(path, name=name)
+
+    monkeypatch.setattr(RunDirectory, "create", late)
+    directory = share_directory(experiment, tmp_path / "run", "name", "1")
+    assert directory.overlay_json.is_file()
+    assert directory.run_toml.is_file()
+
+
+def test_something_else_in_the_directory_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "run").mkdir()
+    (tmp_path / "run" / "thesis.tex").write_text("mine")
+    with pytest.raises(RecordError):
+        share_directory(experiment_of(tmp_path), tmp_path / "run", "name", "0")
+
+
+def test_an_address_that_was_changed_in_the_overlay_file_counts(tmp_path):
+    share_directory(addressed(tmp_path), tmp_path / "run", "r", "0")
+    moved = addressed(tmp_path, **{"1": "ipc://moved"})
+    directory = share_directory(moved, tmp_path / "run", "r", "0")
+    assert overlay_files.read(directory.overlay_json).address("1") == "ipc://moved"

@@ -133,7 +133,7 @@ def test_the_quality_is_that_of_the_saved_networks(directory: RunDirectory) -> N
     save(directory.checkpoint("1"), checkpoint, experiment.model)
     measured = sum_up(experiment, directory, wall_s=9.0, interrupted=False)["quality"]
     assert measured["nodes"] == ["1"]
-    expected = experiment.quality(vectors["G"], "1")
+    expected = experiment.scoring.quality(vectors["G"], "1")
     assert measured["nearest"]["mean"] == pytest.approx(expected.nearest)
     assert measured["samples"] == measured["real"]["samples"] == 30
     assert sum_up(experiment, directory, wall_s=9.0, interrupted=True)["quality"] is None

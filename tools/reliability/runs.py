@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import median
+from statistics import linear_regression, median
 from typing import Any, Final
 
 import msgspec
@@ -56,7 +56,7 @@ class Asked:
             base,
             seed=self.seed + repeat,
             membership=membership,
-            **({"keys": self.keys} if hasattr(RunConfig, "keys") else {}),
+            keys=self.keys,
             **changes,
         )
 
@@ -112,9 +112,4 @@ def neighbors(run: Chaos, node: str) -> list[str]:
 
 def least_squares(points: Mapping[float, float]) -> float:
     """Slope of the line through points, 0 if there are fewer than two."""
-    n = len(points)
-    if n < 2:
-        return 0.0
-    mean_x, mean_y = sum(points) / n, sum(points.values()) / n
-    about = sum((x - mean_x) ** 2 for x in points)
-    return sum((x - mean_x) * (y - mean_y) for x, y in points.items()) / about
+    return linear_regression([*points], [*points.values()]).slope if len(points) > 1 else 0.0

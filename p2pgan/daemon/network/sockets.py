@@ -3,7 +3,6 @@
 Every socket that faces other nodes is made here, so that none lacks a limit.
 """
 
-import contextlib
 import errno
 import functools
 import math
@@ -444,7 +443,7 @@ def allow_descriptors() -> None:
     """Lets this process open as many files and sockets as its owner may allow it."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     for wanted in (most, MACOS_DESCRIPTORS) if descriptors() < MACOS_DESCRIPTORS else (most,):
-        with contextlib.suppress(ValueError, OSError):
+        with suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, most))
             return
 

@@ -94,7 +94,7 @@ class Transport:
         keys: Keyring | None = None,
         station: Station | None = None,
     ) -> None:
-        self._desk = Desk()
+        self._control = Desk()
         self._clock = clock
         self._context = new_context()
         self._poller = zmq.Poller()
@@ -127,7 +127,7 @@ class Transport:
         for end in (self._wake_receive, self._wake_send):
             end.setblocking(False)
         self._poller.register(self._wake_receive, zmq.POLLIN)
-        self._poller.register(self._desk.fileno(), zmq.POLLIN)
+        self._poller.register(self._control.fileno(), zmq.POLLIN)
 
     def _listen(self, address: str, say: Callable[[str], None]) -> None:
         keys = self._keys
@@ -147,7 +147,7 @@ class Transport:
     @property
     def control(self) -> str:
         """Where the user of this process asks and commands."""
-        return self._desk.address
+        return self._control.address
 
     @property
     def address(self) -> str:
@@ -224,11 +224,11 @@ class Transport:
             self._authenticator.answer()
         for call in messages(self._router) if self._router in ready else ():
             self._called(call)
-        self._bury_callers()
+        self._end_callers()
         found: list[ev.Event | ControlRequest] = [*self._events]
         self._events.clear()
-        self._desk.wake()
-        if self._desk.fileno() in ready and (body := self._desk.look()) is not None:
+        self._control.wake()
+        if self._control.fileno() in ready and (body := self._control.look()) is not None:
             found.append(ControlRequest(body=body))
         return found
 
@@ -257,7 +257,7 @@ class Transport:
             else:
                 self._intake.closed(told["value"])
 
-    def _bury_callers(self) -> None:
+    def _end_callers(self) -> None:
         """Ends the trunks of connections that are gone, once their last messages are read."""
         if self._ended:
             before_s = self._clock() - LAST_WORDS_S if has_message(self._router) else math.inf
@@ -419,14 +419,14 @@ class Transport:
 
     def answer_control(self, body: bytes) -> None:
         """Answers the latest `ControlRequest`."""
-        self._desk.answer(body)
+        self._control.answer(body)
 
     def close(self, linger_ms: int = LINGER_MS) -> None:
         """Closes all sockets; what is on its way has `linger_ms` to leave."""
         self._switch.flush()
         self._dialer.close(linger_ms)
         self._context.destroy(linger=linger_ms)
-        self._desk.close()
+        self._control.close()
         self._wake_receive.close()
         self._wake_send.close()
 

@@ -263,10 +263,10 @@ class Family:
             on_progress(self._progress())
             for child in self.children:
                 if child.process is not None and child.process.exitcode is not None:
-                    self._bury(child, view, say)
+                    self._reap(child, view, say)
             self._start_again(say)
-            self._insist()
-            self._kill_left()
+            self._kill_overdue()
+            self._kill_orphans()
         if self._scores:
             on_progress(self._progress())
 
@@ -284,7 +284,7 @@ class Family:
         if self.ready_s is None and all(present):
             self.ready_s = time.monotonic() - self._begun_s
 
-    def _bury(self, child: Child, view: MergedView, say: Callable[[str], None]) -> None:
+    def _reap(self, child: Child, view: MergedView, say: Callable[[str], None]) -> None:
         """Takes note of an ended process; a failure is shown at once."""
         assert child.process is not None
         child.process.join()
@@ -345,9 +345,8 @@ class Family:
 
     def _progress(self) -> Progress:
         scores = [child.scores for child in self.children if child.scores is not None]
-        counted = self.children
-        if self.experiment.algorithm.has_coordinator:  # its iterations are everybody's
-            counted = [child for child in counted if child.node == COORDINATOR]
+        system = self.experiment.system
+        counted = [child for child in self.children if system.is_owner(child.node)]
         living = [child for child in counted if not child.is_over]
         total = self.experiment.config.iterations
         lefts_s = [child.left_s(total) for child in living]
@@ -391,19 +390,18 @@ class Family:
         for child in self.children:
             _signal(child, wish)
 
-    def _insist(self) -> None:
+    def _kill_overdue(self) -> None:
         """Kills who takes too long to stop."""
         if self._kill_at_s is not None and time.monotonic() >= self._kill_at_s:
             for child in self.children:
                 _signal(child, signal.SIGKILL)
 
-    def _kill_left(self) -> None:
+    def _kill_orphans(self) -> None:
         """Kills workers that are still there when all that could keep one has been over for long:
         a frozen one would never end."""
-        hub = next((child for child in self.children if child.node == COORDINATOR), None)
-        if hub is None or not self.experiment.algorithm.has_coordinator:
-            return
-        if hub.again_at_s is not None or hub.gone_s is None:
+        hubs = self.experiment.system.hubs
+        hub = next((child for child in self.children if child.node in hubs), None)
+        if hub is None or hub.again_at_s is not None or hub.gone_s is None:
             return
         if time.monotonic() < hub.gone_s + self._left_after_s:
             return

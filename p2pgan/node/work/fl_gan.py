@@ -5,12 +5,12 @@ Source: thesis, section 4.1.2; McMahan et al. 2017, algorithm 1. The rules are t
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from hashlib import blake2b
 from pathlib import Path
 
 import numpy as np
 import torch
+from msgspec.structs import replace
 
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
@@ -19,16 +19,14 @@ from p2pgan.mixing.fl_gan import Server, mean, robust_mean, shares
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
 from p2pgan.mixing.secure_sum import Identity, Masker, Terms, Unmasker, least_of
-from p2pgan.node.jobs import NodeScores, NodeWork
+from p2pgan.node.jobs import NodeScores
 from p2pgan.node.receiving import Writer, of_updates, part
 from p2pgan.node.saving import Kept, Keys, NodePlace
 from p2pgan.node.work.gossip import CohortWork, alone, without_negative_moments
-from p2pgan.node.work.scoring import scores_of
-from p2pgan.protocol import instructions as do
+from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import words
-from p2pgan.run.shared_scores import SharedReference
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
@@ -69,7 +67,7 @@ class UpdateWork(CohortWork):
         return b"".join(self._write(net, words(own[net])) for net in NETS), self._shard
 
 
-class ModelWork(NodeWork):
+class ModelWork(CoordinatorWork):
     """The model, of which each round makes the next. Belongs to the training thread once that has
     taken it over.
 
@@ -79,12 +77,10 @@ class ModelWork(NodeWork):
     """
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        self._experiment, self._seat = experiment, seat
+        super().__init__(experiment, seat)
         rows = experiment.initial_rows(1)
         exchanged = Parts.of(experiment.model, experiment.config.train, rows).exchanged
         self._networks = experiment.model.networks
-        self._everybody: SharedReference | None = None
-        """The workers' test images, once statistics of them are known."""
         self._rounds = 0
         velocity: Mapping[str, torch.Tensor] = {}
         resumption = seat.resumption
@@ -141,20 +137,8 @@ class ModelWork(NodeWork):
         begun_E = None if sends_deltas else self._servers[net].model_P.cpu()
         return robust_mean(rule, vectors, weights_K, begun_E, self._networks[net].size)
 
-    def learn_of(self, totals: Sequence[do.Total]) -> None:
-        known = ((len(one.nodes), one.data) for one in totals)
-        self._everybody = self._experiment.everybody(known)
-
     def score(self) -> NodeScores:
-        made = self._iterations
-        return scores_of(
-            self._experiment,
-            self._seat,
-            self._vector("G"),
-            made,
-            self._everybody,
-            self._vector("D"),
-        )
+        return self._score_model({net: self._vector(net) for net in NETS}, self._iterations)
 
     def save(self, state: bytes) -> Path:
         """Writes the model, what travels with it, and the running sum of its steps."""
@@ -260,7 +244,7 @@ class MaskedUpdateWork(UpdateWork):
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
-        self._seat, self._circle = seat, Circle(experiment, seat.run)
+        self._circle = Circle(experiment, seat.run)
         self._terms = self._circle.terms(0, b"")
         self._round = 0
         self._update_P = np.empty(0, np.float32)

@@ -1,7 +1,7 @@
 """A node's work on the real networks: one row of a cohort."""
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -15,21 +15,21 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Losses, Trainees
 from p2pgan.gan.networks import Network
-from p2pgan.mixing.drift import Tracking, movement
+from p2pgan.mixing.drift import movement
 from p2pgan.mixing.mixers import mixer
 from p2pgan.mixing.rules import Incoming
-from p2pgan.node.jobs import NodeScores, NodeWork
+from p2pgan.node.jobs import NodeScores
 from p2pgan.node.receiving import part
 from p2pgan.node.saving import Kept, NodePlace, ledger_of
 from p2pgan.node.work.own_mixer import OwnMixer
+from p2pgan.node.work.scoring import ScoredWork
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.record.schema import Recognition
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.keeping import keep_if_best
 from p2pgan.run.md_gan import words
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.shared_scores import SharedReference
+from p2pgan.run.round import Round
 from p2pgan.types import NETS, Net
 
 STORE: Final = "store"
@@ -43,7 +43,7 @@ class Row(NamedTuple):
     place: int
 
 
-class CohortWork(NodeWork):
+class CohortWork(ScoredWork):
     """Trains, mixes, judges, scores and saves one node. Belongs to the training thread.
 
     Args:
@@ -53,7 +53,8 @@ class CohortWork(NodeWork):
     """
 
     def __init__(self, experiment: RunPlan, seat: NodePlace, row: Row) -> None:
-        self._experiment, self._seat, self._node = experiment, seat, seat.node
+        super().__init__(experiment, seat)
+        self._node = seat.node
         self.row = row
         self._cohort, self._index = self.row
         self._iterations = 0
@@ -66,13 +67,7 @@ class CohortWork(NodeWork):
         self._own_mixer = OwnMixer(experiment, seat.node)
         config = experiment.config
         self._movement = movement(experiment.algorithm, config.exchange, self._networks)
-        own = slice(self._index, self._index + 1)
-        self._tracked = {
-            net: Tracking(self._cohort.exchanged[net][own].detach(), corrections[own].detach())
-            for net, corrections in self._cohort.corrections.items()
-        }
-        self._everybody: SharedReference | None = None
-        """Everybody's test images, once statistics of them are known."""
+        self._round = Round(experiment, self._cohort, range(self._index, self._index + 1))
         self._is_published = False
         """Whether the generator is the one that is judged, for the last step."""
         self._ledger = ledger_of(experiment, seat.node, seat.checkpoint)
@@ -97,22 +92,9 @@ class CohortWork(NodeWork):
         every, played = self._experiment.exchange_every, self._played
         assert played + iterations <= every, "an exchange within a call"
         if not played:
-            self._begin_after(self._iterations // every)
+            self._round.start(self._iterations // every, [self._index] if self._iterations else [])
         if self._ledger is not None:
             self._ledger.spend(iterations)
-
-    def _begin_after(self, round_: int) -> None:
-        """After an exchange Adam starts again, if it is to, images of the mixed generator are made,
-        if any are, and what keeps training from drifting looks at what came."""
-        exchanged = self._experiment.exchanged(round_)
-        if forgotten := self._experiment.forgotten(round_):
-            self._cohort.forget([self._index], forgotten)
-        if self._experiment.replays and "G" in exchanged and self._iterations:
-            self._cohort.replay([self._index])
-        for tracking in self._tracked.values():
-            tracking.depart()
-        for net in self._cohort.anchors.keys() & exchanged:
-            self._cohort.anchors[net][self._index].copy_(self._cohort.vectors[net][self._index])
 
     @property
     def _played(self) -> int:
@@ -122,8 +104,7 @@ class CohortWork(NodeWork):
     def trained(self, iterations: int, losses: Losses) -> tuple[float, float]:
         """Takes note of iterations that somebody made of all nodes together; as `train`."""
         self._iterations += iterations
-        for tracking in self._tracked.values():
-            tracking.arrive(self._played or self._experiment.exchange_every)
+        self._round.end(self._played or self._experiment.exchange_every)
         return float(losses.g[self._index]), float(losses.d[self._index])
 
     def is_news(self) -> bool:
@@ -140,7 +121,7 @@ class CohortWork(NodeWork):
         design, made = self._experiment, self._iterations
         alone = min(design.rounds_alone * design.exchange_every, design.config.iterations)
         is_over = not made % design.exchange_every or made >= design.config.iterations
-        is_due = design.algorithm.sends_images and is_over and made >= max(1, alone)
+        is_due = design.images_bytes and is_over and made >= max(1, alone)
         return self._cohort.pack(self._index, -(-made // design.exchange_every)) if is_due else b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
@@ -180,8 +161,7 @@ class CohortWork(NodeWork):
 
     def _merit(self, net: Net, vector_E: torch.Tensor) -> float:
         """Moments do not travel where there is a gate, so that it is the network alone."""
-        own = {other: self._cohort.vectors[other][self._index] for other in NETS}
-        return self._experiment.merit(net, vector_E, own, self._node)
+        return self._experiment.merit(net, vector_E, self._networks, self._node)
 
     def judge(self, arrival: Arrival) -> float:
         """The node's vote for somebody else's generator."""
@@ -193,11 +173,11 @@ class CohortWork(NodeWork):
         """Replaces each network that the arrival carries, with its moments if they travel."""
         self._replace(arrival)
         if arrival.purpose == "gift":
-            for tracking in self._tracked.values():
+            for tracking in self._round.tracked.values():
                 tracking.begin()
             self._iterations = arrival.number
             if self._experiment.config.train.ema:  # its running mean begins with what it is given
-                self._judged.copy_(self._cohort.vectors["G"][self._index])
+                self._scored.copy_(self._cohort.vectors["G"][self._index])
         self._follow()
 
     def _swap(self, arrival: Arrival, *, is_back: bool) -> float:
@@ -219,10 +199,6 @@ class CohortWork(NodeWork):
         """Statistics of the node's test images."""
         return self._experiment.sums(self._node)
 
-    def learn_of(self, totals: Sequence[do.Total]) -> None:
-        """Scores are held against these statistics of everybody's test images as well."""
-        self._everybody = self._experiment.everybody((len(one.nodes), one.data) for one in totals)
-
     def score(self) -> NodeScores:
         """Scores of the generator as it is.
 
@@ -232,29 +208,17 @@ class CohortWork(NodeWork):
         config = self._experiment.config
         if config.final != "none" and self._iterations >= config.iterations:
             if not self._is_published:
-                self._cohort.vectors["G"][self._index].copy_(self._judged)
+                self._cohort.vectors["G"][self._index].copy_(self._scored)
             self._is_published = True
-        real = None if self._everybody is None else self._everybody.real
-        scores = self._experiment.score(self._judged, self._node, real)
-        keep_if_best(self._experiment, self._seat.checkpoint, self.checkpoint(), scores.fid)
         epsilon = None if self._ledger is None else self._ledger.epsilon
-        saved = self._seat.save_samples(self._experiment, self._judged, self._iterations)
-        own = {net: vectors[self._index].detach() for net, vectors in self._cohort.vectors.items()}
-        return NodeScores(
-            fid=scores.fid,
-            ms=scores.ms,
-            samples=scores.samples,
-            fid_all=scores.fid_all,
-            images_all=None if real is None else real.samples,
-            epsilon=epsilon,
-            saved=saved,
-            recognition=recognition_of(self._experiment, own, self._node, self._iterations),
-        )
+        scores = self._score(self.checkpoint(), epsilon)
+        known = recognition_of(self._experiment, self._networks, self._node, self._iterations)
+        return replace(scores, recognition=known)
 
     def _follow(self) -> None:
         """In the last step there is one generator."""
         if self._is_published:
-            self._judged.copy_(self._cohort.vectors["G"][self._index])
+            self._scored.copy_(self._cohort.vectors["G"][self._index])
 
     def save(self, state: bytes = b"") -> Path:
         """Writes all that the node goes on from."""
@@ -276,18 +240,8 @@ class CohortWork(NodeWork):
         tensors = {f"{net}.moments": to_tensor(part) for net, part in memory.moments.items()}
         if memory.store:
             tensors[STORE] = torch.from_numpy(np.frombuffer(memory.store, np.uint8).copy())
-        for net, mixes in self._mixers.items():
-            mixed = mixes.memory() if state else None
-            if mixed is not None:
-                tensors[f"{net}.mixed"] = mixed
-        tensors |= self._own_mixer.memory() if state else {}
-        for net, tracking in self._tracked.items() if state else ():
-            tensors[f"{net}.tracked"] = tracking.memory()[0]
-        for net, anchors in self._cohort.anchors.items() if state else ():
-            tensors[f"{net}.anchor"] = anchors[self._index].clone()
-        if state and self._movement is not None:
-            sent = self._movement.memory()
-            tensors |= {f"{net}.sent": sent_P.clone() for net, sent_P in sent.items()}
+        if state:
+            tensors |= self._mixing_memory()
         return Checkpoint(
             vectors={net: vectors[net][self._index].detach().clone() for net in NETS},
             ema=self.ema(),
@@ -298,9 +252,24 @@ class CohortWork(NodeWork):
             state=kept.encode() if state else b"",
         )
 
+    def _mixing_memory(self) -> dict[str, torch.Tensor]:
+        """What mixers and drift control carry between rounds, by its names in a checkpoint."""
+        tensors = self._own_mixer.memory()
+        for net, mixes in self._mixers.items():
+            if (mixed := mixes.memory()) is not None:
+                tensors[f"{net}.mixed"] = mixed
+        for net, tracking in self._round.tracked.items():
+            tensors[f"{net}.tracked"] = tracking.memory()[0]
+        for net, anchors in self._cohort.anchors.items():
+            tensors[f"{net}.anchor"] = anchors[self._index].clone()
+        if self._movement is not None:
+            sent = self._movement.memory()
+            tensors |= {f"{net}.sent": sent_P.clone() for net, sent_P in sent.items()}
+        return tensors
+
     def ema(self) -> torch.Tensor | None:
         """A copy of the generator's running mean `(P,)`, if there is one."""
-        return self._judged.clone() if self._experiment.config.train.ema else None
+        return self._scored.clone() if self._experiment.config.train.ema else None
 
     def restore(self, saved: Checkpoint, kept: Kept) -> None:
         """Goes on from a checkpoint, to the bit.
@@ -320,7 +289,7 @@ class CohortWork(NodeWork):
             else:
                 self._mixers[net].recall(mixed)
             self._own_mixer.recall(net, saved.kept, self._own(net).device)
-        for net, tracking in self._tracked.items():
+        for net, tracking in self._round.tracked.items():
             if f"{net}.tracked" in saved.kept:
                 tracking.recall(saved.kept[f"{net}.tracked"][None])
         for net, anchors in self._cohort.anchors.items():
@@ -329,7 +298,7 @@ class CohortWork(NodeWork):
             sent = {net: saved.kept.get(f"{net}.sent", saved.vectors[net]) for net in NETS}
             self._movement.recall(sent)
         if self._experiment.config.train.ema:
-            self._judged.copy_(saved.generator)
+            self._scored.copy_(saved.generator)
         try:
             self._cohort.recall(self._index, memory)
         except ValueError as error:
@@ -342,9 +311,9 @@ class CohortWork(NodeWork):
         self._iterations = saved.iterations
 
     @property
-    def _judged(self) -> torch.Tensor:
+    def _scored(self) -> torch.Tensor:
         """The generator that is scored and sampled, `(P,)`."""
-        return self._cohort.judged[self._index].detach()
+        return self._cohort.scored[self._index].detach()
 
     @property
     def _networks(self) -> Mapping[Net, torch.Tensor]:
@@ -384,9 +353,13 @@ def parts_of(order: do.Mix) -> list[MixedArrival]:
     weights = order.weights or (1.0,) * len(order.arrivals)
     found = []
     for arrival, weight in zip(order.arrivals, weights, strict=True):
-        came = arrival if arrival.data else replace(arrival, data=order.kept[arrival.exchange])
+        came = (
+            arrival
+            if arrival.data
+            else msgspec.structs.replace(arrival, data=order.kept[arrival.exchange])
+        )
         base = order.bases.get(arrival.exchange)
-        sent = None if base is None else replace(arrival, data=order.kept[base])
+        sent = None if base is None else msgspec.structs.replace(arrival, data=order.kept[base])
         found.append(MixedArrival(arrival.exchange, came, weight, sent))
     return found
 
@@ -406,7 +379,7 @@ def recognition_of(
     """
     if not design.config.score.discriminators or not isinstance(design, Experiment):
         return None
-    classes = design.recognition(vectors["G"], vectors["D"], node)
+    classes = design.scoring.recognition(vectors["G"], vectors["D"], node)
     return Recognition(
         iterations=iterations, samples=design.config.score.samples, classes=list(classes)
     )

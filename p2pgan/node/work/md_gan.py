@@ -20,18 +20,17 @@ from p2pgan.gan.md_gan import Batches, criticise
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
 from p2pgan.node.saving import Kept, NodePlace, ledger_of, positions, previous_of, set_positions
 from p2pgan.node.work.gossip import without_negative_moments
-from p2pgan.node.work.scoring import scores_of
+from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.md_gan import Parties, Payloads, numbers, words
-from p2pgan.run.shared_scores import SharedReference
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50
 """Batches of real images that are drawn in one go; which ones does not depend on it."""
 
 
-class GeneratorWork(NodeWork):
+class GeneratorWork(CoordinatorWork):
     """The coordinator's side. Belongs to the training thread.
 
     Args:
@@ -41,7 +40,8 @@ class GeneratorWork(NodeWork):
 
     def __init__(self, parties: Parties, seat: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
-        self._parties, self._seat = parties, seat
+        super().__init__(parties.experiment, seat)
+        self._parties = parties
         resumption = seat.resumption
         self._payloads = Payloads.of(parties)
         self._device = parties.experiment.device
@@ -55,8 +55,6 @@ class GeneratorWork(NodeWork):
         if resumption is not None:
             self._row_1E[0].copy_(_saved_row(resumption.checkpoint))
         self._source = parties.source(self._row_1E)
-        self._everybody: SharedReference | None = None
-        """The workers' test images, once statistics of them are known."""
         self._waiting: dict[int, Batches] = {}
         """What each discriminator has been sent."""
         if resumption is not None:
@@ -106,13 +104,8 @@ class GeneratorWork(NodeWork):
                 self._source.learn(batches, self._parties.combined(said))
         return refused
 
-    def learn_of(self, totals: Sequence[do.Total]) -> None:
-        known = ((len(one.nodes), one.data) for one in totals)
-        self._everybody = self._parties.experiment.everybody(known)
-
     def score(self) -> NodeScores:
-        experiment, made = self._parties.experiment, self._iterations
-        return scores_of(experiment, self._seat, self._judged, made, self._everybody)
+        return self._score_model({"G": self._scored}, self._iterations)
 
     def save(self, state: bytes) -> Path:
         """Writes the generator, its running mean, Adam's moments, and where its streams stand."""
@@ -126,7 +119,7 @@ class GeneratorWork(NodeWork):
         )
         checkpoint = Checkpoint(
             vectors={"G": row_E[:size]},
-            ema=self._judged if config.train.ema else None,
+            ema=self._scored if config.train.ema else None,
             run=self._seat.run,
             node=COORDINATOR,
             iterations=self._iterations,
@@ -142,7 +135,7 @@ class GeneratorWork(NodeWork):
         return self._source.player.steps // per_iteration
 
     @property
-    def _judged(self) -> torch.Tensor:
+    def _scored(self) -> torch.Tensor:
         """The generator that is scored and sampled, `(P,)`."""
         size = self._parties.experiment.model.generator.size
         return self._row_1E[0, -size:] if self._parties.config.train.ema else self._row_1E[0, :size]

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import torch
 from torch import Tensor
 
-from p2pgan.mixing.own import Arrival
+from p2pgan.mixing.own import Arrival as OwnArrival
 from p2pgan.mixing.own_calls import Adjacency
 from p2pgan.mixing.rules import Incoming, shares
 from p2pgan.protocol.instructions import OwnMix
@@ -30,7 +30,7 @@ class OwnMixer:
         came = {arrival.exchange: arrival for arrival in order.arrivals}
         weights = shares(order.own, [part.weight for part in incoming.values()])[1:].tolist()
         arrivals = [
-            Arrival(
+            OwnArrival(
                 sender=came[key].peer, vector=part.vector_P, round=came[key].round, weight=weight
             )
             for (key, part), weight in zip(incoming.items(), weights, strict=True)

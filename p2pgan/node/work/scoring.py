@@ -1,52 +1,65 @@
-"""What a coordinator finds out about its generator."""
+"""Scoring a generator, as peers and both coordinators do it."""
+
+from collections.abc import Mapping, Sequence
 
 from torch import Tensor
 
 from p2pgan.gan.checkpoint import Checkpoint
-from p2pgan.node.jobs import NodeScores
+from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.saving import NodePlace
+from p2pgan.protocol import instructions as do
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.keeping import keep_if_best
+from p2pgan.run.plan import RunPlan
+from p2pgan.run.scoring import scores_record
 from p2pgan.run.shared_scores import SharedReference
 from p2pgan.types import Net
 
 
-def scores_of(
-    experiment: Experiment,
-    seat: NodePlace,
-    vector_P: Tensor,
-    iterations: int,
-    everybody: SharedReference | None = None,
-    discriminator_P: Tensor | None = None,
-) -> NodeScores:
-    """Scores where there are test images, or statistics of the workers'; images of the generator
-    are saved without them as well.
+class ScoredWork(NodeWork):
+    """Work that owns a generator."""
 
-    Args:
-        experiment: what is run.
-        seat: the coordinator's.
-        vector_P: the generator.
-        iterations: made so far.
-        everybody: the workers' test images, once statistics of them are known.
-        discriminator_P: kept with the generator, if that is the best so far.
-    """
-    saved = seat.save_samples(experiment, vector_P, iterations)
-    if not experiment.can_score and everybody is None:
-        return NodeScores(samples=0, saved=saved)
-    real = None if everybody is None else everybody.real
-    scores = experiment.score(vector_P, seat.node, real)
-    fid = scores.fid if experiment.can_score else scores.fid_all  # there is no other
-    vectors: dict[Net, Tensor] = {"G": vector_P}
-    if discriminator_P is not None:
-        vectors["D"] = discriminator_P
-    networks = Checkpoint(vectors=vectors, run=seat.run, node=seat.node, iterations=iterations)
-    keep_if_best(experiment, seat.checkpoint, networks, fid)
-    return NodeScores(
-        fid=fid,
-        ms=scores.ms,
-        samples=scores.samples,
-        epsilon=experiment.epsilon(iterations),
-        fid_all=scores.fid_all,
-        images_all=None if real is None else real.samples,
-        saved=saved,
-    )
+    def __init__(self, experiment: RunPlan, seat: NodePlace) -> None:
+        self._experiment, self._seat = experiment, seat
+        self._shared: SharedReference | None = None
+        """Statistics of all nodes' test images, once they are known."""
+
+    def learn_of(self, totals: Sequence[do.Total]) -> None:
+        self._shared = self._experiment.everybody((len(one.nodes), one.data) for one in totals)
+
+    def _score(
+        self, networks: Checkpoint, epsilon: float | None, *, has_tests: bool = True
+    ) -> NodeScores:
+        """Saves samples, scores the generator, and keeps the networks if they are the best so far.
+
+        A node without test images of its own is scored against the shared statistics alone.
+        """
+        plan, seat, shared = self._experiment, self._seat, self._shared
+        saved = seat.save_samples(plan, networks.generator, networks.iterations)
+        if not has_tests and shared is None:
+            return NodeScores(samples=0, saved=saved)
+        measured = plan.score(networks.generator, seat.node, shared.real if shared else None)
+        scores = scores_record(measured, shared, iterations=networks.iterations, epsilon=epsilon)
+        fid = scores.fid if has_tests else scores.fid_all
+        keep_if_best(plan, seat.checkpoint, networks, fid)
+        return NodeScores(
+            fid=fid,
+            ms=scores.ms,
+            samples=scores.samples,
+            epsilon=scores.epsilon,
+            fid_all=scores.fid_all,
+            images_all=scores.images_all,
+            saved=saved,
+        )
+
+
+class CoordinatorWork(ScoredWork):
+    """Work with a generator and no shard; it reports the privacy that its workers have spent."""
+
+    _experiment: Experiment
+
+    def _score_model(self, vectors: Mapping[Net, Tensor], iterations: int) -> NodeScores:
+        experiment, seat = self._experiment, self._seat
+        networks = Checkpoint(vectors=vectors, run=seat.run, node=seat.node, iterations=iterations)
+        epsilon = experiment.epsilon(iterations)
+        return self._score(networks, epsilon, has_tests=experiment.scoring.can_score)

@@ -225,6 +225,7 @@ def test_who_belongs_may_not_call_without_end(
     hostile = Keyring(folder, "C").own
     encrypt(dealer, called, (hostile.public.encode(), hostile.secret.encode()))
     assert is_turned_away(dealer, called, until)
+    until(lambda: not called.of(ev.Received) and turned_away(called))
     monkeypatch.undo()
     assert serves(called, join, until)
 

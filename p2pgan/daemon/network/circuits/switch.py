@@ -12,8 +12,16 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from typing import Final, Literal, Protocol
 
-from p2pgan.daemon.network.circuits import envelopes
-from p2pgan.daemon.network.circuits.envelopes import ID_BYTES, Accept, Close, Data, Envelope, Open
+from p2pgan.daemon.network.circuits.envelopes import (
+    ID_BYTES,
+    Accept,
+    Close,
+    Data,
+    Envelope,
+    Open,
+    decode,
+    encode,
+)
 from p2pgan.daemon.network.circuits.sealing import Identities, Seal, agree, fresh_pair
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.mixing.secure_keys import KeyPair
@@ -181,7 +189,7 @@ class Switch:
         """Sends a message over an open circuit, which ends if its trunk is full."""
         end.sent_s = self._clock()
         frames = frames if end.seal is None else end.seal.wrap(frames)
-        if not self.put(end.trunk, [envelopes.encode(Data(end.call.circuit)), *frames]):
+        if not self.put(end.trunk, [encode(Data(end.call.circuit)), *frames]):
             self.close(end, "full")
 
     def close(self, end: End, code: Code = "closed") -> None:
@@ -202,7 +210,7 @@ class Switch:
         Raises:
             RemoteProtocolError: if the peer at the trunk's other end should not have sent it.
         """
-        envelope, carried = envelopes.decode(frames[0]), frames[1:]
+        envelope, carried = decode(frames[0]), frames[1:]
         if isinstance(envelope, Data) != bool(carried) or len(carried) > MAX_FRAMES:
             raise RemoteProtocolError(
                 expected="a message with data alone", got=f"{len(carried)} frames", at="circuit"
@@ -338,7 +346,7 @@ class Switch:
 
     def _say(self, trunk: Trunk, envelope: Envelope) -> None:
         """There is room for it beyond that for data, so that a circuit that overflows is told."""
-        self.put(trunk, [envelopes.encode(envelope)], TRUNK_BYTES + OWN_BYTES)
+        self.put(trunk, [encode(envelope)], TRUNK_BYTES + OWN_BYTES)
 
     def _close(self, trunk: Trunk, circuit: bytes, code: Code) -> None:
         self._say(trunk, Close(circuit, code))

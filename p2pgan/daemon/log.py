@@ -1,0 +1,133 @@
+"""A daemon's log: writes its records, and prints the news and advice among them."""
+
+import os
+from typing import Final
+
+import msgspec
+
+from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
+from p2pgan.errors import RecordError
+from p2pgan.inspect.words import Teller
+from p2pgan.node.saving import Resumption
+from p2pgan.protocol.instructions import Record
+from p2pgan.record import schema
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import Body, CheckpointRestored
+from p2pgan.record.writer import RecordWriter
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.first_record import first_record
+from p2pgan.run.summary import attacks
+
+MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
+"""Records that prove contact with a neighbor."""
+
+SUSPICIONS_BORNE: Final = 3
+"""False suspicions before the owner is told; a false death is told at once."""
+
+ADVICE: Final = (
+    "warning: `{}` was taken for gone while its connection stood: the link is too slow for the "
+    "probes of `membership.preset=lan` (hint: start all nodes with `--set membership.preset=wan`)"
+)
+
+
+class Log:
+    """Writes the machine's records, and shows some of them to people."""
+
+    def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
+        self._writer, self._directory, self._say = writer, directory, say
+        self._teller = Teller()
+        self._saved = ""
+        self._slow: SlowLinks | None = None
+        self.has_met = False
+        """Whether any peer has been there."""
+
+    def __call__(self, record: Record) -> None:
+        body = record.body
+        self.has_met |= isinstance(body, MEETINGS)
+        if isinstance(body, schema.CheckpointSaved | schema.SamplesSaved | CheckpointRestored):
+            body = msgspec.structs.replace(
+                body, path=os.path.relpath(body.path, self._directory.path)
+            )
+            record = Record.of(body, record.clock)
+        self._write(body, record.clock)
+        self._show(record)
+        if self._slow is not None and (advice := self._slow.advice(body)):
+            self._say(advice)
+
+    def settle(self) -> None:
+        """Hands all records that wait to the operating system."""
+        try:
+            self._writer.flush()
+        except RecordError as error:
+            self._say(f"warning: {error}")  # a full disk does not stop the training
+
+    def begin(self, plan: NodePlan, experiment: Experiment, resumption: Resumption | None) -> None:
+        """Writes the first record of this start."""
+        if plan.config.membership.preset in ("auto", "lan"):
+            self._slow = SlowLinks()
+        if resumption is None:
+            is_anew = restores_checkpoint(plan, experiment)
+            self._write(first_record(experiment, node=plan.node, is_anew=is_anew), clock=0)
+        if plan.node in experiment.attackers:
+            self._write(attacks(experiment.config), clock=0)
+        if resumption is None:
+            return
+        restored = CheckpointRestored(
+            path=os.path.relpath(resumption.path, self._directory.path),
+            iterations=resumption.checkpoint.iterations,
+        )
+        self._write(restored, clock=0)
+
+    def _write(self, body: Body, clock: int) -> None:
+        try:
+            self._writer.write(body, clock=clock)
+        except RecordError as error:
+            self._say(f"warning: {error}")
+
+    def _show(self, record: Record) -> None:
+        match record.body:
+            case schema.CheckpointSaved(path=path):  # a coordinator saves after every round
+                self._saved = f"saved {self._directory.path / path}"
+            case schema.NodeStopped() if self._saved:
+                self._say(self._saved)
+            case schema.NodeStarted() | schema.NodeStopped():
+                pass  # the process prints its own lines for these
+            case _:
+                if line := self._teller.tell("", record.kind, record.fields):
+                    self._say(line)
+
+
+def had_met(plan: NodePlan) -> bool:
+    """Whether an earlier start of the node has met a peer."""
+    return any(isinstance(record.body, MEETINGS) for record in earlier_records(plan))
+
+
+class SlowLinks:
+    """Reads a node's records for neighbors that were missed and had been there all the time."""
+
+    def __init__(self) -> None:
+        self._connected: set[str] = set()
+        self._missed: set[str] = set()
+        """Suspects whose connection has stood since they became so."""
+        self._errors = 0
+
+    def advice(self, body: Body) -> str:
+        """A line for the owner, once; else nothing."""
+        match body:
+            case schema.PeerJoined(peer=peer):
+                self._connected.add(peer)
+            case schema.PeerLost(peer=peer) if body.reason != "silent":
+                self._connected.discard(peer)
+                self._missed.discard(peer)
+            case schema.PeerSuspected(peer=peer) | schema.PeerLost(peer=peer) if (
+                peer in self._connected
+            ):
+                self._missed.add(peer)
+            case schema.PeerRecovered(peer=peer) if (
+                peer in self._missed and self._errors < SUSPICIONS_BORNE
+            ):
+                self._missed.remove(peer)
+                self._errors += SUSPICIONS_BORNE if body.state == "dead" else 1
+                if self._errors >= SUSPICIONS_BORNE:
+                    return ADVICE.format(peer)
+        return ""

@@ -1,0 +1,202 @@
+"""A daemon's plan, and what it starts with: checkpoint, keys, known members and sockets."""
+
+import secrets
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import (
+    told_settings,
+)
+from p2pgan.daemon.joining import Newcomer
+from p2pgan.daemon.network.circuits.routing import Station
+from p2pgan.daemon.network.keys import Keyring, check_exposure, folder_of
+from p2pgan.daemon.network.listening import places_of
+from p2pgan.daemon.network.names import is_wildcard, look_up
+from p2pgan.daemon.network.sockets import allow_descriptors
+from p2pgan.daemon.network.transport import Transport
+from p2pgan.errors import ConfigError, RecordError
+from p2pgan.files import Reached, remove_parts
+from p2pgan.node.members import KnownMembers
+from p2pgan.node.roles import neighbors_of
+from p2pgan.node.saving import Keys, NodePlace, Resumption, write_checkpoint
+from p2pgan.overlay.graph import Overlay
+from p2pgan.record.reader import read
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import NodeStarted
+from p2pgan.record.schema import Record as LogRecord
+from p2pgan.run.experiment import Experiment
+from p2pgan.types import COORDINATOR
+
+CONTACTS: Final = 8
+"""Members that a newcomer calls beside its neighbors, at most."""
+
+HUB_HINT: Final = (
+    "`p2pgan topology new complete --nodes 5 --hub --address-base tcp://127.0.0.1:5550 --out "
+    "hub.json` makes an overlay file with a coordinator"
+)
+
+Say = Callable[[str], None]
+"""Shows a line to whoever started the node."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodePlan:
+    """What one process is to run; plain data, so that it can be handed to another process."""
+
+    config: RunConfig
+    """Resolved or not; its overlay names a file or a family."""
+    node: str
+    run: str
+    directory: Path
+    """The run directory, which is there already."""
+    data_dir: Path
+    overlay_file: Path
+    """The overlay with everybody's address."""
+    address: str | None = None
+    """Where to listen, if not at the overlay's address."""
+    advertised: str | None = None
+    """Where newcomers are told that this node listens, if not there."""
+    newcomer: Newcomer | None = None
+    """What it was told of the run, if it comes later."""
+    contact: str = ""
+    """The address at which a newcomer has asked."""
+    is_insecure: bool = False
+    """Whether it may listen without keys where other machines can call it."""
+    environment: Mapping[str, str] = field(default_factory=dict)
+    """The process's variables, as far as whoever has started it speaks through them."""
+    resume: bool = False
+    """Whether it was started before and goes on in its log: from its checkpoint, if it has one, or
+    a worker with what its coordinator gives it."""
+
+
+def check_addresses(
+    experiment: Experiment, overlay: Overlay, node: str, address: str | None
+) -> None:
+    """Everybody that a node talks to has an address, and so has the node.
+
+    Raises:
+        ConfigError: naming the first that has none.
+    """
+    for name in (*([] if address else [node]), *neighbors_of(experiment, overlay, node)):
+        _address(overlay, name)
+
+
+def place_of(
+    plan: NodePlan, experiment: Experiment, keys: Keyring | None, reached: Reached, say: Say
+) -> NodePlace:
+    """The node's identity and files, with the checkpoint that it resumes from."""
+    checkpoint = RunDirectory(plan.directory).checkpoint(plan.node)
+    resumption = None
+    if restores_checkpoint(plan, experiment):
+        resumption = Resumption.newest(checkpoint, experiment.model)
+        if resumption is None:
+            say(f"warning: no checkpoint at {checkpoint}: the run begins anew")
+        elif resumption.passed_over:
+            say(f"warning: goes on from {resumption.path}: {resumption.passed_over}")
+    remove_parts(checkpoint.parent)
+    return NodePlace(
+        node=plan.node,
+        run=plan.run,
+        checkpoint=checkpoint,
+        boot=secrets.token_hex(8),
+        resumption=resumption,
+        keys=_as_bytes(keys),
+        write=partial(write_checkpoint, reached=reached),
+    )
+
+
+def restores_checkpoint(plan: NodePlan, experiment: Experiment) -> bool:
+    """Whether the node is to go on from a checkpoint: workers of a coordinator keep none."""
+    return plan.resume and experiment.system.is_owner(plan.node)
+
+
+def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
+    """The node's keys, if it has any. What a member says of the overlay gives a newcomer none: keys
+    are handed out by people."""
+    folder = folder_of(plan.config.keys, RunDirectory(plan.directory).keys)
+    if folder is None:
+        return None
+    return Keyring(folder, plan.node, overlay.public_keys if plan.newcomer is None else {}, say)
+
+
+def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> KnownMembers:
+    """Whom the node knows of when it starts."""
+    shared = told_settings(experiment.config)
+    address = plan.advertised or _new_address(plan, overlay)
+    new = plan.newcomer
+    anchors = neighbors_of(experiment, overlay, plan.node)
+    if new is None:
+        return KnownMembers(base=overlay, config=shared, address=address, anchors=anchors)
+    return KnownMembers(
+        base=new.base,
+        config=shared,
+        members=new.charter.members,
+        address=address,
+        since=new.since,
+        is_new=not plan.resume,
+        anchors=(*anchors, *_contacts(plan, new)),
+    )
+
+
+def _contacts(plan: NodePlan, new: Newcomer) -> list[str]:
+    """The member that a newcomer has asked, which can be called if its neighbors cannot; the oldest
+    few, if that member goes by another address."""
+    alive = [row for row in new.charter.members if row.state == "alive" and row.node != plan.node]
+    asked = [row for row in alive if row.address == plan.contact]
+    return [row.node for row in asked or sorted(alive, key=lambda row: row.since)[:CONTACTS]]
+
+
+def earlier_records(plan: NodePlan) -> Iterator[LogRecord]:
+    """The log of a node that goes on, as far as it can be read."""
+    if plan.resume:
+        with suppress(RecordError):
+            yield from read(RunDirectory(plan.directory).node_events(plan.node))
+
+
+def open_transport(
+    plan: NodePlan, overlay: Overlay, peers: Sequence[str], keys: Keyring | None, say: Say
+) -> Transport:
+    neighbors = {peer: _address(overlay, peer) for peer in peers}
+    address = plan.address or _address(overlay, plan.node)
+    check_exposure(address, has_keys=keys is not None, is_insecure=plan.is_insecure)
+    if keys is None and plan.is_insecure:  # else a transport without keys stays closed
+        places = places_of(address, may_be_open=True)
+        if places.remark:
+            say(f"warning: {places.remark}")
+            (address,) = places.addresses
+    allow_descriptors()
+    station = Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
+    return Transport(address, neighbors, say=say, keys=keys, station=station)
+
+
+def _as_bytes(keys: Keyring | None) -> Keys | None:
+    return None if keys is None else Keys(secret=keys.secret_bytes, public_of=keys.bytes_of)
+
+
+def _new_address(plan: NodePlan, overlay: Overlay) -> str:
+    """Where a node listens that comes back elsewhere than it began; else empty. One that has always
+    listened elsewhere than the overlay says is behind a router or a proxy."""
+    address = plan.address or overlay.address(plan.node)
+    if not address or is_wildcard(address) or address.endswith((":*", ":0")):
+        return ""
+    first = next((r.body for r in earlier_records(plan) if isinstance(r.body, NodeStarted)), None)
+    return "" if first is None or first.address in look_up(address).addresses else address
+
+
+def _address(overlay: Overlay, node: str) -> str:
+    address = overlay.address(node)
+    if address is None:
+        raise ConfigError(
+            expected=f"an address of node `{node}`",
+            got="none",
+            at=f"overlay `{overlay.name}`",
+            hint=HUB_HINT
+            if node == COORDINATOR
+            else 'give every node an `"address": "tcp://HOST:PORT"` in the overlay file',
+        )
+    return address

@@ -1,0 +1,110 @@
+"""What a daemon writes to its log, and what it prints."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from p2pgan.daemon.log import Log, SlowLinks
+from p2pgan.errors import RecordError
+from p2pgan.protocol.instructions import Record
+from p2pgan.record import schema
+from p2pgan.record.rundir import RunDirectory
+
+VECTOR = {"peer": "1", "round": 1, "nets": ["G", "D"], "exchange": "0.x.1"}
+
+
+class Written:
+    """A writer that keeps bodies, or fails."""
+
+    def __init__(self, fails: bool = False) -> None:
+        self.bodies: list[Any] = []
+        self.fails = fails
+
+    def write(self, body: Any, *, clock: int) -> None:
+        if self.fails:
+            raise RecordError(expected="room", got="none", at="disk")
+        self.bodies.append((body, clock))
+
+
+@pytest.fixture
+def log(tmp_path: Path) -> Callable[[Written], tuple[Log, list[str]]]:
+    def make(writer: Written) -> tuple[Log, list[str]]:
+        said: list[str] = []
+        return Log(writer, RunDirectory(tmp_path), said.append), said  # type: ignore[arg-type]
+
+    return make
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "line"),
+    [
+        ("vector_sent", {**VECTOR, "bytes": 4}, None),
+        ("vector_dropped", {**VECTOR, "bytes": 4, "reason": "superseded"}, None),
+        ("vector_mixed", {**VECTOR, "bytes": 4, "weight": 0.5, "staleness_rounds": -1}, None),
+        ("peer_joined", {"peer": "1"}, "node 1 joined"),
+        ("peer_lost", {"peer": "1", "reason": "left"}, "node 1 left"),
+        ("peer_refused", {"peer": "1", "reason": "run", "by": "us"}, "refused node 1: it is"),
+        ("peer_refused", {"peer": "1", "reason": "new", "by": "them"}, "node 1 refuses us: new"),
+        ("scores", {"round": 2, "iterations": 4, "fid": 7.0, "ms": 3.0, "samples": 9}, "FID 7.0"),
+        ("checkpoint_failed", {"reason": "no room"}, "warning: not saved: no room"),
+        ("node_stopped", {"reason": "finished", "iterations": 4, "rounds": 2}, None),
+    ],
+)
+def test_records_are_written_as_bodies_and_some_are_shown(
+    log: Any, kind: str, fields: dict[str, Any], line: str | None
+) -> None:
+    writer = Written()
+    write, said = log(writer)
+    write(Record(kind=kind, fields=fields, clock=8))
+    ((body, clock),) = writer.bodies
+    assert clock == 8
+    assert {name: getattr(body, name) for name in fields} == fields
+    assert bool(said) == (line is not None)
+    assert line is None or line in said[0]
+
+
+def test_what_is_saved_in_every_round_is_told_once(log: Any) -> None:
+    write, said = log(Written())
+    for iterations in (2, 4):
+        fields = {"path": f"nodes/a/{iterations}", "iterations": iterations}
+        write(Record(kind="checkpoint_saved", fields=fields, clock=iterations))
+    stopped = {"reason": "finished", "iterations": 4, "rounds": 2}
+    write(Record(kind="node_stopped", fields=stopped, clock=5))
+    assert [line.rpartition("/")[2] for line in said] == ["4"]
+
+
+def test_scores_that_are_not_finite_can_be_shown(log: Any) -> None:
+    write, said = log(Written())
+    nan = float("nan")
+    fields = {"round": 1, "iterations": 2, "fid": nan, "ms": nan, "samples": 9}
+    write(Record(kind="scores", fields=fields, clock=1))
+    assert "diverged" in said[0]
+
+
+def test_a_full_disk_is_a_warning_not_the_end(log: Any) -> None:
+    write, said = log(Written(fails=True))
+    write(Record(kind="peer_joined", fields={"peer": "1"}, clock=1))
+    assert said[0].startswith("warning: expected room")
+
+
+JOINED, SUSPECTED = schema.PeerJoined(peer="b"), schema.PeerSuspected(peer="b")
+DEAD, BROKEN = (schema.PeerLost(peer="b", reason=reason) for reason in ("silent", "disconnected"))
+REFUTED, RISEN = (schema.PeerRecovered(peer="b", state=state) for state in ("suspect", "dead"))
+
+
+@pytest.mark.parametrize(
+    ("story", "times"),
+    [
+        ([SUSPECTED, DEAD, RISEN] * 3, 1),
+        ([SUSPECTED, REFUTED] * 3, 1),
+        ([SUSPECTED, REFUTED] * 2, 0),
+        ([BROKEN, SUSPECTED, DEAD, JOINED, RISEN], 0),
+        ([SUSPECTED, DEAD, BROKEN, JOINED, RISEN], 0),
+    ],
+)
+def test_only_a_peer_that_was_connected_all_the_time_counts(story, times):
+    slow = SlowLinks()
+    said = [slow.advice(body) for body in [JOINED, *story]]
+    assert "".join(said).count("membership.preset=wan") == times

@@ -1,0 +1,66 @@
+"""Addresses and members that a daemon starts with."""
+
+import dataclasses
+import pickle
+from pathlib import Path
+
+import pytest
+
+from p2pgan.daemon import process, startup
+from p2pgan.errors import ConfigError
+from p2pgan.node import roles
+from p2pgan.overlay import files as overlay_files
+from tests.daemon.test_process import addressed, experiment_of, plan_of
+
+
+def test_a_neighbor_without_an_address_is_named(tmp_path: Path) -> None:
+    experiment = experiment_of(tmp_path, algorithm="gossip")
+    for address, missing in ((None, "`0`"), ("tcp://127.0.0.1:*", "`1`")):
+        with pytest.raises(ConfigError, match=missing):
+            startup.check_addresses(experiment, experiment.overlay, "0", address)
+    with pytest.raises(ConfigError, match="`1`"):
+        process.run_node(plan_of(experiment, tmp_path), lambda line: None, experiment)
+
+
+def test_without_its_address_a_coordinator_cannot_be_found(tmp_path: Path) -> None:
+    """A family has no coordinator; the hint says how a file with one is made."""
+    experiment = experiment_of(tmp_path, algorithm="md-gan")
+    overlay = roles.whole_overlay(experiment)
+    assert overlay.nodes == ("coordinator", "0", "1")
+    with pytest.raises(ConfigError, match=r"topology new complete .* --hub") as caught:
+        startup.check_addresses(experiment, overlay, "0", "tcp://127.0.0.1:*")
+    assert caught.value.expected == "an address of node `coordinator`"
+
+
+def test_the_overlay_s_file_says_where_the_coordinator_is(tmp_path: Path) -> None:
+    star = experiment_of(tmp_path).overlay.with_hub("coordinator")
+    star = star.with_addresses(
+        {node: f"tcp://127.0.0.1:{5550 + i}" for i, node in enumerate(star.nodes)}
+    )
+    overlay_files.write(star, tmp_path / "hub.json")
+    config = {"algorithm": "fl-gan", "overlay": str(tmp_path / "hub.json"), "nodes": None}
+    experiment = experiment_of(tmp_path, **config)
+    assert experiment.nodes == ("0", "1")
+    overlay = roles.whole_overlay(experiment)
+    assert overlay.address("coordinator") == "tcp://127.0.0.1:5550"
+    for node in overlay.nodes:
+        startup.check_addresses(experiment, overlay, node, None)
+
+
+def test_plans_are_plain_data(tmp_path: Path) -> None:
+
+    plan = plan_of(experiment_of(tmp_path), tmp_path)
+    assert pickle.loads(pickle.dumps(plan)) == plan  # noqa: S301
+    assert dataclasses.is_dataclass(plan)
+
+
+@pytest.mark.parametrize(
+    ("address", "told"),
+    [("ipc://inner", ""), ("ipc://new", "ipc://new"), ("tcp://0.0.0.0:5550", "")],
+)
+def test_only_an_address_that_has_changed_is_announced(tmp_path, monkeypatch, address, told):
+    monkeypatch.chdir(tmp_path)
+    experiment = addressed(tmp_path)
+    process.run_node(plan_of(experiment, tmp_path, address="ipc://inner"), lambda line: None)
+    plan = plan_of(experiment, tmp_path, address=address, resume=True)
+    assert startup.known_members(plan, experiment, experiment.overlay).address == told
