@@ -28,7 +28,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.run.experiment import Experiment
 
 LOOK_S: Final = 0.1
-"""Seconds between two looks at whether the other side is still there."""
+"""Interval at which each side checks that the other is alive."""
 
 
 def can_fork() -> bool:
@@ -38,11 +38,10 @@ def can_fork() -> bool:
 
 
 class Background:
-    """One daemon, seen from the program. It is stopped in good order when the program ends.
+    """The program's handle on a daemon, which stops gracefully when the program ends.
 
     Args:
-        plan, experiment: what it runs.
-        say: takes its lines, in another thread.
+        say: receives its messages, in another thread.
         beside: is entered once the daemon is forked, and left before it counts as ended.
     """
 
@@ -56,7 +55,7 @@ class Background:
         self.address = self.control = ""
         self.error: P2PGanError | None = None
         self.started, self.ended = threading.Event(), threading.Event()
-        """The first is set when it listens, or has ended without."""
+        """`started` is also set if the daemon ends before it listens."""
         self._plan, self._say, self._owner = plan, say, os.getpid()
         self._pipe, theirs = multiprocessing.Pipe()
         side = _Daemon(plan, experiment, theirs)
@@ -80,7 +79,7 @@ class Background:
         threading.Thread(target=self._listen, name="p2pgan-news", daemon=True).start()
 
     def stop(self) -> None:
-        """Has it save and leave, and waits for that; Ctrl-C meanwhile stops it at once."""
+        """Stops the daemon gracefully and waits for it. Ctrl-C during the wait aborts it."""
         if os.getpid() != self._owner:  # a fork inherits what is done at exit
             return
         try:
@@ -126,7 +125,7 @@ class _Daemon:
         self._parent: int | None = None
 
     def run_forked(self, parent: int) -> None:
-        """Ctrl-C is the program's affair. SIGTERM, and the program's death, stop the node."""
+        """Leaves Ctrl-C to the program. SIGTERM or the program's death stops the node."""
         self._parent = parent
         signal.set_wakeup_fd(-1)
         for number in signal.valid_signals():
@@ -138,8 +137,8 @@ class _Daemon:
         os._exit(0)
 
     def run(self) -> None:
-        """Passes wishes on until the node has ended."""
-        # A new thread has none of the caller's modes of torch, nor OpenMP's pool of before a fork.
+        """Forwards the program's requests until the node has ended."""
+        # A new thread inherits neither the caller's torch modes nor a pre-fork OpenMP pool.
         node = threading.Thread(target=self._run_node, name="p2pgan-loop", daemon=True)
         node.start()
         while node.is_alive():

@@ -1,6 +1,6 @@
-"""What the control socket of a node is asked, and what it answers: typed JSON of bounded size.
+"""Requests and answers of a node's control socket: typed JSON of bounded size.
 
-Only the user that a node runs as can ask it anything (`local_socket.py`).
+Only the user who runs the node can reach the socket.
 """
 
 from collections import Counter
@@ -22,30 +22,27 @@ ANSWER_TIMEOUT_S: Final = 3.0
 
 
 GAPS_TOLD: Final = 20
-"""In a status; `peers` has all."""
+"""Broken links listed in a status; `peers` lists all."""
 
 
 class StatusRequest(msgspec.Struct, frozen=True, tag="status"):
-    """How is the node?"""
 
 
 class PeersRequest(msgspec.Struct, frozen=True, tag="peers"):
-    """How are its links?"""
 
 
 class ScoresRequest(msgspec.Struct, frozen=True, tag="scores"):
-    """What was its generator worth?"""
 
     now: bool = False
-    """Whether it should be scored again."""
+    """Whether to score the generator again."""
 
 
 class PauseRequest(msgspec.Struct, frozen=True, tag="pause"):
-    """Train no more for now."""
+    """Pause the training."""
 
 
 class ResumeRequest(msgspec.Struct, frozen=True, tag="resume"):
-    """Go on training."""
+    """Resume the training."""
 
 
 class CheckpointRequest(msgspec.Struct, frozen=True, tag="checkpoint"):
@@ -53,7 +50,7 @@ class CheckpointRequest(msgspec.Struct, frozen=True, tag="checkpoint"):
 
 
 class StopRequest(msgspec.Struct, frozen=True, tag="stop"):
-    """Stop in good order, as with SIGTERM."""
+    """Stop gracefully, as on SIGTERM."""
 
 
 Wish = PauseRequest | ResumeRequest | CheckpointRequest | StopRequest
@@ -61,7 +58,6 @@ Request = StatusRequest | PeersRequest | ScoresRequest | Wish
 
 
 class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
-    """A node at a glance."""
 
     node: str
     run: str
@@ -78,7 +74,6 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     received: int
     dropped: int
     dropped_reasons: dict[str, int]
-    """The same by reason."""
     unacknowledged: int
     waiting: int
     clock: int
@@ -95,25 +90,22 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     is_encrypted: bool
     """Whether all connections are encrypted, and callers known by their keys."""
     turned_away: int
-    """Callers that were not let in, since the node does not know their keys."""
+    """Callers rejected for an unknown key."""
     alive: int | None = None
     suspects: int | None = None
     dead: int | None = None
     left: int | None = None
-    """Members of the run by what the node believes of them; `None`: they do not watch each other.
-    """
+    """Member counts by state, as this node sees them; `None` without failure detection."""
     local_health: int | None = None
-    """Lifeguard's score of the node's own senses, from 0, the best, to 8."""
+    """Lifeguard's local health score, from 0 (best) to 8."""
     gaps: tuple[str, ...] = ()
-    """A sentence for each link that lacks a way; the first `GAPS_TOLD`."""
+    """A sentence for each link that lacks a direction, up to `GAPS_TOLD`."""
     relayed: int = 0
-    """Circuits that it carries for others."""
+    """Circuits relayed for other nodes."""
     relayed_bytes: int = 0
-    """What it has passed on for others."""
 
 
 class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
-    """One neighbor of a node."""
 
     peer: str
     state: str
@@ -125,7 +117,6 @@ class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
     judged: int
     dropped: int
     dropped_reasons: dict[str, int]
-    """The same by reason."""
     sent_bytes: int
     received_bytes: int
     faults: int
@@ -137,15 +128,13 @@ class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PeersAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="peers"):
-    """The links of a node."""
 
     node: str
     peers: list[PeerRow]
 
 
 class ScoresAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="scores"):
-    """What a node's generator was worth when it was scored last; nothing but the node's name, if it
-    was not."""
+    """A node's latest scores; all `None` before the first."""
 
     node: str
     round: int | None = None
@@ -160,22 +149,21 @@ class ScoresAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="scores"):
 
 
 class Granted(msgspec.Struct, frozen=True, kw_only=True, tag="granted"):
-    """It will."""
+    """The request was accepted."""
 
     node: str
     phase: str
-    """Where it stands now."""
 
 
 class Declined(msgspec.Struct, frozen=True, kw_only=True, tag="declined"):
-    """It cannot."""
+    """The request is valid, but the node cannot carry it out now."""
 
     node: str
     reason: str
 
 
 class Refused(msgspec.Struct, frozen=True, kw_only=True, tag="refused"):
-    """The question was none."""
+    """The request was malformed."""
 
     error: Annotated[str, msgspec.Meta(max_length=500)]
 
@@ -183,10 +171,10 @@ class Refused(msgspec.Struct, frozen=True, kw_only=True, tag="refused"):
 Answer = StatusAnswer | PeersAnswer | ScoresAnswer | Granted | Declined | Refused
 
 NAMES: Final = tuple(str(kind.__struct_config__.tag) for kind in get_args(Request))
-"""What can be asked."""
+"""Names of all requests."""
 
 GONE: Final = ("left", "dead", "detached")
-"""States of peers that are no neighbors any more."""
+"""States of former neighbors."""
 
 _requests: msgspec.json.Decoder[Request] = msgspec.json.Decoder(Request)
 _answers: msgspec.json.Decoder[Answer] = msgspec.json.Decoder(Answer)
@@ -194,7 +182,7 @@ encode = msgspec.json.encode
 
 
 def decode_request(body: bytes) -> Request | Refused:
-    """The question, or the answer to something that is none."""
+    """Decodes a request; a malformed one yields the refusal to send back."""
     try:
         return _requests.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
@@ -202,7 +190,7 @@ def decode_request(body: bytes) -> Request | Refused:
 
 
 def request(address: str, question: Request, timeout_s: float = ANSWER_TIMEOUT_S) -> Answer:
-    """Asks a node.
+    """Sends a request to a node and returns its answer.
 
     Raises:
         TransportError: if it is gone, or does not answer in time.
@@ -230,7 +218,6 @@ def status_answer(
     records_lost: int = 0,
     entrance: Entrance = OPEN,
 ) -> StatusAnswer:
-    """A machine's statistics as an answer."""
     peers = statistics.peers
     return StatusAnswer(
         node=statistics.node,
@@ -268,19 +255,17 @@ def peers_answer(
     entrance: Entrance = OPEN,
     ways: Mapping[str, LinkChanged] | None = None,
 ) -> PeersAnswer:
-    """A machine's links, and the ways that they take, as an answer."""
     rows = [_row(peer, entrance, (ways or {}).get(peer.peer)) for peer in statistics.peers]
     return PeersAnswer(node=statistics.node, peers=rows)
 
 
 def scores_answer(statistics: PeerMachineStatistics) -> ScoresAnswer:
-    """A machine's latest scores as an answer."""
     known = {} if statistics.scores is None else asdict(statistics.scores)
     return ScoresAnswer(node=statistics.node, **known)
 
 
 def event_of(wish: Wish) -> ev.Event:
-    """What a wish is to the machine."""
+    """The machine's event for a request."""
     match wish:
         case PauseRequest():
             return ev.PauseRequested()

@@ -1,8 +1,8 @@
-"""Where the owner of a process asks it something: a local socket, one question a connection.
+"""A node's control socket, server and client: a Unix socket with one request per connection.
 
-The asker says its question, ends its side, and reads the answer until its end. These are plain
-sockets: ZeroMQ's own local ones end the process when no descriptor is left to accept an asker with
-(libzmq 4.3.5, `ipc_listener.cpp`).
+The client sends its request, shuts down its side, and reads to the end. These are plain sockets,
+because ZeroMQ's IPC listener aborts the process when it runs out of descriptors (libzmq 4.3.5,
+`ipc_listener.cpp`).
 """
 
 import contextlib
@@ -16,22 +16,22 @@ from p2pgan.daemon.local_socket import check_alive, new_address, path_of, protec
 from p2pgan.errors import TransportError
 
 MAX_BYTES: Final = 65_536
-"""Largest question."""
+"""Largest request."""
 
 ANSWER_BYTES: Final = 16 << 20
 """Largest answer: a row for each of some thousand peers."""
 
 ASKERS_MAX: Final = 16
-"""At a time; one more takes the place of the one that has been silent for longest."""
+"""Concurrent clients; a further one evicts the oldest."""
 
 DEAF_S: Final = 1.0
-"""How long nobody is accepted after there was no descriptor for it."""
+"""Pause in accepting after the process ran out of descriptors."""
 
 READ_BYTES: Final = 4096
 
 
 class Desk:
-    """Takes questions, one at a time. All of it belongs to one thread.
+    """The non-blocking server. It handles one request at a time and is not thread-safe.
 
     Raises:
         TransportError: on construction, if there is no place for the socket.
@@ -42,11 +42,11 @@ class Desk:
         self._listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self._selector = selectors.DefaultSelector()
         self._askers: dict[socket.socket, bytearray] = {}
-        """What each has said so far, in the order in which they came."""
+        """Bytes received from each client, oldest client first."""
         self._asker: socket.socket | None = None
-        """Whose question is whole, and has no answer yet."""
+        """The client whose complete request awaits its answer."""
         self._unsent: dict[socket.socket, memoryview] = {}
-        """What is left of answers that a socket did not take at once."""
+        """Unsent remainders of answers."""
         self._deaf_until_s: float | None = None
         try:
             self._listening.bind(path_of(self.address))
@@ -63,13 +63,13 @@ class Desk:
         self._selector.register(self._listening, selectors.EVENT_READ)
 
     def fileno(self) -> int:
-        """What tells that there is something to `look` at (Linux and BSD)."""
+        """A descriptor that is readable when `look` has work (Linux and BSD)."""
         found = self._selector.fileno()  # not all systems have one
         assert isinstance(found, int)
         return found
 
     def look(self) -> bytes | None:
-        """A question, if one is whole; `answer` has to follow."""
+        """Returns a complete request, if there is one. `answer` must follow."""
         for key, _ in self._selector.select(0):
             source = key.fileobj
             assert isinstance(source, socket.socket)
@@ -83,13 +83,13 @@ class Desk:
         return None
 
     def wake(self) -> None:
-        """Accepts askers again, if there was no descriptor for one a while ago."""
+        """Resumes accepting once `DEAF_S` has passed."""
         if self._deaf_until_s is not None and time.monotonic() >= self._deaf_until_s:
             self._deaf_until_s = None
             self._selector.register(self._listening, selectors.EVENT_READ)
 
     def answer(self, body: bytes) -> None:
-        """Answers the question that `look` has returned last, if the asker is still there."""
+        """Answers the latest request, if its client is still connected."""
         if self._asker is not None:
             asker, self._asker = self._asker, None
             self._unsent[asker] = memoryview(body)
@@ -107,7 +107,6 @@ class Desk:
             self._forget(asker)
 
     def close(self) -> None:
-        """Nobody is answered any more."""
         for asker in [*self._askers]:
             self._forget(asker)
         self._selector.close()
@@ -135,7 +134,7 @@ class Desk:
             self._forget(asker)
             return False
         said += part
-        if len(said) > MAX_BYTES or not (said or part):  # who wants to know whether we live, goes
+        if len(said) > MAX_BYTES or not (said or part):  # too long, or a liveness probe
             self._forget(asker)
             return False
         return not part
@@ -148,10 +147,10 @@ class Desk:
 
 
 def ask(address: str, body: bytes, timeout_s: float) -> bytes:
-    """One question to a node's control socket, and its answer.
+    """Sends one request to a control socket and returns the answer.
 
     Raises:
-        TransportError: if nobody answers in time, or nobody can.
+        TransportError: if the node is gone or does not answer in time.
     """
     check_alive(address)
     until_s = time.monotonic() + timeout_s
@@ -174,7 +173,7 @@ def ask(address: str, body: bytes, timeout_s: float) -> bytes:
 
 @contextlib.contextmanager
 def _told(address: str, timeout_s: float) -> Iterator[None]:
-    """Errors of sockets, in our words."""
+    """Translates socket errors into `TransportError`."""
     try:
         yield
     except TimeoutError:

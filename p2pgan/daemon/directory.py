@@ -1,4 +1,4 @@
-"""The run directory of a daemon: named, made, shared with other nodes, and found again."""
+"""A daemon's run directory: naming, creating, sharing, locking and resuming it."""
 
 import hashlib
 from collections.abc import Mapping, Sequence
@@ -32,15 +32,15 @@ from p2pgan.run.saved import Run
 from p2pgan.run.summary import commit, start_of, versions
 
 TOLD_KEYS: Final = 3
-"""How many settings a refusal tells the values of."""
+"""Differing settings that an error lists."""
 
 
 def run_name(experiment: Experiment) -> str:
-    """The name of a run that nobody named: equal settings and overlay give equal names."""
+    """The default name of a run: equal settings and overlays give equal names."""
     config, overlay = experiment.config, experiment.overlay
     edges = sorted(map(sorted, overlay.graph.edges))
     settings = common_settings(config)
-    settings.pop("classes", None)  # who has other classes is to hear so, and not of another run
+    settings.pop("classes", None)  # so that other classes are refused as such, not as another run
     common = repr((settings, overlay.nodes, edges))
     digest = hashlib.blake2b(common.encode(), digest_size=4).hexdigest()
     dataset = experiment.data_name
@@ -50,18 +50,13 @@ def run_name(experiment: Experiment) -> str:
 def share_directory(
     experiment: Experiment, path: Path, run: str, node: str, *, resume: bool = False
 ) -> RunDirectory:
-    """A run directory for a node started by hand: made, or joined if it is of the same run.
+    """Creates the run directory of a node started by hand, or joins that of the same run.
 
     Args:
-        experiment: what is run.
-        path: the directory.
-        run: name of the run.
-        node: who starts.
-        resume: whether it goes on in the log of its earlier start, which has to lie there.
+        resume: whether the node continues the log of an earlier start.
     Raises:
-        RecordError: if another run lies there, or an earlier start of this node that it does not
-            go on from; or if it is to go on, and nothing lies there.
-        CheckpointError: if the run there has other networks of a user's.
+        RecordError: if the directory holds another run, or the node's log contradicts `resume`.
+        CheckpointError: if the run there uses other user-defined networks.
     """
     directory = RunDirectory.open(path) if resume else RunDirectory(path)
     start = start_of(experiment)
@@ -78,7 +73,7 @@ def share_directory(
 
 
 def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
-    """Machines move during a run: addresses that were changed in the overlay file count."""
+    """Takes over addresses that changed in the overlay file, since machines may move."""
     stored = overlay_files.read(directory.overlay_json)
     listed = {node: given.address(node) for node in {*given.nodes} & {*stored.nodes}}
     moved = {node: at for node, at in listed.items() if at and at != stored.address(node)}
@@ -89,7 +84,7 @@ def _follow_addresses(given: Overlay, directory: RunDirectory) -> None:
 def join_directory(
     experiment: Experiment, directory: RunDirectory, run: str, node: str, *, resume: bool
 ) -> RunDirectory:
-    """The run directory of a newcomer: made, or that of its run, if it lies on this machine.
+    """Creates a newcomer's run directory, or joins its run's directory on this machine.
 
     Raises:
         RecordError: as `share_directory`.
@@ -113,7 +108,7 @@ def join_directory(
 
 
 def _check_log(directory: RunDirectory, node: str, *, resume: bool) -> None:
-    """A node that goes on has a log, and one that begins has none."""
+    """A resuming node must have a log, and a new one must not."""
     log = directory.node_events(node)
     if resume and not is_there(log):
         raise RecordError(
@@ -132,7 +127,7 @@ def _check_log(directory: RunDirectory, node: str, *, resume: bool) -> None:
 
 
 def _make_shared(experiment: Experiment, directory: RunDirectory, run: str) -> None:
-    """Makes the directory, possibly side by side with another node that does just the same."""
+    """Creates the directory, tolerating another node that does so concurrently."""
     try:
         RunDirectory.create(directory.path, name=run)
     except RecordError:
@@ -149,7 +144,7 @@ def _write_run_toml(experiment: Experiment, directory: RunDirectory, run: str) -
 
 
 def _is_in_the_making(directory: RunDirectory) -> bool:
-    """Whether nothing else lies there than what a node that starts writes first."""
+    """Whether the directory holds only files that a starting node writes first."""
     if directory.run_toml.is_file():
         return True
     first = directory.overlay_json.name
@@ -186,16 +181,13 @@ def _listed(keys: Sequence[str], settings: Mapping[str, object]) -> str:
 
 
 def find_run(runs: Path, node: str | None, given: Mapping[str, Any]) -> RunDirectory | None:
-    """The run in which a node was started before, whatever its settings would be called today.
+    """Finds the run under `runs` in which a node was started before, by its log and settings.
 
     Args:
-        runs: where runs lie.
-        node: its id; `None`: the run has one node alone with a log.
-        given: settings that somebody has said, which the run has to have.
-    Returns:
-        `None` if there is none.
+        node: `None` matches a run with exactly one log.
+        given: the user's settings, which the run must have.
     Raises:
-        RecordError: if there are several.
+        RecordError: if several runs match.
     """
     found = [
         RunDirectory(path)
@@ -234,16 +226,15 @@ def _has(directory: RunDirectory, given: Mapping[str, Any]) -> bool:
 def resumed_config(
     directory: RunDirectory, given: Mapping[str, Any], *, has_its_overlay: bool = False
 ) -> RunConfig:
-    """The configuration of a run that goes on, whatever today's defaults are.
+    """The stored configuration of a run, with the changes that resuming allows.
 
     Args:
-        directory: of the run.
-        given: tables of what somebody wants; how nodes wait, compute and score may change, and
-            `iterations` may grow.
-        has_its_overlay: whether the overlay is that of its `run.toml`, and no other will do.
+        given: the user's settings. Waiting, computing and scoring may change, and `iterations` may
+            grow.
+        has_its_overlay: whether the overlay must be the one in `run.toml`.
     Raises:
-        ConfigError: if its `run.toml` is not ours, or something else is wanted otherwise.
-        CheckpointError: if other networks of the user's are named, with what differs.
+        ConfigError: if `run.toml` is invalid or another setting differs.
+        CheckpointError: if the user-defined networks differ.
     """
     at = str(directory.run_toml)
     tables = read_settings(directory.run_toml)
@@ -259,7 +250,7 @@ def resumed_config(
         unlike.append("start_from")
     if was.md.logarithm != wanted.md.logarithm:
         unlike.append("md.logarithm")
-    # Other test images would have been trained on. Nodes that share a directory may differ in it.
+    # Another split would test on training images. Nodes that share a directory may differ in it.
     if was.site != wanted.site and (has_its_overlay or len(directory.event_files()) == 1):
         unlike.append("site")
     if has_its_overlay and was.overlay != wanted.overlay:
@@ -284,6 +275,6 @@ def resumed_config(
 
 
 def name_of(directory: RunDirectory) -> str:
-    """The name that a run goes by in its logs, wherever it lies now."""
+    """The run's name in its logs, even if the directory was renamed."""
     name = read_tables(directory.run_toml).get(RUN_TABLE, {}).get("name")
     return name if isinstance(name, str) else directory.path.name

@@ -1,7 +1,6 @@
-"""What a node will need of its machine and of its neighbors' machines, tried out before the run.
+"""The checks of `p2pgan doctor`: this machine, a node's address and its neighbors.
 
-Every check gives a `Finding`. Nothing here is needed to run a node, and nothing that it finds stops
-one; it only says beforehand, and in one place, what would else be found out one by one.
+Each check yields a `Finding`. Findings are advice and never stop a node.
 """
 
 import os
@@ -44,13 +43,13 @@ FILES_PER_NEIGHBOR: Final = 16
 and as many again while it reconnects."""
 
 FREE_BYTES: Final = 1 << 30
-"""Logs and two checkpoints of a node are far less; what is left after months of runs is not."""
+"""Far more than a node's log and two checkpoints need, since runs pile up."""
 
 PROBE_BYTES: Final = 8 << 20
 """About a checkpoint of the MNIST MLP."""
 
 SLOW_WRITE_S: Final = 1.0
-"""A save that takes longer than that takes a visible share of the training."""
+"""A slower save takes a visible share of the training time."""
 
 SHUT: Final[Mapping[Welcome, str]] = {
     "welcome": "",
@@ -59,15 +58,13 @@ SHUT: Final[Mapping[Welcome, str]] = {
     "other_key": "it has another key than we know of it",
     "silent": "it does not say whether it lets us in",
 }
-"""How a neighbor may take a call, beside letting us in."""
+"""The problem behind each handshake result."""
 
 Verdict = Literal["ok", "warning", "failed"]
 
 
 @dataclass(frozen=True, kw_only=True)
 class Finding:
-    """What one check has found."""
-
     check: str
     verdict: Verdict
     found: str
@@ -75,11 +72,10 @@ class Finding:
 
 
 def machine(out: Path, data_dir: Path, neighbors: int) -> Iterator[Finding]:
-    """Everything that concerns this machine alone.
+    """Checks versions, sockets, limits, disk and data sets.
 
     Args:
         out: where runs are written, or its nearest folder that exists.
-        data_dir: folder of the data sets.
         neighbors: how many a node will have.
     """
     yield from _versions()
@@ -147,7 +143,7 @@ def _files(neighbors: int) -> Finding:
 
 
 def _disk(out: Path) -> Finding:
-    """Room, and how long a checkpoint takes to be safe."""
+    """Checks free space and the time to sync a checkpoint."""
     folder = next(path for path in (out, *out.absolute().parents) if path.is_dir())
     try:
         free = shutil.disk_usage(folder).free
@@ -188,7 +184,7 @@ def _data(data_dir: Path) -> Finding:
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
-    """One node of an overlay, as far as this machine can stand in for it."""
+    """The node of an overlay that the doctor stands in for."""
 
     node: str
     address: str | None
@@ -203,7 +199,7 @@ class Place:
         keys: Path | None = None,
         say: Callable[[str], None] = lambda line: None,
     ) -> "Place":
-        """From the overlay's file, and the folder with keys; `say` is told what is wrong there.
+        """Reads the node's addresses and keys; `say` receives warnings about key files.
 
         Raises:
             OverlayError: if there is no such node.
@@ -234,7 +230,7 @@ def keys(place: Place | None) -> Finding:
 
 
 def stand_in(place: Place) -> tuple[Finding, Transport | None]:
-    """Listens where the node will, unless somebody does already; whoever listens greets callers."""
+    """Binds the node's address, unless a node listens there already."""
     check = f"address of {place.node}"
     if place.address is None:
         return Finding(check=check, verdict="failed", found="none in the overlay"), None
@@ -255,7 +251,7 @@ def stand_in(place: Place) -> tuple[Finding, Transport | None]:
 
 @contextmanager
 def attended(transport: Transport | None) -> Iterator[None]:
-    """Has callers of a stand-in answered meanwhile, who want to know whether their key is known."""
+    """Serves the stand-in in a thread, so that other doctors can test their keys against it."""
     is_over = threading.Event()
 
     def attend(stand_in: Transport) -> None:
@@ -277,8 +273,8 @@ def attended(transport: Transport | None) -> Iterator[None]:
 
 
 def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
-    """Whether a neighbor, or whoever stands in for it, answers at its address; it may not have
-    been started yet."""
+    """Checks that a neighbor or its stand-in answers. It may not be started yet, so silence only
+    warns."""
     address = place.neighbors[peer]
     check = f"neighbor {peer}"
     if address is None:
@@ -299,7 +295,7 @@ def neighbor(place: Place, peer: str, timeout_s: float) -> Finding:
 
 
 def _shut(place: Place, peer: str, address: str, timeout_s: float) -> str:
-    """Why a neighbor that can be reached does not let us in; empty: it does."""
+    """Why a reachable neighbor rejects us; empty if it accepts us."""
     theirs = place.keys.key_of(peer) if place.keys is not None else None
     if place.keys is not None and theirs is None:
         return "we do not have its key"
@@ -308,7 +304,7 @@ def _shut(place: Place, peer: str, address: str, timeout_s: float) -> str:
 
 
 def reach(address: str, timeout_s: float) -> str:
-    """What keeps us from talking to whoever listens at a `tcp://` address; empty: nothing."""
+    """Why no node can be reached at a `tcp://` address; empty if one can."""
     try:
         parts = urlsplit(address)
         host, port = parts.hostname, parts.port

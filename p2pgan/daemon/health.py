@@ -1,7 +1,7 @@
-"""How a node is doing, in a form that other threads may read while its loop goes on.
+"""The health of a node and its links, as snapshots that other threads may read.
 
-The loop publishes a `Health` about once a second. Whatever is counted over the whole run is counted
-from the records that pass by, so that it never goes back, whoever comes and goes.
+The loop publishes a `Health` about once a second. Totals are counted from log records, so they
+never decrease when peers leave.
 """
 
 from collections import Counter
@@ -15,17 +15,17 @@ from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.statistics import PeerMachineStatistics, reason_of
 
 LOOP_SILENCE_S: Final = 10.0
-"""Ten times the longest wait of a loop: one that has not turned since is stuck."""
+"""Ten times the loop's longest wait; a loop that is silent for longer is stuck."""
 
 STARTING: Final = frozenset(phase.value for phase in (Phase.IDLE, Phase.GATHERING))
 ENDING: Final = frozenset(phase.value for phase in (Phase.SAVING, Phase.LEAVING, Phase.CLOSED))
-"""Phases of a node that does not take part yet, and of one that does not any more."""
+"""Phases before and after a node takes part."""
 
 Standing = Literal["starting", "taking part", "ending"]
 
 
 def standing(phase: str) -> Standing:
-    """What a phase is to those who watch."""
+    """Reduces a phase to the three states that monitors know."""
     if phase in STARTING:
         return "starting"
     return "ending" if phase in ENDING else "taking part"
@@ -33,19 +33,19 @@ def standing(phase: str) -> Standing:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entrance:
-    """Who may call a node."""
+    """The state of a node's authentication."""
 
     is_encrypted: bool = False
     """Whether all connections are encrypted, and callers known by their keys."""
     turned_away: int = 0
-    """Callers that were not let in, since the node does not know their keys."""
+    """Callers rejected for an unknown key."""
 
 
 OPEN: Final = Entrance()
-"""Of a node without keys."""
+"""The entrance of a node without keys."""
 
 VECTOR: Final = "vector_"
-"""What the kinds of all records about vectors begin with."""
+"""Prefix of the kinds of all vector records."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,15 +60,15 @@ class Health:
     vector_bytes: Mapping[str, int]
     """Bytes of vectors so far, by kind of record."""
     dropped: Mapping[str, int]
-    """Vectors dropped so far, by reason, of the closed set of `protocol.traffic`."""
+    """Vectors dropped so far, by a closed set of reasons."""
     saved_s: float | None
-    """When it has saved last."""
+    """Time of the latest checkpoint."""
     entrance: Entrance = OPEN
     gaps: tuple[Gap, ...] = ()
-    """Links that lack a way."""
+    """Links that lack a direction."""
 
     def problem(self, now: float) -> str:
-        """Why the node cannot be called healthy; empty: it can."""
+        """Why the node is unhealthy; empty if it is healthy."""
         silent_s = now - self.at_s
         if silent_s > LOOP_SILENCE_S:
             return f"the loop has not turned for {silent_s:.0f} s"
@@ -81,12 +81,12 @@ class Health:
 
 
 Watcher = Callable[[Health], None]
-"""Takes the health of a node; in the loop's thread, so it has to be quick and must not raise."""
+"""Receives each snapshot in the loop's thread, so it must be quick and must not raise."""
 
 
 @dataclass(slots=True)
 class Observed:
-    """What has been counted so far; belongs to the loop."""
+    """Running totals of a node's records, owned by the loop."""
 
     records: Counter[str] = field(default_factory=Counter)
     vector_bytes: Counter[str] = field(default_factory=Counter)
@@ -94,7 +94,6 @@ class Observed:
     saved_s: float | None = None
 
     def note(self, record: Record, now: float) -> None:
-        """Counts a record."""
         self.records[record.kind] += 1
         if record.kind.startswith(VECTOR):
             self.vector_bytes[record.kind] += record.fields.get("bytes") or 0
@@ -111,7 +110,7 @@ class Observed:
         now: float,
         begun_s: float,
     ) -> Health:
-        """The moment as it is, copied."""
+        """An immutable snapshot."""
         return Health(
             at_s=now,
             uptime_s=now - begun_s,

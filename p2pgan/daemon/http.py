@@ -1,8 +1,7 @@
-"""`/healthz`, `/readyz` and `/metrics` over HTTP, for whoever watches many nodes.
+"""`/healthz`, `/readyz` and `/metrics` over HTTP.
 
-Served by threads of its own from the latest `Health` that the loop has published; nothing here
-touches the machine, and a slow reader slows nobody. There is no authentication: it listens where it
-is told to, by default nowhere, and says nothing that a log would not.
+Separate threads serve the latest `Health`, so a slow client never delays the loop. There is no
+authentication: the server is off by default and reveals no more than the log.
 """
 
 import socket
@@ -24,25 +23,24 @@ from p2pgan.daemon.health import VECTOR, Health
 from p2pgan.errors import TransportError
 
 READERS_MAX: Final = 8
-"""Requests that are answered side by side; more are turned away."""
+"""Concurrent requests; further ones are rejected."""
 
 REQUEST_S: Final = 5.0
-"""Who has not said by then what it wants, or not taken the answer, is cut."""
+"""Deadline for a whole request and its answer."""
 
 STOP_S: Final = 0.1
-"""Between two looks of the server whether it should end."""
+"""Interval at which the server checks for shutdown."""
 
 TEXT: Final = ("Content-Type", "text/plain; charset=utf-8")
 
 
 class HealthServer:
-    """Answers questions about one node; `tell` is a watcher of its loop.
+    """The HTTP server of one node; `tell` is a `Watcher`.
 
     Args:
         address: `HOST:PORT`, or `PORT` for this machine only; port 0: any that is free.
-        clock: the loop's.
     Raises:
-        ConfigError: for an address that makes no sense.
+        ConfigError: if the address is malformed.
         TransportError: if it cannot be bound.
     """
 
@@ -68,16 +66,14 @@ class HealthServer:
 
     @property
     def url(self) -> str:
-        """Where it answers, with the port that was really bound."""
+        """The base URL, with the port that was bound."""
         host, port = self._server.host, self._server.server_port
         return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
     def tell(self, health: Health) -> None:
-        """Takes how the node is now."""
         self._health = health
 
     def close(self) -> None:
-        """Answers no more."""
         self._server.shutdown()
         self._server.server_close()
         self._thread.join()
@@ -229,7 +225,7 @@ class _Quiet(WSGIRequestHandler):
 
 
 class _Server(ThreadingMixIn, WSGIServer):
-    """A thread for each of a few readers, who have a deadline for all that they say together."""
+    """A bounded number of client threads, each with a deadline."""
 
     daemon_threads = True
     block_on_close = False
@@ -239,11 +235,11 @@ class _Server(ThreadingMixIn, WSGIServer):
         self._places = threading.BoundedSemaphore(READERS_MAX)
         self._clock = clock
         self._until_s: dict[socket.socket, float] = {}
-        """When the readers that are there are cut."""
+        """The deadline of each client."""
         super().__init__(place, _Quiet)
 
     def server_bind(self) -> None:
-        """Without the look-up of a name that nobody needs."""
+        """Binds without the base class's name lookup."""
         TCPServer.server_bind(self)
         self.host = str(self.server_address[0])
         self.server_name, self.server_port = "p2pgan", self.server_address[1]
@@ -257,7 +253,7 @@ class _Server(ThreadingMixIn, WSGIServer):
             self.shutdown_request(request)
 
     def service_actions(self) -> None:
-        """Cuts who has taken too long; its thread finds the connection at its end."""
+        """Disconnects overdue clients, which ends their threads."""
         now = self._clock()
         for request, until_s in self._until_s.copy().items():
             if until_s <= now:
@@ -272,7 +268,7 @@ class _Server(ThreadingMixIn, WSGIServer):
             self._places.release()
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """A reader that went away is no news."""
+        """Ignores clients that went away."""
         del request, client_address
 
 

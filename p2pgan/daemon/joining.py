@@ -1,4 +1,4 @@
-"""Coming to a run that is under way: any member says what it is, and is not needed after that."""
+"""Joining a running run. Any member can describe the run and is not needed afterwards."""
 
 import re
 import secrets
@@ -34,22 +34,22 @@ from p2pgan.record.rundir import RunDirectory, check_node_id
 from p2pgan.types import COORDINATOR
 
 ASK_S: Final = 10.0
-"""How long a member's answer is waited for: it is given by a loop that never waits."""
+"""Timeout for a member's answer."""
 
 WORD_S: Final = 3.0
-"""How long a neighbor's answer is waited for that may not be there yet."""
+"""Timeout for a neighbor that may not be started yet."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Newcomer:
-    """Who comes, and what it was told."""
+    """A joining node and the run's description that it received."""
 
     node: str
     charter: Charter
     base: Overlay
     """The overlay that the run began with."""
     since: int
-    """Its place in the order of those that came."""
+    """Its rank in the order of joining."""
 
     @property
     def is_worker(self) -> bool:
@@ -58,16 +58,11 @@ class Newcomer:
 
 
 def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> Charter:
-    """What a member says of its run.
+    """Fetches the run's charter from a member; `keys` is `None` in a run without keys.
 
-    Args:
-        address: where it listens.
-        timeout_s: how long it may take.
-        keys: ours, and those of the members; `None`: the run has none.
     Raises:
-        TransportError: at once, if nobody listens there, or does not let us in; or if nobody
-            answers in time.
-        RemoteProtocolError: if who answers does not speak our language, or tells nobody.
+        TransportError: if the member is unreachable, rejects us or times out.
+        RemoteProtocolError: if the answer is malformed or the run is closed.
     """
     if address.startswith("tcp://") and (problem := reach(address, timeout_s)):
         raise TransportError(
@@ -98,14 +93,13 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
 
 
 def newcomer(charter: Charter, node: str | None) -> Newcomer:
-    """Who we are among those that a member has told of.
+    """Places this node among the charter's members.
 
     Args:
-        charter: what it has told.
         node: our id; `None`: the host's name and some random letters.
     Raises:
-        ConfigError: if another process goes by that id.
-        OverlayError: if the overlay that it has told of is none.
+        ConfigError: if a live member has that id.
+        OverlayError: if the charter's overlay is invalid.
     """
     name = node or any_name()
     at = "the overlay of the run"
@@ -124,7 +118,7 @@ def newcomer(charter: Charter, node: str | None) -> Newcomer:
 
 
 def any_name() -> str:
-    """An id that nobody else has thought of: the host's name and some random letters."""
+    """A fresh id: the host's name and some random letters."""
     host = re.sub(r"[^A-Za-z0-9.-]", "-", socket.gethostname())[:64] or "node"
     return f"{host}-{secrets.token_hex(2)}"
 
@@ -140,8 +134,7 @@ def settings_of(charter: Charter) -> dict[str, Any]:
 
 
 def own_settings(directory: RunDirectory) -> dict[str, Any]:
-    """What a newcomer had for itself at its first start, as tables; nothing where the directory is
-    that of other nodes as well."""
+    """A newcomer's local settings from its first start; empty if it shares its directory."""
     is_own = not directory.overlay_json.exists() and len(directory.event_files()) == 1
     if not is_own or not directory.run_toml.is_file():
         return {}
@@ -152,13 +145,10 @@ def own_settings(directory: RunDirectory) -> dict[str, Any]:
 def settle(
     config: RunConfig, directory: RunDirectory, newcomer: Newcomer, member: str = ""
 ) -> RunConfig:
-    """Writes the overlay as the newcomer knows it into its own folder; the settings with that.
+    """Writes the newcomer's overlay file and returns the configuration that names it.
 
     Args:
-        config: of the run.
-        directory: where the newcomer writes.
-        newcomer: who comes.
-        member: the address of who has told us of the run; a coordinator is called there.
+        member: the address that was asked; a worker calls its coordinator there.
     Raises:
         OverlayError: if the disk refuses.
     """
@@ -168,18 +158,18 @@ def settle(
     if newcomer.is_worker and member:
         overlay = overlay.with_addresses({COORDINATOR: member})
     overlay_files.write(overlay, path)
-    # A coordinator's workers agree on who has begun the run; the first nodes of the file are those.
+    # Workers agree on the founding nodes, which come first in the file.
     nodes = len(newcomer.base.nodes) - 1 if newcomer.is_worker else None
     return msgspec.structs.replace(config, overlay=str(path), nodes=nodes, allow_disconnected=True)
 
 
 def overlay_file(directory: RunDirectory, node: str) -> Path:
-    """Where a newcomer keeps the overlay as it knows it; nobody else has such a file."""
+    """The path of a newcomer's own overlay file. Founding nodes have none."""
     return directory.node_events(node).with_name("overlay.json")
 
 
 def grown(newcomer: Newcomer) -> Overlay:
-    """The overlay with everybody who ever came, the newcomer as the last, and all addresses."""
+    """The overlay with all nodes that ever joined, the newcomer last, and their addresses."""
     rows: dict[str, Member] = {row.node: row for row in newcomer.charter.members}
     joined = {row.node: row.since for row in rows.values() if row.since}
     if newcomer.since:
@@ -193,8 +183,7 @@ def grown(newcomer: Newcomer) -> Overlay:
 
 
 def _usable(rows: Iterable[Member], overlay: Overlay) -> dict[str, str]:
-    """Where members are reached: of those that are gone, somebody else may have the address; and a
-    member's word for another may be wrong."""
+    """Valid, distinct addresses of live members. A former member's address may have been reused."""
     found: dict[str, str] = {}
     there = [row for row in rows if row.state not in ("dead", "left")]
     for row in sorted(there, key=lambda row: row.incarnation, reverse=True):
@@ -206,15 +195,15 @@ def _usable(rows: Iterable[Member], overlay: Overlay) -> dict[str, str]:
 
 
 def own_folder(out: Path | None, charter: Charter) -> RunDirectory:
-    """The run directory of a newcomer: that of its run, if it lies on this machine."""
+    """A newcomer's run directory: `out`, or the run's name under `runs/`."""
     if out is None:
         check_node_id(charter.run, at="the run's name, as a member says it; see `--out`")
     return RunDirectory(out or Path("runs") / charter.run)
 
 
 def place_beside(member: str) -> str:
-    """Where a newcomer listens that was told nothing: at the address of this machine that the
-    member's network knows, at the usual port or, if that is taken, at any.
+    """A newcomer's default address: the interface that leads to the member, at the usual port or
+    else any free one.
 
     Raises:
         ConfigError: if the member cannot be looked up.
@@ -243,13 +232,7 @@ def place_beside(member: str) -> str:
 
 
 def classes_of_neighbors(overlay: str, node: str, keys: Keyring | None) -> tuple[str, ...]:
-    """The classes of a run that somebody else has begun; empty if no neighbor is up that says.
-
-    Args:
-        overlay: the file that the run begins with.
-        node: who asks.
-        keys: its own, and those of the members.
-    """
+    """Asks a node's neighbors in an overlay file for the run's classes; empty if none answers."""
     with suppress(OverlayError):
         found = overlay_files.read(file_of(overlay))
         for neighbor in found.neighbors(node):

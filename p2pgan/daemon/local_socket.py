@@ -1,8 +1,7 @@
-"""Sockets that only their owner can reach: where they lie, and whether somebody listens there.
+"""Only its owner can reach a control socket.
 
-A node can be stopped through its control socket, so it lies in a folder that is its owner's alone:
-`p2pgan` in the user's runtime folder (`$XDG_RUNTIME_DIR`), or else in the folder for temporary
-files. Whoever finds such a folder there that is somebody else's takes another or gives up.
+The socket can stop the node, so it lies in a private folder: `p2pgan` under `$XDG_RUNTIME_DIR`, or
+else under the temporary folder. A folder of another user is never used.
 """
 
 import os
@@ -24,7 +23,7 @@ from p2pgan.errors import TransportError
 SCHEME: Final = "ipc://"
 
 PATH_BYTES_MAX: Final = 107 if sys.platform == "linux" else 103
-"""What a socket's path can have (`sun_path`, shorter on macOS and BSD), but for the end."""
+"""Size of `sun_path` less the terminator; it is shorter on macOS and BSD."""
 
 OWNER_ONLY: Final = 0o700
 
@@ -33,10 +32,10 @@ CONNECT_S: Final = 1.0
 
 
 def new_address() -> str:
-    """An address for a socket of this process; nothing is there yet.
+    """An unused address for this process's control socket.
 
     Raises:
-        TransportError: if there is no folder that is only ours.
+        TransportError: if there is no private folder.
     """
     problems: list[str] = []
     for folder in _folders():
@@ -59,15 +58,14 @@ def new_address() -> str:
 
 
 def path_of(address: str) -> str:
-    """The file of a control address."""
     return address.removeprefix(SCHEME)
 
 
 def check_alive(address: str) -> None:
-    """Whether somebody listens at a control address.
+    """Checks that a node listens at a control address.
 
     Raises:
-        TransportError: at once, if nobody can.
+        TransportError: at once, if none does.
     """
     if not address.startswith(SCHEME):
         raise TransportError(
@@ -89,19 +87,19 @@ def check_alive(address: str) -> None:
 
 
 def remove(address: str) -> None:
-    """Takes away what a socket leaves behind."""
+    """Removes a socket's file."""
     with suppress(OSError):
         os.unlink(path_of(address))
 
 
 def protect(address: str) -> None:
-    """Lets nobody but the owner write to a socket that is bound; its folder lets nobody in."""
+    """Restricts a bound socket to its owner, in addition to the private folder."""
     os.chmod(path_of(address), 0o600)
 
 
 def _folders() -> Iterator[Path]:
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # that there is no runtime folder is no news for anybody
+        warnings.simplefilter("ignore")  # a missing runtime folder is expected
         runtime = platformdirs.user_runtime_path()
     with suppress(OSError):
         if runtime.stat().st_uid == os.getuid():  # else its owner could exchange what lies in it
@@ -110,10 +108,10 @@ def _folders() -> Iterator[Path]:
 
 
 def _make_private(folder: Path) -> None:
-    """Makes the folder, or makes sure of it.
+    """Creates the folder with mode 0700, or verifies an existing one.
 
     Raises:
-        OSError: if it is somebody else's, or no folder.
+        OSError: if another user owns it, or it is no folder.
     """
     with suppress(FileExistsError):
         folder.mkdir(mode=OWNER_ONLY)
@@ -145,7 +143,7 @@ def _is_process(pid: int) -> bool:
 
 
 def _problem(path: Path) -> OSError | None:
-    """What is in the way of a connection; `None`: nothing."""
+    """The error of a connection attempt, if any."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
         asking.settimeout(CONNECT_S)
         try:

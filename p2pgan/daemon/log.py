@@ -22,7 +22,7 @@ MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
 """Records that prove contact with a neighbor."""
 
 SUSPICIONS_BORNE: Final = 3
-"""False suspicions before the owner is told; a false death is told at once."""
+"""False suspicions before the advice is printed; one false death is enough."""
 
 ADVICE: Final = (
     "warning: `{}` was taken for gone while its connection stood: the link is too slow for the "
@@ -31,7 +31,7 @@ ADVICE: Final = (
 
 
 class Log:
-    """Writes the machine's records, and shows some of them to people."""
+    """Writes the machine's records and prints the notable ones."""
 
     def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
         self._writer, self._directory, self._say = writer, directory, say
@@ -55,7 +55,7 @@ class Log:
             self._say(advice)
 
     def settle(self) -> None:
-        """Hands all records that wait to the operating system."""
+        """Flushes buffered records to the operating system."""
         try:
             self._writer.flush()
         except RecordError as error:
@@ -103,16 +103,16 @@ def had_met(plan: NodePlan) -> bool:
 
 
 class SlowLinks:
-    """Reads a node's records for neighbors that were missed and had been there all the time."""
+    """Detects probes that are too fast for the network, by suspects that stayed connected."""
 
     def __init__(self) -> None:
         self._connected: set[str] = set()
         self._missed: set[str] = set()
-        """Suspects whose connection has stood since they became so."""
+        """Suspects whose connection has not broken since the suspicion."""
         self._errors = 0
 
     def advice(self, body: Body) -> str:
-        """A line for the owner, once; else nothing."""
+        """Returns the advice once, when it is due, and otherwise an empty string."""
         match body:
             case schema.PeerJoined(peer=peer):
                 self._connected.add(peer)

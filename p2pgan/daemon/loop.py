@@ -1,8 +1,8 @@
 """The loop of a daemon: sockets, timers and the training thread around one machine.
 
-One thread runs it, and only that thread touches the sockets and the machine. Whatever happens
-becomes an event; whatever the machine says is done at once, in order (`p2pgan.node.host`). About
-once a second the loop looks whether the training thread still lives, and tells how the node is.
+Only the loop's thread touches the sockets and the machine. Every input becomes an event, and
+`p2pgan.node.host` carries out the machine's instructions in order. About once a second the loop
+checks the training thread and publishes the node's health.
 """
 
 import time
@@ -29,26 +29,17 @@ from p2pgan.record.schema import PeerRefused
 from p2pgan.types import Net
 
 POLL_MAX_S: Final = 1.0
-"""The loop looks up at least so often; signals and the trainer wake it earlier."""
+"""The longest wait; signals and the trainer wake the loop earlier."""
 
 LINKS_S: Final = 1.0
-"""Between two looks at the ways of all links."""
+"""Interval between checks of the links."""
 
 HEALTH_S: Final = 0.5
-"""Health is told so often at the most, unless the node begins or ceases to take part."""
+"""Least interval between health snapshots, unless the node's standing changes."""
 
 
 class NodeLoop:
-    """Runs one machine until it says `Close`.
-
-    Args:
-        machine: decides.
-        transport: the sockets.
-        trainer: the networks and their thread.
-        record: takes every record of the machine.
-        chunk_bytes: size of a vector's chunks.
-        clock: monotonic seconds.
-    """
+    """Runs one machine until it says `Close`."""
 
     def __init__(
         self,
@@ -86,7 +77,7 @@ class NodeLoop:
 
     @property
     def addresses(self) -> tuple[str, str]:
-        """Where the node listens to peers, and where to its owner."""
+        """The address for peers, and that of the control socket."""
         return self._transport.address, self._transport.control
 
     def provide(
@@ -104,28 +95,27 @@ class NodeLoop:
         self._host.overhear(through)
 
     def settle_by(self, settle: Callable[[], None]) -> None:
-        """Takes what `Surroundings.settle` calls, where records are not written at once."""
+        """Sets the function that flushes buffered records (`Surroundings.settle`)."""
         self._settle = settle
 
     def count_lost(self, records_lost: Callable[[], int]) -> None:
-        """Takes what counts the records that could not be written, for status pages."""
+        """Sets the counter of unwritten records that a status reports."""
         self._records_lost = records_lost
 
     def lend(self, librarian: Librarian) -> None:
-        """Has somebody answer those who want to read the log; else nobody does."""
+        """Serves remote readers of the log; without a server they get no answer."""
         self._log_server = librarian
 
     def watch(self, watcher: Watcher) -> None:
-        """Has somebody told how the node is, from now on until its end."""
+        """Adds a receiver of health snapshots."""
         self._watchers.append(watcher)
 
     def wish(self, event: ev.Event) -> None:
-        """Takes a wish, such as to stop. May be called from a signal handler or another thread."""
+        """Queues a request, such as to stop. Safe in signal handlers and other threads."""
         self._wishes.append(event)
         self._transport.wake()
 
     def run(self, pid: int) -> Ended:
-        """Runs until the machine closes."""
         self._pid = pid
         started = ev.Started(
             pid=pid, address=self._transport.address, control=self._transport.control
@@ -147,8 +137,8 @@ class NodeLoop:
         return self._host.ended
 
     def relay_on(self, most_s: float, say: Callable[[str], None]) -> None:
-        """After the machine's end, carries the circuits of others until they close, the time is
-        over or the owner wishes anything."""
+        """After the machine has closed, keeps relaying until the circuits close, `most_s` passes or
+        a request arrives."""
         if not self._transport.relayed[0]:
             return
         say(f"done; relaying for neighbors that still train, for {most_s:g} s at most")
@@ -159,14 +149,14 @@ class NodeLoop:
             self._publish_health()
 
     def _check_trainer(self) -> None:
-        """Tells the machine when the training begins to hang, and when it goes on."""
+        """Tells the machine when the training stalls or recovers."""
         is_stalled = self._trainer.is_stalled()
         if is_stalled != self._is_stalled:
             self._is_stalled = is_stalled
             self._host.feed([ev.WorkStalled(is_stalled=is_stalled)])
 
     def _check_links(self) -> None:
-        """Logs the ways of links. Peers that have left, have died or refuse us lack none."""
+        """Logs changed routes, except to peers that have left, died or refused us."""
         now = self._clock()
         if now < self._links_s or standing(self._machine.phase.value) == "ending":
             return
@@ -177,7 +167,6 @@ class NodeLoop:
             self._host.note(link)
 
     def _publish_health(self) -> None:
-        """Tells all watchers how the node is, if that is news."""
         now, told = self._clock(), self._health
         if not self._watchers:
             return
@@ -218,13 +207,12 @@ class NodeLoop:
         return events
 
     def _serve_log(self) -> None:
-        """Hands out what the librarian has found."""
         if self._log_server is not None:
             for route, part in self._log_server.answers():
                 self._transport.reply(route, part)
 
     def _due(self) -> list[ev.Event]:
-        """Timers that are over."""
+        """Removes the expired timers and returns their events."""
         now = self._clock()
         due = [name for name, at_s in self._timers.items() if at_s <= now]
         for name in due:
@@ -266,7 +254,7 @@ class NodeLoop:
         return msgspec.structs.replace(status, gaps=gaps, relayed=relayed, relayed_bytes=size)
 
     def _take(self, wish: ev.Event) -> str:
-        """Takes a wish of the owner's, unless it is in vain; then why."""
+        """Queues a control request, or returns the machine's objection to it."""
         reason = "" if isinstance(wish, ev.StopRequested) else self._machine.objection(wish)
         if not reason:
             self._wishes.append(wish)

@@ -1,7 +1,7 @@
-"""A copy of the logs of nodes elsewhere, which grows as they do: a run directory like any other.
+"""The client mirrors the logs of remote nodes into an ordinary run directory.
 
-One member of a gossip run is enough: it tells who the others are. Each node is read over the
-address where its peers call it, with the same keys, if its owner lends its log (`daemon.readers`).
+One member of a gossip run is enough, since it names the others. Each node is read at its peer
+address with the run's keys, if `daemon.readers` allows it.
 """
 
 import os
@@ -24,16 +24,16 @@ from p2pgan.record.rundir import RunDirectory, check_node_id, to_json, write_tex
 ANSWER_S: Final = 5.0
 
 AGAIN_S: Final = 0.5
-"""Until a node is asked again that had nothing new."""
+"""Pause after a node had nothing new."""
 
 LOOK_S: Final = 3.0
-"""Until somebody is called again who was not there, and between two looks who has come."""
+"""Pause before retrying an absent node, and between checks for new members."""
 
 PLAIN_MAX: Final = 1_048_576
 """Bytes that one answer may unpack to; a node sends a thirtieth."""
 
 MARK: Final = "copied-from.txt"
-"""In a run directory that is a copy, who was asked."""
+"""A file that marks a run directory as a copy and lists the addresses asked."""
 
 try:
     import fcntl
@@ -44,12 +44,10 @@ Say = Callable[[Message], Message]
 
 
 class Mirror:
-    """Copies the logs of one run.
+    """Copies the logs of one run, given the addresses of one or more members.
 
     Args:
-        addresses: of one or more members.
         keys: ours, and those of the members; `None`: the run has none.
-        tell: takes lines for people.
     """
 
     def __init__(
@@ -58,18 +56,18 @@ class Mirror:
         self._named = list(dict.fromkeys(addresses))
         self._keys, self._tell = keys, tell
         self._nodes: dict[str, str] = {}
-        """Who listens where, as far as somebody has told."""
+        """Node ids by address, from the charter."""
         self._followed: set[str] = set()
         self._closing = threading.Event()
 
     def copy(self, out: Path | None) -> RunDirectory:
-        """Copies all that there is so far.
+        """Copies the logs as they are now.
 
         Args:
             out: run directory, new or of an earlier copy; `None`: `runs/NAME-copy`.
         Raises:
-            P2PGanError: if a node that was named is not there or does not lend its log, the folder
-                is no copy, or the disk refuses. Others that are not there are told of.
+            P2PGanError: if a named node is absent or refuses, the folder is no copy, or a write
+                fails. Other absent nodes only cause warnings.
         """
         charter = self._charter()
         with self._conversation(self._named[0]) as say:
@@ -89,7 +87,7 @@ class Mirror:
         return self._directory
 
     def follow(self) -> None:
-        """Goes on with whatever is written, and whoever comes, until `close`."""
+        """Keeps copying, new members included, until `close`."""
         while not self._closing.is_set():
             for address in [*self._named, *self._others(self._charter())]:
                 if address not in self._followed:
@@ -104,7 +102,7 @@ class Mirror:
         self._closing.set()
 
     def _charter(self) -> Charter | None:
-        """What the first member that tells anybody says of the run; coordinators do not."""
+        """The charter of the first named member that gives one."""
         for address in self._named:
             try:
                 charter = joining.ask(address, ANSWER_S, self._keys)
@@ -123,8 +121,7 @@ class Mirror:
         return [address for address in known if address not in self._named]
 
     def _check_ours(self) -> None:
-        """Refuses a folder with other things in it: a node of this machine may write its log there,
-        and what is copied goes behind what is there."""
+        """Refuses a folder that is no copy: appending could corrupt a local node's log."""
         path = self._directory.path
         if path.exists() and not (path / MARK).is_file() and any(path.iterdir()):
             raise RecordError(
@@ -136,7 +133,7 @@ class Mirror:
         write_text_atomic(path / MARK, "".join(f"{address}\n" for address in self._named))
 
     def _surround(self, charter: Charter | None) -> None:
-        """Writes what a run directory has beside its logs."""
+        """Writes `run.toml` and the overlay beside the logs."""
         directory, about = self._directory, f"[{RUN_TABLE}]\nname = {to_json(self._run)}"
         settings = "" if charter is None else charter.config
         if not directory.run_toml.exists():
@@ -156,7 +153,7 @@ class Mirror:
                 self._closing.wait(LOOK_S)
 
     def _read(self, address: str, *, is_followed: bool) -> None:
-        """Copies what a node's log has and ours has not; if it is followed, until `close`."""
+        """Appends the missing part of a node's log; if followed, until `close`."""
         with self._conversation(address) as say:
             first = _part(say, 0, address)
             if first.run != self._run:
@@ -187,7 +184,7 @@ def _part(say: Say, begin: int, address: str) -> LogPart:
 
 
 def _unpacked(part: LogPart, address: str) -> bytes:
-    """The bytes of a part; a member may say anything."""
+    """Decompresses an untrusted part, up to `PLAIN_MAX`."""
     unpacking = zlib.decompressobj()
     try:
         data = unpacking.decompress(part.data, PLAIN_MAX)
@@ -199,8 +196,8 @@ def _unpacked(part: LogPart, address: str) -> bytes:
 
 
 def _append(log: Path, begin: int, data: bytes) -> None:
-    """Adds what lies at `begin`, unless somebody else has: a node may be called by two addresses,
-    and a page may follow a run that `logs fetch` copies."""
+    """Appends at `begin`, unless another reader has: a node may have two addresses, and a dashboard
+    may follow a run that `logs fetch` copies."""
     try:
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("ab") as file:

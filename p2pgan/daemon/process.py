@@ -57,21 +57,21 @@ from p2pgan.types import COORDINATOR
 
 EXIT_DONE: Final = 0
 EXIT_INTERRUPTED: Final = 130
-"""Of a node that was told to stop at once; one that has stopped in good order is done."""
+"""Status of an aborted node; a graceful stop is `EXIT_DONE`."""
 
 EXIT_ALONE: Final = 3
-"""Of a node that has trained to its end and never met a neighbor."""
+"""Status of a node that finished without ever meeting a neighbor."""
 
 ABORTED: Final = "aborted"
-"""Why a node stopped that was told so twice."""
+"""The stop reason after a second interrupt."""
 
 SECRET_BITS: Final = 256
-"""Of the seed of private batches and their noise; twice what a stream's state holds."""
+"""Size of the seed of private batches and noise: twice a stream's state."""
 
 MEGABYTE: Final = 1_000_000
 
 RECORDS_AT_ONCE: Final = 100
-"""That may wait for each other; no event of a machine makes so many."""
+"""Records buffered at most; no single event produces as many."""
 
 TRAINER_CLOSE_S: Final = 1.0
 """How long an ending node waits for its training thread, which is done unless it was aborted."""
@@ -79,7 +79,7 @@ TRAINER_CLOSE_S: Final = 1.0
 
 Told = TypeVar("Told")
 Steering = Callable[[NodeLoop], AbstractContextManager[None]]
-"""Entered while a node listens and its loop takes wishes."""
+"""A context that is active while the node listens and its loop takes requests."""
 
 
 def run_node(
@@ -89,16 +89,15 @@ def run_node(
     reached: Reached = unwatched,
     steering: Steering | None = None,
 ) -> int:
-    """Runs one node until it is done or stopped; its exit status.
+    """Runs one node until it finishes or is stopped, and returns its exit status.
 
     Args:
-        plan: what to run.
-        say: takes lines for people; a terminal that is gone or a full disk does not stop the node.
-        experiment: what `plan.config` stands for, if it was prepared already.
-        reached: told of the points in saving, in the training thread.
+        say: prints messages for the user; its `OSError`s are ignored.
+        experiment: `plan.config`, if it is prepared already.
+        reached: called at each step of saving, in the training thread.
         steering: what stops the node; `None`: the process's signals.
     Raises:
-        P2PGanError: for whatever keeps it from running, or made it fail.
+        P2PGanError: if the node cannot start, or fails.
     """
     torch.set_num_threads(plan.config.daemon.threads)
     if experiment is None:
@@ -111,7 +110,6 @@ def run_node(
 def _run_locked(
     plan: NodePlan, say: Say, experiment: Experiment, reached: Reached, steering: Steering
 ) -> int:
-    """Runs a node that no other process is."""
     experiment = with_secret(experiment)
     overlay = overlay_files.read(plan.overlay_file)
     directory = RunDirectory(plan.directory)
@@ -175,9 +173,9 @@ def _log_server(plan: NodePlan, directory: RunDirectory, transport: Transport) -
 
 
 def with_secret(experiment: Experiment) -> Experiment:
-    """The experiment with a seed of this start alone for what privacy rests on, if anything does.
+    """Gives a private run a fresh secret seed for its batches and noise.
 
-    Everybody knows the run's seed; and noise that comes again, for other networks, hides nothing.
+    All members know the run's seed, and noise that repeats after a restart hides nothing.
     """
     if not experiment.config.privacy.is_on:
         return experiment
@@ -185,7 +183,7 @@ def with_secret(experiment: Experiment) -> Experiment:
 
 
 def _close(trainer: Trainer, transport: Transport, ended: Ended | None) -> None:
-    """Whoever insists waits neither for the training thread nor for what is still to be sent."""
+    """An abort waits neither for the training thread nor for unsent messages."""
     if ended is not None and ended.reason == ABORTED:
         trainer.close(0.0)
         transport.close(linger_ms=0)
@@ -195,11 +193,10 @@ def _close(trainer: Trainer, transport: Transport, ended: Ended | None) -> None:
 
 
 def leave_process(status: int) -> NoReturn:
-    """Ends the process of a node that is over, at once.
+    """Exits the process without the interpreter's shutdown.
 
-    The interpreter's usual end takes the libraries apart, which takes seconds on a busy machine;
-    and it tears a training thread that an abort has left behind out of its arithmetic, of which the
-    process dies by a signal instead of ending with its status.
+    That shutdown takes seconds on a busy machine. It also crashes a training thread left behind by
+    an abort, which would replace the exit status with a signal.
     """
     for stream_out in (sys.stdout, sys.stderr):
         with suppress(OSError):
@@ -208,7 +205,7 @@ def leave_process(status: int) -> NoReturn:
 
 
 def undaunted(tell: Callable[[Told], None]) -> Callable[[Told], None]:
-    """`tell`, whoever listens: an `OSError` of it, as of a terminal that is gone, is not ours."""
+    """Wraps a callback so that an `OSError`, as from a closed terminal, is ignored."""
 
     def told(what: Told) -> None:
         with suppress(OSError):
@@ -219,7 +216,7 @@ def undaunted(tell: Callable[[Told], None]) -> Callable[[Told], None]:
 
 @contextmanager
 def _signals(loop: NodeLoop) -> Iterator[None]:
-    """SIGINT and SIGTERM stop the node in good order; SIGINT after either stops it at once."""
+    """SIGINT and SIGTERM stop the node gracefully; a SIGINT after either aborts it."""
     stopping = False
 
     def on_signal(number: int, frame: FrameType | None) -> None:

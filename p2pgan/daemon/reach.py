@@ -1,4 +1,4 @@
-"""Whether messages go both ways between a node and each neighbor, and what its owner is told."""
+"""Finds links that lack a direction."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -8,40 +8,35 @@ from p2pgan.inspect.words import way_in_words
 from p2pgan.record.schema import LinkChanged
 
 ONE_WAY_S: Final = 5.0
-"""A link is said to lack one way after so long; a reverse circuit takes less."""
+"""Delay before a one-way link is reported; a reverse circuit takes less."""
 
 NO_WAY_S: Final = 30.0
-"""And to lack both after so long: nodes are started by hand, one after the other."""
+"""Delay before a missing link is reported; nodes are started by hand, one by one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gap:
-    """A link that lacks a way for longer than it takes to find one."""
+    """A link that has lacked a direction for longer than routing takes."""
 
     is_one_way: bool
-    """Whether the peer is there: one of the two gives and gets nothing."""
+    """Whether the other direction works, so that one node gives and gets nothing."""
     text: str
 
 
 class Reach:
-    """Follows the ways of all links, and finds what is news.
+    """Tracks the routes of all links and finds changes worth logging.
 
-    Two direct ways are the usual, and so is a link that has just ended, of which the machine tells.
+    Two direct routes are the default, and the machine itself logs a link that has just ended.
     """
 
     def __init__(self) -> None:
         self._since_s: dict[str, tuple[int, float]] = {}
-        """How many ways a link has, and since when."""
+        """Each link's number of working directions, and since when."""
         self._told: dict[str, LinkChanged] = {}
         self.gaps: list[Gap] = []
 
     def look(self, links: Mapping[str, LinkChanged], now: float) -> list[LinkChanged]:
-        """What is to go to the log.
-
-        Args:
-            links: the ways to all neighbors that should be there.
-            now: monotonic seconds.
-        """
+        """Updates `gaps` from the links to all expected neighbors, and returns the changes to log."""
         for peer in self._since_s.keys() - links.keys():
             del self._since_s[peer]
         self.gaps, news = [], []

@@ -1,8 +1,7 @@
-"""Lends a node's log to those who may read it from elsewhere.
+"""Reading logs over the network: the server in a node, and the client that mirrors a run.
 
-A thread of its own reads and compresses, so that neither a slow disk nor an eager reader holds up
-the node; its loop only passes questions in and answers out. Readers say how much they have, and
-nothing of theirs is kept but the place in the log of the latest few.
+The server reads and compresses in its own thread, so neither a slow disk nor an eager reader delays
+the node. Readers name an offset; the server only caches the latest few positions.
 """
 
 import queue
@@ -19,32 +18,30 @@ from p2pgan.record.parts import Lines
 EVERYBODY: Final = "*"
 
 WAITING_MAX: Final = 16
-"""Questions at a time; who hears nothing asks again."""
+"""Queued requests; a reader without an answer asks again."""
 
 READERS_MAX: Final = 16
-"""Whose place in the log is kept; others are looked for anew."""
+"""Cached positions; other readers cost a scan from the start."""
 
 PLAIN_BYTES: Final = 32_768
-"""Of a log, taken at once: compressed it is a tenth."""
+"""Log bytes per answer, which compress to a tenth."""
 
 
 @dataclass(frozen=True)
 class Question:
-    """What a caller wants to read."""
+    """A request for the log from an offset."""
 
     route: bytes
     caller: str | None
-    """Whose key it has; `None`: nodes have no keys."""
+    """The authenticated node; `None` without keys."""
     begin: int
 
 
 class Librarian:
-    """Answers for one node.
+    """Serves one node's log.
 
     Args:
-        log: its log.
-        node, run: whose it is.
-        readers: who may read it, by their keys; or `*`.
+        readers: the nodes that may read it, or `*`.
         wake: is called when there is an answer, in another thread.
     """
 
@@ -56,12 +53,12 @@ class Librarian:
         self._asked: queue.Queue[Question | None] = queue.Queue(WAITING_MAX)
         self._answers: queue.SimpleQueue[tuple[bytes, Message]] = queue.SimpleQueue()
         self._places: list[_Place] = []
-        """Of the latest readers, the last one last."""
+        """Cached positions, most recent last."""
         if self._readers:
             threading.Thread(target=self._work, name="librarian", daemon=True).start()
 
     def ask(self, route: bytes, caller: str | None, asked: ReadLog) -> None:
-        """Takes a question; too many at once are lost."""
+        """Queues a request, or drops it if the queue is full."""
         if not self._may_read(caller):
             text = "its owner lends its log to others only (`daemon.readers`)"
             refusal = Refuse(clock=0, node=self._node, code="log", text=text)
@@ -73,12 +70,11 @@ class Librarian:
             return
 
     def answers(self) -> Iterator[tuple[bytes, Message]]:
-        """What can be answered by now, and to whom."""
+        """The finished answers with their routes."""
         while not self._answers.empty():
             yield self._answers.get()
 
     def close(self) -> None:
-        """Answers no more."""
         self._readers = frozenset()
         try:
             self._asked.put_nowait(None)
@@ -99,7 +95,7 @@ class Librarian:
             self._wake()
 
     def part(self, begin: int) -> tuple[int, bytes]:
-        """Some bytes of the log, compressed, and where they lie; the log's end, if it ends before.
+        """An offset and the compressed bytes there; the log's end if `begin` lies beyond it.
 
         Raises:
             OSError, zlib.error: if it cannot be read.
@@ -115,7 +111,7 @@ class Librarian:
         return begin, packed if data else b""
 
     def _place_at(self, begin: int) -> "_Place":
-        """Where somebody has read before, if it is there; else the beginning."""
+        """A cached position that covers `begin`, or a new one at the start."""
         there = (place for place in self._places if place.begin <= begin <= place.end)
         place = next(there, None) or _Place(Lines(self._log))
         self._places = [other for other in self._places if other is not place][1 - READERS_MAX :]
@@ -124,7 +120,7 @@ class Librarian:
 
 
 class _Place:
-    """A place in a log, and what was read there and may be asked for again."""
+    """A position in a log, with the latest bytes kept for retries."""
 
     def __init__(self, lines: Lines) -> None:
         self._lines = lines

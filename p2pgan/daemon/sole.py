@@ -1,4 +1,4 @@
-"""One process for each node of a run: two would write one log, and each other's checkpoints."""
+"""Locks a node's folder."""
 
 import os
 from collections.abc import Iterator
@@ -17,20 +17,20 @@ except ImportError:  # Windows: there it is up to the user
 
 @contextmanager
 def sole(directory: RunDirectory, node: str) -> Iterator[None]:
-    """Holds the folder of a node, as long as no other process does.
+    """Locks a node's folder: two processes would share a log and overwrite each other's
+    checkpoints.
 
-    The kernel lets go of it when the process ends, however it ends, so that a node that was killed
-    can be started again at once; of one that is frozen it does not. The folder itself is locked: no
-    file is left behind, and none has to be made on a full disk. Where the file system knows no such
-    locks, nothing is held.
+    The kernel releases the lock when the process dies, but not while it is frozen. Locking the
+    folder itself needs no file, so it works on a full disk. A file system without locks is not
+    protected.
 
     Raises:
-        RecordError: if another process is this node of the run.
+        RecordError: if another process holds the lock.
     """
     folder = directory.node_events(node).parent
     held: int | None = None
     if fcntl is not None:
-        with suppress(OSError):  # who writes there next says what is wrong
+        with suppress(OSError):  # the next write reports the problem
             folder.mkdir(parents=True, exist_ok=True)
             held = os.open(folder, os.O_RDONLY)
     try:
@@ -58,7 +58,7 @@ def _lock(held: int, directory: RunDirectory, node: str) -> None:
 
 
 def _latest_pid(directory: RunDirectory, node: str) -> int | None:
-    """Of the last process whose start is in the log of a node."""
+    """The process id of the latest start in a node's log."""
     pid = None
     with suppress(RecordError):
         for record in skimmed([directory.node_events(node)]):

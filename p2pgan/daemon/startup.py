@@ -41,43 +41,42 @@ HUB_HINT: Final = (
 )
 
 Say = Callable[[str], None]
-"""Shows a line to whoever started the node."""
+"""Prints a line for the user."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class NodePlan:
-    """What one process is to run; plain data, so that it can be handed to another process."""
+    """What one daemon is to run, as plain data that can be sent to another process."""
 
     config: RunConfig
     """Resolved or not; its overlay names a file or a family."""
     node: str
     run: str
     directory: Path
-    """The run directory, which is there already."""
+    """The run directory, which must exist."""
     data_dir: Path
     overlay_file: Path
-    """The overlay with everybody's address."""
+    """The overlay with all addresses."""
     address: str | None = None
     """Where to listen, if not at the overlay's address."""
     advertised: str | None = None
-    """Where newcomers are told that this node listens, if not there."""
+    """The address announced to newcomers, if it differs."""
     newcomer: Newcomer | None = None
-    """What it was told of the run, if it comes later."""
+    """Set if the node joins a running run."""
     contact: str = ""
     """The address at which a newcomer has asked."""
     is_insecure: bool = False
     """Whether it may listen without keys where other machines can call it."""
     environment: Mapping[str, str] = field(default_factory=dict)
-    """The process's variables, as far as whoever has started it speaks through them."""
+    """Environment variables, for systemd's notifications."""
     resume: bool = False
-    """Whether it was started before and goes on in its log: from its checkpoint, if it has one, or
-    a worker with what its coordinator gives it."""
+    """Whether the node continues its log, and its checkpoint if it has one."""
 
 
 def check_addresses(
     experiment: Experiment, overlay: Overlay, node: str, address: str | None
 ) -> None:
-    """Everybody that a node talks to has an address, and so has the node.
+    """Checks that a node and all its neighbors have addresses.
 
     Raises:
         ConfigError: naming the first that has none.
@@ -111,13 +110,12 @@ def place_of(
 
 
 def restores_checkpoint(plan: NodePlan, experiment: Experiment) -> bool:
-    """Whether the node is to go on from a checkpoint: workers of a coordinator keep none."""
+    """Whether the node resumes from a checkpoint; workers get their state from the coordinator."""
     return plan.resume and experiment.system.is_owner(plan.node)
 
 
 def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
-    """The node's keys, if it has any. What a member says of the overlay gives a newcomer none: keys
-    are handed out by people."""
+    """The node's keys, if any. A newcomer trusts no keys in an overlay that a member sent."""
     folder = folder_of(plan.config.keys, RunDirectory(plan.directory).keys)
     if folder is None:
         return None
@@ -125,7 +123,7 @@ def keyring_of(plan: NodePlan, overlay: Overlay, say: Say) -> Keyring | None:
 
 
 def known_members(plan: NodePlan, experiment: Experiment, overlay: Overlay) -> KnownMembers:
-    """Whom the node knows of when it starts."""
+    """The members known at the start."""
     shared = told_settings(experiment.config)
     address = plan.advertised or _new_address(plan, overlay)
     new = plan.newcomer
@@ -152,7 +150,7 @@ def _contacts(plan: NodePlan, new: Newcomer) -> list[str]:
 
 
 def earlier_records(plan: NodePlan) -> Iterator[LogRecord]:
-    """The log of a node that goes on, as far as it can be read."""
+    """The log of a resuming node, as far as it is readable."""
     if plan.resume:
         with suppress(RecordError):
             yield from read(RunDirectory(plan.directory).node_events(plan.node))
@@ -179,8 +177,8 @@ def _as_bytes(keys: Keyring | None) -> Keys | None:
 
 
 def _new_address(plan: NodePlan, overlay: Overlay) -> str:
-    """Where a node listens that comes back elsewhere than it began; else empty. One that has always
-    listened elsewhere than the overlay says is behind a router or a proxy."""
+    """The address to announce if it changed since the first start, else empty. A node that has
+    always differed from the overlay is behind a router or proxy."""
     address = plan.address or overlay.address(plan.node)
     if not address or is_wildcard(address) or address.endswith((":*", ":0")):
         return ""

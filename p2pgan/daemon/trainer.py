@@ -1,14 +1,11 @@
-"""The training thread: one piece of work at a time, so that the loop never waits for it.
+"""The training thread: one job at a time, so that the loop never blocks.
 
-The loop owns sockets and the machine; this thread owns the networks. A job goes in, an outcome
-comes back: an event for the machine, and where networks are sent as they are, a snapshot of them,
-taken here, so that nobody reads them while they change.
+The loop owns the sockets and the machine; this thread owns the networks. Each job returns an event
+and, if needed, a snapshot of the networks, so the loop never reads them while they change.
 
-The thread gives a sign of life whenever it begins or ends something, and after each slice. Who
-looks at the signs is the loop: a thread that hangs cannot say so. Silence is counted in the loop's
-own turns, since a process that was stopped and goes on has not hung. A thread that hangs in foreign
-code without giving up the interpreter's lock stops the loop as well; then only those outside
-notice.
+The thread gives a heartbeat at every job and slice, and the loop watches it. Silence counts only
+while the loop runs, since a suspended process has not hung. Native code that hangs while holding
+the GIL stops the loop too, and only other processes notice.
 """
 
 import math
@@ -24,28 +21,27 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 
 SLICE_S: Final = 0.5
-"""Training looks up so often to see whether it should stop."""
+"""Interval at which training checks for a stop."""
 
 THREAD_NAME: Final = "trainer"
 
 OTHER_WORK: Final = 12
-"""So many times as long as a slice of training may any other job take, building the networks for
-the first one included: scoring takes seconds, and none of it is sliced."""
+"""Factor on the stall limit for jobs that are not sliced, such as scoring and building the
+networks."""
 
 TURN_MAX_S: Final = 2.0
-"""The loop looks at the signs about once a second; after a longer pause the whole process was
-stopped, or had no processor."""
+"""A longer gap between the loop's checks means that the process was suspended or starved."""
 
 FIRST_SLICE: Final = 4
-"""Iterations of the first slice, before anybody knows how long one takes."""
+"""Iterations of the first slice, before their speed is known."""
 
 
 class Sign(NamedTuple):
-    """That the thread lived, and what it was about to do."""
+    """A heartbeat of the training thread."""
 
     at_s: float
     patience: int
-    """How many times as long as amid training its next sign may take."""
+    """Factor on the stall limit until the next one."""
 
 
 class Trainer:
@@ -54,7 +50,7 @@ class Trainer:
     Args:
         make_work: builds the networks; called in the thread, which is theirs.
         wake: called (in the thread) when an outcome is there.
-        stalled_s: seconds between two signs, amid training, that are too many.
+        stalled_s: silence during training that counts as a stall.
     """
 
     def __init__(
@@ -65,12 +61,12 @@ class Trainer:
     ) -> None:
         self._make_work, self._wake, self._stalled_s = make_work, wake, stalled_s
         self._sign: Sign | None = None
-        """The latest, replaced as a whole; `None`: there is nothing to do."""
+        """The latest heartbeat, replaced atomically; `None` while idle."""
         self._seen: Sign | None = None
-        """The one at the latest look of the loop, which was then."""
+        """The heartbeat at the loop's latest check."""
         self._looked_s = -math.inf
         self._silence_s = 0.0
-        """How long it is the latest, without the time that the loop was not there either."""
+        """Its age, less the time in which the loop did not run."""
         self._jobs: queue.SimpleQueue[Job | None] = queue.SimpleQueue()
         self._outcomes: queue.SimpleQueue[JobDone] = queue.SimpleQueue()
         self._stop = threading.Event()
@@ -79,7 +75,6 @@ class Trainer:
         self._thread.start()
 
     def give(self, job: Job) -> None:
-        """Adds a job."""
         self._stop.clear()
         self._jobs.put(job)
 
@@ -88,9 +83,9 @@ class Trainer:
         self._stop.set()
 
     def is_stalled(self) -> bool:
-        """Whether the thread has something to do and has not been heard of for too long.
+        """Whether the thread is busy and has been silent for too long.
 
-        The loop asks in every turn; time in which it did not turn itself counts for nothing.
+        Call it in every turn of the loop.
         """
         now, sign = time.monotonic(), self._sign
         if sign is not self._seen:
@@ -127,8 +122,7 @@ class Trainer:
                 outcome = (
                     self._train(work, job) if isinstance(job, do.Train) else perform(work, job)
                 )
-            # Whatever goes wrong in here (out of memory, a bug) has to reach the loop: a silent
-            # death of this thread would leave a node that answers and never trains.
+            # Every failure must reach the loop, or the node would answer and never train.
             except BaseException as error:  # noqa: BLE001
                 outcome = JobDone(event=ev.WorkFailed(text=_in_a_line(error)), error=error)
             self._sign = None

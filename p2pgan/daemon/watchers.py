@@ -1,8 +1,7 @@
-"""What systemd wants to know of a service: ready, how it is, alive, about to stop (sd_notify(3)).
+"""The receivers of a node's health: systemd (sd_notify(3)) and the optional HTTP server.
 
-A datagram to the socket that `NOTIFY_SOCKET` names; without one nobody is told anything. The
-watchdog is told from the node's loop, and only while the node is healthy: a node whose training
-hangs is restarted by systemd as one that is stuck.
+Notifications are datagrams to `NOTIFY_SOCKET`, if it is set. The loop feeds the watchdog only while
+the node is healthy, so systemd also restarts a node whose training hangs.
 """
 
 import os
@@ -14,18 +13,17 @@ from typing import Final
 from p2pgan.daemon.health import Health, Watcher
 
 ABSTRACT: Final = "@"
-"""Begins the name of a socket that is no file."""
+"""Prefix of an abstract socket's name."""
 
 STARTING_US: Final = 120_000_000
-"""How much longer systemd is asked to wait whenever a start gets on."""
+"""Extension of systemd's start timeout at each sign of progress."""
 
 
 class Notifier:
-    """Tells systemd how a node is; `tell` is a watcher of its loop.
+    """Reports a node's state to systemd; `tell` is a `Watcher`.
 
     Args:
-        environment: the process's variables.
-        pid: of this process; a watchdog that is meant for another is not ours to feed.
+        pid: defaults to this process's; a watchdog meant for another process is ignored.
     """
 
     def __init__(self, environment: Mapping[str, str], pid: int | None = None) -> None:
@@ -34,7 +32,7 @@ class Notifier:
         interval_us = environment.get("WATCHDOG_USEC", "")
         is_ours = environment.get("WATCHDOG_PID", own) == own
         self._alive_every_s: float | None = None
-        """Half of what systemd waits for, as it advises."""
+        """Half the watchdog's timeout, as systemd advises."""
         if is_ours and interval_us.isascii() and interval_us.isdigit() and int(interval_us):
             self._alive_every_s = int(interval_us) / 2e6
         self._alive_s = float("-inf")
@@ -42,7 +40,7 @@ class Notifier:
         self._status = ""
 
     def tell(self, health: Health) -> None:
-        """Sends what is news."""
+        """Sends changes of state, and feeds the watchdog."""
         if not self._address:
             return
         lines = [*self._life(health), *self._alive(health)]
@@ -54,19 +52,18 @@ class Notifier:
             self._send("\n".join(lines))
 
     def starting(self) -> None:
-        """Says that the start gets on: many photos take longer to read than systemd waits."""
+        """Extends the start timeout: reading many photos takes longer than systemd waits."""
         if self._address:
             self._send(f"EXTEND_TIMEOUT_USEC={STARTING_US}")
 
     def stopping(self) -> None:
-        """Says that the end has begun, if it was not said before."""
+        """Reports the shutdown, once."""
         if self._address and not self._is_stopping:
             self._is_stopping = True
             self._send("STOPPING=1")
 
     def _life(self, health: Health) -> list[str]:
-        """A node is ready once it listens, gathering included: whoever it waits for may be a
-        service that systemd starts after it."""
+        """A node is ready once it listens: the peers that it awaits may be started after it."""
         if not self._is_ready:
             self._is_ready = True
             return ["READY=1"]
@@ -85,7 +82,7 @@ class Notifier:
         return ["WATCHDOG=1"]
 
     def _send(self, text: str) -> None:
-        """Without waiting: who does not read is not waited for."""
+        """Sends without blocking, and ignores errors."""
         address = self._address
         if address.startswith(ABSTRACT):
             address = "\0" + address[1:]
@@ -105,22 +102,16 @@ def _status(health: Health) -> str:
     )
 
 
-# --------------------------------------------------------------------------------------------------
-# Who is told how a node is: systemd, if it asks, and whoever asks over HTTP, if that is wanted.
-
-
 @contextmanager
 def watchers(
     http: str, environment: Mapping[str, str], say: Callable[[str], None]
 ) -> Iterator[list[Watcher]]:
-    """Watchers for a loop, as long as the context lasts.
+    """Yields a loop's watchers and closes them on exit.
 
     Args:
-        http: where questions are answered; empty: nowhere.
-        environment: the process's variables.
-        say: takes the line that says where.
+        http: the health server's address; empty: no server.
     Raises:
-        ConfigError: if the address makes no sense.
+        ConfigError: if the address is malformed.
         TransportError: if it cannot be bound.
     """
     notifier = Notifier(environment)

@@ -1,8 +1,4 @@
-"""What a hostile member of a gossip run says: a seam between its machine and whoever carries its
-vectors.
-
-Everything else of it is as in honest nodes, so that an attack needs no second version of anything.
-"""
+"""Forges the vectors of a hostile peer."""
 
 from collections.abc import Sequence
 
@@ -18,11 +14,10 @@ from p2pgan.types import Net
 
 
 class Speaker:
-    """Replaces what a hostile member sends. It knows of others what it has received.
+    """Forges a hostile peer's vectors on their way from the machine to the wire.
 
-    Args:
-        design: what is run, with an attack.
-        node: the member.
+    The rest of the node is an honest one. An attacker knows of other nodes only what it has
+    received.
     """
 
     def __init__(self, design: RunPlan, node: str) -> None:
@@ -32,20 +27,15 @@ class Speaker:
         """The last vector of each peer."""
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
-        """Keeps what others have sent, if the attack makes use of it."""
+        """Remembers received vectors, if the attack uses them."""
         if self._attack.kind in AIMED:
             for arrival in arrivals:
                 for net in self._known.keys() & set(arrival.nets):
                     self._known[net][arrival.peer] = part(self._design, arrival, net)
 
     def tell(self, order: do.SendVector, data: bytes) -> bytes:
-        """What is sent in the place of a vector; as long as that.
-
-        Args:
-            order: to whom, and which networks.
-            data: the honest vector.
-        """
-        if not order.nets:  # of images it has learned to make others, if it lies about them
+        """A forgery of the same length as the honest vector."""
+        if not order.nets:  # images are poisoned by training, not here
             return data
         told, begin = [], 0
         for net in order.nets:
@@ -66,6 +56,6 @@ class Speaker:
 
 
 def speaker(design: RunPlan, node: str) -> Speaker | None:
-    """What speaks for a node, if it is a hostile one. Those that have a coordinator lie to it in
-    their work, which knows what is a network and what is feedback."""
+    """The attacker of a hostile peer. Hostile workers lie in their work instead, which can tell
+    networks from feedback."""
     return Speaker(design, node) if node in design.system.peers(design.attackers) else None

@@ -1,7 +1,6 @@
-"""What every shell does around one machine: feeds it, and carries out what it says, in order.
+"""The host feeds events to a node's machine and carries out its instructions in order.
 
-Daemons and the virtual-time simulator differ in who brings events and who carries messages, work
-and timers; what becomes of an instruction is the same, and is here.
+Daemons and virtual time share it. They differ only in the wire, worker and timers that they supply.
 """
 
 from collections import deque
@@ -22,53 +21,51 @@ from p2pgan.record.schema import Body, PeerRefused, Traffic
 from p2pgan.types import Net
 
 REDIAL: Final = "redial"
-"""The host's own timer; no machine hears of it."""
+"""The host's own timer, which the machine never sees."""
 
 REDIAL_S: Final = 5.0
-"""After that, who could not be dialled is tried again."""
+"""Pause before a failed dial is retried."""
 
 LEAVING: Final = (do.Send, do.Reply, do.SendVector, do.Resend, do.Close)
-"""Instructions that others hear of."""
+"""Instructions visible to other nodes."""
 
 Recorder = Callable[[do.Record], None]
 """Where the machine's records go."""
 
 
 class Wire(Protocol):
-    """What carries messages to and from one node; a `Transport` is one."""
+    """Carries a node's messages: a daemon's `Transport`, or a simulated network."""
 
     @property
     def tallies(self) -> Tallies:
-        """What was sent and received."""
 
     def send(self, peer: str, message: Message) -> None:
-        """Sends over our own connection, behind everything that waits there; but what members say
-        of each other goes ahead of it."""
+        """Queues a message on our link to a peer. Membership messages jump the queue."""
 
     def send_vector(self, order: do.SendVector, data: bytes, chunk_bytes: int) -> str | None:
-        """Sends a vector in chunks; the exchange id of the one whose place it took, if any."""
+        """Queues a vector, and returns the exchange id of the one that it replaces, if any."""
 
     def reply(self, route: bytes, message: Message) -> None:
         """Answers a caller, if it is still there and reads."""
 
     def credit(self, peer: str, answer: Credit | VectorAck) -> None:
-        """A peer says that a chunk or a whole vector has come: more may be sent there."""
+        """Notes that a peer has received data, which opens the window."""
 
     def forget(self, peer: str) -> None:
-        """Empties what waits for a peer whose connection broke, if there still is one."""
+        """Empties the queue of a broken link."""
 
     def dial(self, peer: str, address: str) -> None:
-        """Connects to a peer, in the place of an earlier connection to it if there is one."""
+        """Connects to a peer, replacing an earlier connection."""
 
     def hang_up(self, peer: str) -> None:
         """Closes our connection to a peer."""
 
 
 class Worker(Protocol):
-    """Who does the work, one job after the other; a `Trainer` is one."""
+    """Runs jobs in order: a daemon's `Trainer`, or a simulated one."""
 
     def give(self, job: Job) -> None:
-        """Adds a job; what comes of it is given to `Host.take` some time later."""
+        """Queues a job, whose result later goes to `Host.take`."""
 
     def stop_training(self) -> None:
         """Lets the running `Train` end as early as it can."""
@@ -76,21 +73,19 @@ class Worker(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class Surroundings:
-    """What a host has around it."""
+    """The services that a shell supplies to a host."""
 
     network: Wire
     worker: Worker
     timers: MutableMapping[str, float]
-    """Names and times of the timers that are set; who fires one takes it out."""
+    """Deadlines by name; the shell removes a timer when it fires."""
     record: Recorder
-    """Takes every record of the machine."""
     clock: Callable[[], float]
-    """Seconds on a clock that never goes back."""
+    """Monotonic seconds."""
     chunk_bytes: int
-    """Size of a vector's chunks."""
     settle: Callable[[], None] = lambda: None
-    """All records that were taken are on their way to the disk when it returns. It is called before
-    anything leaves that may follow from them, such as an acknowledgment."""
+    """Flushes the records. Called before sending anything that may follow from them, such as an
+    acknowledgment."""
 
 
 class Kept(NamedTuple):
@@ -112,24 +107,23 @@ class Ended:
 
 
 class Voice(Protocol):
-    """What speaks for a node that does not say what it has; a `Speaker` is one."""
+    """Replaces the vectors of a hostile node."""
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
         """Vectors of others are about to be mixed."""
 
     def tell(self, order: do.SendVector, data: bytes) -> bytes:
-        """What is sent in the place of a vector; as long as that."""
+        """A forgery of the same length as the honest vector."""
 
 
 class Machinery(Protocol):
-    """What decides; a `Machine` is one."""
+    """A `Machine`, or a wrapper that observes one."""
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
-        """As `Machine.handle`."""
 
 
 def carry(event: ev.Event, network: Wire) -> None:
-    """Does what an event means to whoever carries vectors, before any machine hears of it."""
+    """Applies an event to the wire's flow control, before the machine sees it."""
     match event:
         case ev.Received(message=Chunk(asks=True) as chunk):
             came = Credit(clock=chunk.clock, exchange=chunk.exchange, bytes=chunk.end)
@@ -142,12 +136,7 @@ def carry(event: ev.Event, network: Wire) -> None:
 
 
 class Host:
-    """Runs one machine until it says `Close`.
-
-    Args:
-        machine: decides.
-        around: what carries messages, work and timers.
-    """
+    """Runs one machine until it says `Close`."""
 
     def __init__(self, machine: Machinery, around: Surroundings) -> None:
         self._machine = machine
@@ -158,7 +147,7 @@ class Host:
         self._events: deque[ev.Event] = deque()
         self._snapshot: Mapping[Net, bytes] = {}
         self._joined: dict[Nets, bytes] = {}
-        """Networks of the snapshot as they are sent, to whomever they go."""
+        """Encoded networks of the snapshot, cached for all receivers."""
         self._images = b""
         """Generated images as they are sent."""
         self._kept: dict[str, Kept] = {}
@@ -169,13 +158,13 @@ class Host:
         self._beside: tuple[Body, ...] = ()
         """Records that go with the next scores."""
         self._clock = 0
-        """Of the latest record."""
+        """Lamport time of the latest record."""
         self._error: BaseException | None = None
-        """What the latest job raised; a save amid the run may have, and ends nothing."""
+        """The latest job's exception; a failed save amid the run is not fatal."""
         self._has_written = False
-        """Whether there are records that may not be on their way yet."""
+        """Whether records may be unflushed."""
         self.ended: Ended | None = None
-        """Once the machine has closed."""
+        """Set once the machine has closed."""
 
     def provide(
         self,
@@ -184,19 +173,12 @@ class Host:
         voice: Voice | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
     ) -> None:
-        """Takes what some nodes have beside their machine and their work.
-
-        Args:
-            snapshot: what is sent as long as no work has made anything else.
-            seal: adds to a state that is saved what the machine cannot know of.
-            voice: speaks for a hostile member; `None`: the node is honest.
-            write: makes of a network in a snapshot what is sent of it.
-        """
+        """Takes the fields of `NodeParts` that sending and saving need; `voice` is its attacker."""
         self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, voice, write
         self._joined.clear()
 
     def overhear(self, through: Callable[[Machinery], Machinery]) -> None:
-        """Puts somebody between the host and its machine, who is told of all that passes."""
+        """Wraps the machine in an observer, such as a tape."""
         self._machine = through(self._machine)
 
     @property
@@ -205,11 +187,11 @@ class Host:
         return self._snapshot
 
     def complete(self, mix: do.Mix) -> do.Mix:
-        """A mixture with all that it needs of what was kept."""
+        """Adds to a `Mix` the sent vectors that it refers to."""
         return mix.with_kept({exchange: vector.data for exchange, vector in self._kept.items()})
 
     def take(self, done: JobDone) -> None:
-        """What has come of a job: the networks as they are sent from now on, and an event."""
+        """Takes a job's result: updates the snapshot and queues the event."""
         if done.snapshot:
             self._snapshot = done.snapshot
             self._joined.clear()
@@ -282,8 +264,8 @@ class Host:
                 raise AssertionError(f"an instruction without an arm: {instruction}")
 
     def _dial(self, peer: str, address: str) -> None:
-        """Connects to a peer. An address that makes no sense, or a limit of this machine, ends
-        nothing: until it can be dialled, the peer is missed like any other."""
+        """Connects to a peer. A bad address or a local limit is not fatal: the peer counts as
+        absent until a retry succeeds."""
         self._undialled.pop(peer, None)
         try:
             self._around.network.dial(peer, address)
@@ -296,13 +278,12 @@ class Host:
                 self._write(do.Record.of(refusal, 0))
 
     def _redial(self) -> None:
-        """Tries all once more that could not be dialled."""
         for peer, address in list(self._undialled.items()):
             self._dial(peer, address)
 
     def _write(self, record: do.Record) -> None:
-        """Hands a record on, and what was sent and received, if anything was: after every round,
-        and before the node's last word. Of what stands beside scores no machine needs to know."""
+        """Logs a record. Adds the traffic after each round and before the stop, and samples after
+        scores."""
         self._has_written, self._clock = True, record.clock
         if record.kind == "node_stopped":
             self._write_traffic(record.fields["rounds"], record.clock)
@@ -318,7 +299,7 @@ class Host:
             self.note(body)
 
     def note(self, body: Body) -> None:
-        """Records what the machine does not know of, at the clock of its latest record."""
+        """Logs a record of the shell's, at the machine's latest Lamport time."""
         self._has_written = True
         self._around.record(do.Record.of(body, self._clock))
 
@@ -344,7 +325,7 @@ class Host:
                 del self._kept[instruction.exchange]
 
     def _own(self, nets: Nets) -> bytes:
-        """Our own networks, one after the other; or where there are none to send, our images."""
+        """Our encoded networks, concatenated; our images if `nets` is empty."""
         if not nets:
             return self._images
         if nets not in self._joined:

@@ -1,4 +1,4 @@
-"""What a training thread can be asked to do, and how each job becomes an event."""
+"""The jobs of a training thread, and the event that each one ends with."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from p2pgan.record.schema import Recognition, SamplesSaved
 from p2pgan.types import Net
 
 Judging = do.Judge | do.Adopt | do.Describe | do.Score | do.Save
-"""Jobs of whoever has a generator, and of whoever saves."""
+"""Jobs of scoring, voting and saving."""
 
 Federated = do.Pack | do.Average
 Masked = do.Mask | do.Relay | do.Unmask
@@ -24,31 +24,31 @@ Job = do.Train | do.Mix | Judging | Federated | Masked | Split
 
 @dataclass(frozen=True, kw_only=True)
 class NodeScores:
-    """What a generator is worth."""
+    """The scores of a node's generator."""
 
     fid: float | None = None
     ms: float | None = None
     samples: int
-    """Generated images; 0: there is nothing to hold them against."""
+    """Number of generated images; 0: there is no reference to score against."""
     epsilon: float | None = None
-    """What its training has cost the images of the shard; `None`: nothing bounds it."""
+    """The privacy budget spent; `None` without differential privacy."""
     fid_all: float | None = None
-    """Against the test images of all nodes that share statistics; `None`: those are not known."""
+    """FID against the shared statistics of all nodes' test images, once they are known."""
     images_all: int | None = None
-    """How many those are."""
+    """Number of images in those statistics."""
     saved: SamplesSaved | None = None
     """Images that were saved with it."""
     recognition: Recognition | None = None
-    """What the discriminator knows, if it was asked."""
+    """The discriminator's results by class, with `score.discriminators`."""
 
     @property
     def beside(self) -> tuple[SamplesSaved | Recognition, ...]:
-        """What the log says beside the scores."""
+        """Records to log after the scores."""
         return tuple(body for body in (self.recognition, self.saved) if body is not None)
 
 
 class Criticised(NamedTuple):
-    """What a discriminator made of an iteration."""
+    """The result of one iteration of an MD-GAN worker."""
 
     feedback: bytes
     loss_g: float
@@ -57,13 +57,13 @@ class Criticised(NamedTuple):
 
 
 class NodeWork:
-    """What a node can do with its networks; called from the training thread only.
+    """The operations on a node's networks, called only from the training thread.
 
-    Every kind of node does a part of it, and its machine asks for no more.
+    Each role implements those that its machine asks for.
     """
 
     def train(self, iterations: int) -> tuple[float, float]:
-        """So many iterations; mean losses of generator and discriminator."""
+        """Trains, and returns the mean losses of generator and discriminator."""
         self._cannot(iterations)
 
     def is_news(self) -> bool:
@@ -71,63 +71,62 @@ class NodeWork:
         return True
 
     def snapshot(self) -> Mapping[Net, bytes]:
-        """Every network with what is exchanged with it, in little-endian float32 bytes, copied;
-        empty where none is sent as it is."""
+        """Copies of the networks as exchanged, in little-endian float32; empty if the role packs
+        what it sends."""
         return {}
 
     def images(self) -> bytes:
-        """Generated images as they are sent after a round; empty where none are, or not now."""
+        """Generated images to send after this round, if any."""
         return b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
-        """Mixes arrivals in; the weight that each was given, by exchange id."""
+        """Mixes arrivals in, and returns their weights by exchange id."""
         self._cannot(order)
 
     def judge(self, arrival: Arrival) -> float:
-        """Scores somebody else's generator on the own shard; less is better."""
+        """Scores another node's generator on the local shard; less is better."""
         self._cannot(arrival)
 
     def adopt(self, arrival: Arrival) -> None:
-        """Replaces the own networks by those of an arrival."""
+        """Replaces the node's networks with an arrival's."""
         self._cannot(arrival)
 
     def describe(self) -> bytes:
-        """Statistics of the own test images, as they are added up with those of others."""
+        """Statistics of the local test images, for the sum over all nodes."""
         self._cannot()
 
     def learn_of(self, totals: Sequence[do.Total]) -> None:
-        """Scores are held against these statistics of everybody's test images as well."""
+        """Takes the summed statistics of all test images as a second reference for scores."""
         self._cannot(totals)
 
     def score(self) -> NodeScores:
-        """Scores the generator."""
         self._cannot()
 
     def save(self, state: bytes) -> Path | None:
-        """Saves the networks, and what the machine says of itself; where, if there is anything."""
+        """Saves the networks and the machine's state; returns the path, if anything was written."""
         self._cannot(state)
 
     def pack(self) -> tuple[bytes, int]:
-        """What is to be sent, copied, and the number that goes with it."""
+        """A copy of the payload to send, and its count of images or steps."""
         self._cannot()
 
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
-        """Makes the next model; the weight of each update, by exchange id."""
+        """Computes the next model, and returns the updates' weights by exchange id."""
         self._cannot(updates)
 
     def mask(self, relayed: Arrival) -> tuple[bytes, int]:
-        """The answer to a question about masks, and how many values were clipped for it.
+        """A worker's step of secure aggregation: its answer, and the number of clipped values.
 
         Raises:
-            RemoteProtocolError: it must not be answered.
+            RemoteProtocolError: if the request must not be answered.
         """
         self._cannot(relayed)
 
     def relay(self, answers: Sequence[Arrival]) -> Mapping[str, bytes]:
-        """What workers have to know of these answers, by worker.
+        """The coordinator's step of secure aggregation: the next message for each worker.
 
         Raises:
-            RemoteProtocolError: no sum will come of them.
+            RemoteProtocolError: if the answers cannot yield a sum.
         """
         self._cannot(answers)
 
@@ -135,28 +134,28 @@ class NodeWork:
         """As `average`, of masked updates.
 
         Raises:
-            RemoteProtocolError: the masks of their sum cannot be taken off, or it is of no use.
+            RemoteProtocolError: if the sum cannot be unmasked or is unusable.
         """
         self._cannot(updates, shares)
 
     def generate(self, slots: Sequence[int]) -> tuple[bytes, ...]:
-        """What the discriminators of these slots are to be sent, in this order."""
+        """The batches for the discriminators in these slots, in order."""
         self._cannot(slots)
 
     def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
-        """One step of the generator; the slots whose feedback makes no sense, which is left out."""
+        """Steps the generator, and returns the slots whose malformed feedback was left out."""
         self._cannot(feedback)
 
     def make(self, slot: int) -> None:
-        """Begins with a discriminator's initial weights."""
+        """Creates a slot's discriminator with its initial weights."""
         self._cannot(slot)
 
     def take(self, arrival: Arrival) -> None:
-        """Goes on with a discriminator that came."""
+        """Takes over a received discriminator."""
         self._cannot(arrival)
 
     def criticise(self, arrival: Arrival) -> Criticised:
-        """An iteration of the discriminator on the batches that came."""
+        """Runs one discriminator iteration on the received batches."""
         self._cannot(arrival)
 
     def _cannot(self, *asked: object) -> NoReturn:
@@ -171,7 +170,7 @@ class JobDone:
     snapshot: Mapping[Net, bytes] = field(default_factory=dict, repr=False)
     """The networks as they are sent from now on; empty: they have not changed."""
     images: bytes = field(default=b"", repr=False)
-    """The same of generated images."""
+    """Generated images to send from now on; empty: unchanged."""
     error: BaseException | None = None
     """What the job raised, if it failed."""
     beside: tuple[SamplesSaved | Recognition, ...] = ()
@@ -179,7 +178,7 @@ class JobDone:
 
 
 def trained(work: NodeWork, event: ev.TrainingDone) -> JobDone:
-    """A training that somebody else has seen to."""
+    """The result of a `Train` job, which the shell has run itself."""
     return JobDone(event=event, snapshot=work.snapshot(), images=work.images())
 
 
@@ -187,7 +186,7 @@ def perform(work: NodeWork, job: Job) -> JobDone:
     """Does a job other than training."""
     match job:
         case do.Train():
-            raise AssertionError("training is sliced by whoever can stop it")
+            raise AssertionError("training is sliced by the shell")
         case do.Mix():
             weights = work.mix(job)
             return JobDone(
@@ -220,7 +219,7 @@ def perform(work: NodeWork, job: Job) -> JobDone:
 
 
 def _masked(work: NodeWork, job: Masked) -> JobDone:
-    """What others say may make no sense; then there is nothing to answer, or no sum."""
+    """Invalid input from other nodes yields an objection or a failed sum."""
     try:
         match job:
             case do.Mask():
@@ -283,7 +282,7 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
 
 
 def _saving(work: NodeWork, job: do.Save) -> JobDone:
-    """A disk that takes nothing does not end a run; whoever asked to save decides what does."""
+    """A failed save becomes an event; the machine decides whether it ends the run."""
     try:
         path = work.save(job.state)
     except CheckpointError as error:

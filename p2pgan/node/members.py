@@ -1,4 +1,4 @@
-"""What a machine is told of the others: members, the overlay's rule, the run."""
+"""A machine's membership settings: known members, the mended overlay, and admission."""
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
@@ -21,10 +21,10 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 
 GAP_NODES_MAX: Final = 200
-"""Members up to which the spectral gap is computed whenever one comes or goes: milliseconds."""
+"""Largest overlay whose spectral gap is recomputed at every change, in milliseconds."""
 
 VIEWS_KEPT: Final = 64
-"""Overlays that are remembered: in virtual time many nodes see the same changes."""
+"""Cached overlays: in virtual time many nodes see the same changes."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,15 +34,15 @@ class KnownMembers:
     base: Overlay
     """The overlay that the run began with, with addresses."""
     config: str = ""
-    """The shared settings, TOML, for those who ask; empty: nobody is told."""
+    """The shared settings as TOML, for newcomers; empty: inquiries are refused."""
     members: tuple[Member, ...] = ()
-    """Of those that have come since, and of all of whom more is known than the overlay says."""
+    """Later members, and those of which more is known than the overlay says."""
     address: str = ""
     """Where others reach us; empty: where we listen."""
     since: int = 0
-    """As in `Member`, of ourselves."""
+    """This node's `Member.since`."""
     is_new: bool = False
-    """Whether we have just come, and have nothing to go on from."""
+    """Whether the node has just joined and needs a member's networks."""
     anchors: tuple[str, ...] = ()
     """As in `Around`."""
     views: "Views | None" = None
@@ -50,14 +50,13 @@ class KnownMembers:
 
 
 class Views:
-    """The overlay of any members: one rule for all nodes, each result computed once."""
+    """Computes and caches the overlay for a set of members, by one rule for all nodes."""
 
     def __init__(self, base: Overlay, *, mend: bool) -> None:
         self._base, self._mend = base, mend
         self._known: dict[tuple[tuple[tuple[int, str], ...], frozenset[str]], View] = {}
 
     def of(self, members: Sequence[Member]) -> View:
-        """As the machine sees it."""
         joined = tuple(sorted((row.since, row.node) for row in members if row.since))
         gone = frozenset(row.node for row in members if row.state in ("dead", "left"))
         view = self._known.get((joined, gone))
@@ -71,7 +70,7 @@ class Views:
         links = adjacency_now(self._base, joined, gone, mend=self._mend)
         gap = None
         if 1 < len(links) <= GAP_NODES_MAX:
-            # Only here as a graph, which takes longer than the rule itself.
+            # Building the graph costs more than the rule, so only small overlays get one.
             overlay = overlay_now(self._base, joined, gone, mend=self._mend)
             gap = spectral_gap(metropolis_hastings(overlay))
         return View(
@@ -82,11 +81,10 @@ class Views:
 
 
 def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) -> Timing | None:
-    """How a node probes; `None`: it does not.
+    """The failure detector's timing; `None` if it is off.
 
     Args:
-        config: what is configured.
-        auto: what that leaves to whoever runs the node.
+        auto: the preset that `auto` stands for in this shell.
     """
     preset = auto if config.preset == "auto" else config.preset
     if preset == "off":
@@ -102,15 +100,7 @@ def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) ->
 def around_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers, timing: Timing, views: Views
 ) -> Around:
-    """What the machine of a node is told.
-
-    Args:
-        design: what is run.
-        seat: the node.
-        company: whom it knows of.
-        timing: how it probes.
-        views: of the same base.
-    """
+    """A peer's membership settings; `views` must have the members' base overlay."""
     rng = stream(design.config.seed, seat.node, "probes")
 
     def shuffled(peers: Sequence[str]) -> Sequence[str]:
@@ -135,11 +125,7 @@ def around_of(
 
 
 def arrivals_of(design: RunPlan, seat: NodePlace, company: KnownMembers | None) -> Arrivals | str:
-    """What a coordinator is told of those who may come; or why nobody may.
-
-    Args:
-        design, seat, company: as for `around_of`; without company nobody is told of the run.
-    """
+    """A coordinator's settings for admitting workers, or the reason why it admits none."""
     config = design.config
     if company is None or not company.config:
         return ""
@@ -162,7 +148,7 @@ def links_workers(design: RunPlan) -> bool:
 
 
 def _charter_of(seat: NodePlace, company: KnownMembers) -> Callable[[Sequence[Member]], bytes]:
-    """What is told of the run, given all its members."""
+    """A function that encodes the run's charter for a list of members."""
 
     @lru_cache(maxsize=1)  # it is asked for in many parts
     def charter_of(members: tuple[Member, ...]) -> bytes:
@@ -175,12 +161,12 @@ def _charter_of(seat: NodePlace, company: KnownMembers) -> Callable[[Sequence[Me
 
 
 def _known_to(seat: NodePlace) -> Callable[[str], bool]:
-    """Whether a node may come, by its key, where nodes have keys."""
+    """A test of whether a node's key is known; always true without keys."""
     return lambda node: seat.keys is None or seat.keys.public_of(node) is not None
 
 
 def _rows(seat: NodePlace, company: KnownMembers) -> tuple[Member, ...]:
-    """Everybody who is known, ourselves included."""
+    """All known members, this node included."""
     rows = {
         node: Member(node=node, address=company.base.address(node) or "")
         for node in company.base.nodes

@@ -1,4 +1,4 @@
-"""Frames that came become events, whoever carried them."""
+"""The numbers in vectors: encoding and decoding them, checking their norms, and forging them."""
 
 import math
 from collections.abc import Callable, Hashable, Sequence
@@ -30,62 +30,57 @@ from p2pgan.types import NETS, Net
 
 
 class Writer:
-    """Writes a node's own networks as the run exchanges them, each as often as it is sent.
-
-    Args:
-        design: what is run.
-    """
+    """Encodes a node's networks with the run's codecs, keeping their state between sends."""
 
     def __init__(self, design: RunPlan) -> None:
         self._senders = {net: design.sender(net) for net in NETS}
 
     def __call__(self, net: Net, data: bytes) -> bytes:
-        """One network, of which all float32 numbers are given."""
+        """Encodes one network from its float32 bytes."""
         sender = self._senders[net]
         return data if sender.codec.is_plain else written(sender.encode(_row(data, "<f4")))
 
 
 def written(coded_1B: Tensor) -> bytes:
-    """What a codec has made of one network, copied."""
+    """A copy of a codec's output as bytes."""
     return coded_1B.numpy().tobytes()
 
 
 def read(codec: Codec, data: bytes | memoryview) -> Tensor:
-    """A network that came, `(E,)`, in memory of its own."""
+    """Decodes a received network into a new tensor `(E,)`."""
     if codec.is_plain:
         return _row(data, "<f4")[0]
     return codec.decode(_row(data, "u1"))[0]
 
 
 def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
-    """The part of an arrival that is this network, with whatever is exchanged with it, `(E,)`."""
+    """Decodes one network of an arrival, with moments if they travel, `(E,)`."""
     codecs = design.codecs
     begin = sum(codecs[other].bytes for other in arrival.nets[: arrival.nets.index(net)])
     return read(codecs[net], memoryview(arrival.data)[begin : begin + codecs[net].bytes])
 
 
 def _row(data: bytes | memoryview, kind: str) -> Tensor:
-    """Bytes as a matrix of one row, copied: no tensor can be kept from being written to."""
+    """Bytes as a one-row matrix; copied, since tensors cannot be read-only."""
     return torch.from_numpy(np.frombuffer(data, kind).copy())[None]
 
 
-# --------------------------------------------------------------------------------------------------
-# What the numbers of vectors are held against before a machine takes them.
+# -- norm checks -----------------------------------------------------------------------------------
 #
-# A machine knows sizes and digests, and nothing of numbers: it is handed a function that looks at
-# them (`protocol.core.Inspection`). Here are those of all roles. What is usual begins with what
-# every node of the run began with, or with what the node itself has saved.
+# A machine checks sizes and digests but never reads numbers; for those each role gets an
+# `Inspection` from here. The usual norms start from the run's initial networks, or from the node's
+# checkpoint.
 
 NORM = "norm"
 NOT_FINITE = "not_finite"
-"""Why a vector is refused, of `protocol.traffic.FAULTS`."""
+"""Reasons for refusing a vector."""
 
 MOMENTS_NORM: Final = 1.0
 FEEDBACK_NORM: Final = 0.1
-"""What gradients count as at least; honest ones of up to 12 and 1 were seen (decision 15)."""
+"""Least usual norms of moments and feedback; honest ones reach 12 and 1."""
 
 Piece = tuple[Hashable, Sequence[Segment]]
-"""Something that a vector consists of: what is known of it by other vectors, and its parts."""
+"""A part of a vector: the key under which its usual norms are tracked, and its segments."""
 
 
 def inspection(
@@ -94,14 +89,13 @@ def inspection(
     read: Callable[[Arrival], np.ndarray] | None = None,
     age_max: int = 0,
 ) -> Inspection:
-    """Refuses what is larger than usual; what was never seen of its kind has no usual yet.
+    """A check that refuses unusually large vectors. The first of an unknown kind passes.
 
     Args:
-        factor: how many times the usual is let through; 0: nobody looks.
-        pieces_of: what a vector consists of, in order, with what that measures at the beginning.
-        read: the float32 numbers of a vector that is written in another way, of which nobody has
-            seen yet whether they are finite.
-        age_max: rounds of the run; no vector counts as older, whatever its sender says.
+        factor: the allowed multiple of the usual norm; 0 disables the check.
+        pieces_of: splits a vector into pieces, with their initial norms.
+        read: decodes a compressed vector, whose values are then checked for being finite.
+        age_max: the run's rounds, which cap the age that a sender claims.
     """
     usual: dict[Hashable, UsualNorms] = {}
 
@@ -150,8 +144,7 @@ def _stride(design: RunPlan, net: Net) -> float:
 
 
 def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
-    """For whoever takes the networks of others: peers, and both sides of FL-GAN. Of a network the
-    same is usual whatever it travels with, and what for."""
+    """The check of peers and both sides of FL-GAN. A network has one usual norm for all purposes."""
     own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
     parts = {
         net: network_parts(
@@ -163,8 +156,7 @@ def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
 
 
 def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
-    """For FL-GAN's coordinator. What a round has changed has no usual size before the first that
-    come."""
+    """The check of FL-GAN's coordinator. Deltas have no usual norm before the first arrive."""
     if experiment.config.fl.send == "weights":
         return of_networks(experiment, seat)
     pieces = [(net, _change_parts(experiment, net)) for net in NETS]
@@ -172,7 +164,7 @@ def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
 
 
 def _change_parts(design: RunPlan, net: Net) -> list[Segment]:
-    """What a round changes in a network, and in what is exchanged behind it."""
+    """The segments of a delta of a network and its moments."""
     size, values = design.model.networks[net].size, design.exchanged_size(net)
     if design.config.revision == 1:
         return [Segment(values)]
@@ -181,7 +173,7 @@ def _change_parts(design: RunPlan, net: Net) -> list[Segment]:
 
 
 def _of_written(design: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
-    """Of networks as the run writes them."""
+    """A check of networks in the run's encoding."""
 
     def read(arrival: Arrival) -> np.ndarray:
         return torch.cat([part(design, arrival, net) for net in arrival.nets]).numpy()
@@ -190,8 +182,8 @@ def _of_written(design: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]
 
 
 def of_feedback(parties: Parties) -> Inspection:
-    """For MD-GAN's coordinator. Gradients have no usual size before the first that come. Iterations
-    count as rounds."""
+    """The check of MD-GAN's coordinator. Gradients have no usual norm before the first arrive, and
+    iterations count as rounds."""
     payloads = Payloads.of(parties)
     told = payloads.logit_values
     values = payloads.feedback_bytes // WORD_BYTES - told
@@ -210,8 +202,7 @@ def of_feedback(parties: Parties) -> Inspection:
 
 
 def of_discriminators(parties: Parties) -> Inspection:
-    """For MD-GAN's workers: discriminators of others, and generated images, whose pixels are of
-    [-1, 1]."""
+    """The check of MD-GAN's workers: discriminators, and generated images in [-1, 1]."""
 
     @cache
     def discriminator(slot: int, values: int) -> Sequence[Segment]:
@@ -236,17 +227,15 @@ COUNT_MAX: Final = 2**24
 def network_parts(
     network: Network, vector_P: Tensor, values: int, stride: float = 0.0
 ) -> list[Segment]:
-    """Every tensor of a network, with what it measures in a vector; and Adam's moments, if they are
-    exchanged.
+    """A segment with its initial norm for each tensor of a network, and for exchanged moments.
 
     Biases begin at 0 and soon do not: a tensor counts as if its numbers were as large as the
     trained ones are on average, if that is more. Batch norm's running means and variances are of
     activations, and count as if those were 1 at least.
 
     Args:
-        network: the layers.
-        vector_P: a network as training begins with it.
-        values: that are exchanged: P, or 3P with moments, and P more with its movement.
+        vector_P: the initial weights.
+        values: the exchanged length: P, or 3P with moments, and P more with tracking.
         stride: how far a round moves a trained value; activations grow in proportion.
     """
     usual = math.sqrt(float(vector_P[: network.parameters].square().mean()))

@@ -1,4 +1,4 @@
-"""What came of a run of nodes at their own pace, out of its logs and saved networks alone."""
+"""The summary of a run of daemons or in virtual time, from its logs and checkpoints alone."""
 
 from collections import Counter
 from collections.abc import Collection
@@ -31,18 +31,16 @@ def sum_up(
     busy_s: float | None = None,
     counted: Collection[str] | None = None,
 ) -> dict[str, Any]:
-    """The content of `summary.json`; beyond the contract, `least_iterations` are those of the node
-    that has made fewest, and `unaccounted` counts vectors that have no end, but for those that a
-    process took along when it died.
+    """The content of `summary.json`.
+
+    It adds `least_iterations`, those of the slowest node, and `unaccounted`, the vectors with no
+    logged outcome that did not die with a process.
 
     Args:
-        design: what was run.
-        directory: with at least one log.
         wall_s: seconds that the run took, start-up and all.
-        interrupted: whether somebody stopped it.
         busy_s: seconds of it spent on training and exchanging; `None`: the log tells.
-        counted: nodes whose scores and consensus count, as those that were not lost; `None`: all.
-            Those of hostile members never do.
+        counted: the nodes whose scores and consensus count; `None`: all. Hostile members never
+            count.
     Raises:
         RecordError, CheckpointError: for logs and networks that cannot be read.
     """
@@ -51,12 +49,12 @@ def sum_up(
         honest = {*design.honest, COORDINATOR}
         counted = honest if counted is None else honest.intersection(counted)
     standing = [node for node in logged.nodes if counted is None or node.node in counted]
-    # Nodes work side by side: the speed of all is what they make while the slowest works.
+    # Nodes work in parallel, so the slowest one's time is that of all.
     logged_s = max((node.busy_s for node in logged.nodes), default=0.0)
     outcome = Outcome(
         rounds=logged.rounds,
         iterations=logged.iterations,
-        # With a coordinator its iterations are those that the workers make.
+        # A coordinator's iterations are its workers', and do not count twice.
         node_iterations=sum(node.iterations for node in logged.nodes if node.node != COORDINATOR),
         standing=Standing(
             scores=[(node.fid, node.ms) for node in standing if node.is_scored],
@@ -90,20 +88,14 @@ def sum_up(
 
 
 def epsilon_of(design: RunPlan, directory: RunDirectory) -> float | None:
-    """ε of the node that has paid most, by the ledgers of all; `None`: nobody keeps one."""
+    """The largest ε in the nodes' ledgers; `None` if there are none."""
     found = [read(ledger_beside(directory.checkpoint(node))) for node in design.nodes]
     delta = design.config.privacy.delta
     return max((epsilon(spent, delta) for spent in found if spent), default=None)
 
 
 def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep | None:
-    """What came of the last step; `None` if no node has taken it to its end.
-
-    Args:
-        design: what was run.
-        directory: with logs.
-        rounds: of the training.
-    """
+    """The outcome of the last step after `rounds` of training; `None` if no node completed it."""
     step = design.config.final
     scores: dict[str, tuple[float | None, float | None]] = {}
     origins: list[str] = []
@@ -159,7 +151,7 @@ def consensus(
 
 
 def quality(design: RunPlan, directory: RunDirectory) -> dict[str, Quality]:
-    """Quality of the nodes that are to be measured and have saved; empty if nobody is."""
+    """Quality measures of the selected nodes that have a checkpoint."""
     if not design.config.score.final_samples:
         return {}
     assert isinstance(design, Experiment), "quality of what is no network"

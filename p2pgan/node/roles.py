@@ -173,13 +173,13 @@ def check_apart(chosen: Algorithm) -> None:
     """Refuses algorithms whose nodes need each other between two exchanges.
 
     Raises:
-        ConfigError: with what does run it.
+        ConfigError: naming the simulator that can run it.
     """
     refuse(compatibility.ASKING, RunConfig(), chosen)
 
 
 def check_algorithm(experiment: Experiment) -> None:
-    """Nodes that keep their data and go at their own pace cannot run everything.
+    """Refuses settings that nodes at their own pace cannot run.
 
     Raises:
         ConfigError: for what `compatibility.OWN_PACE` lists, and for a user's draw that is wrong.
@@ -196,8 +196,7 @@ def check_algorithm(experiment: Experiment) -> None:
 
 
 def whole_overlay(design: RunPlan) -> Overlay:
-    """The overlay with everybody in it: where there is a coordinator, the star around it, with what
-    the overlay's file says of the coordinator, such as its address and its key."""
+    """The overlay with the coordinator, if any, and its address and key from the overlay file."""
     return design.system.with_hubs(design.overlay)
 
 
@@ -237,22 +236,22 @@ def _peer(
 
 
 EXCHANGES: Final = {one.merging: one.traits.trade for one in ALGORITHMS.values() if not one.swapped}
-"""How vectors get to others, by what is done with them there."""
+"""The kind of exchange for each kind of merging."""
 
 
 class PeerDraws(NamedTuple):
-    """What the machine of a node of a gossip run draws from."""
+    """The random streams of a peer's machine."""
 
     targets: np.random.Generator
     judges: np.random.Generator
 
     def seal(self, state: bytes) -> bytes:
-        """A machine's state, with where they stand."""
+        """Adds the streams' positions to a machine's state."""
         return _seal(self, state)
 
 
 def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
-    """A node's draws, where it goes on with them."""
+    """A peer's streams, at their saved positions if it resumes."""
     seed, node = design.config.seed, seat.node
     draws = PeerDraws(stream(seed, node, "draws"), stream(seed, node, "judges"))
     if seat.resumption is not None:
@@ -261,7 +260,7 @@ def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
 
 
 def peer_settings(design: RunPlan, overlay: Overlay, seat: NodePlace, draws: PeerDraws) -> Settings:
-    """What the machine of a node of a gossip run is told."""
+    """The settings of a peer's machine, without membership."""
     config, exchange = design.config, design.config.exchange
     rng, resumption = draws.targets, seat.resumption
 
@@ -299,7 +298,7 @@ def peer_settings(design: RunPlan, overlay: Overlay, seat: NodePlace, draws: Pee
 
 
 def _own(design: RunPlan, node: str) -> OwnSettings | None:
-    """What the machine is told of a user's algorithm."""
+    """The settings of a user's algorithm."""
     chosen = design.algorithm
     if chosen.own is None:
         return None
@@ -308,8 +307,7 @@ def _own(design: RunPlan, node: str) -> OwnSettings | None:
 
 
 def _common(design: RunPlan, seat: NodePlace, *, ways: int) -> SumSettings | None:
-    """How statistics of test images are added up, where nodes share them. With a coordinator, all
-    hear of each other through that."""
+    """The settings for summing statistics of test images, if nodes share them."""
     if not design.sums_bytes:
         return None
     is_hub = seat.node == COORDINATOR
@@ -324,7 +322,6 @@ def _common(design: RunPlan, seat: NodePlace, *, ways: int) -> SumSettings | Non
 
 
 def _swap(design: RunPlan, rng: np.random.Generator) -> SwapSettings:
-    """What the machine is told of networks that change places."""
     swap = design.config.swap
     is_random = swap.draw == "random"
     return SwapSettings(
@@ -339,7 +336,7 @@ def _swap(design: RunPlan, rng: np.random.Generator) -> SwapSettings:
 def _last_step(
     design: RunPlan, overlay: Overlay, node: str, rng: np.random.Generator
 ) -> LastStepSettings | None:
-    """The last step of a node that has anybody to take it with."""
+    """The settings of the last step; a single node has none."""
     config = design.config
     if config.final == "none" or len(overlay.nodes) == 1:
         return None

@@ -1,4 +1,4 @@
-"""A node's place in a run."""
+"""A node's files: checkpoints and resuming from them, sample images, and the privacy ledger."""
 
 import itertools
 from collections.abc import Callable, Sequence
@@ -23,12 +23,11 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import go_to, position
 
-# --------------------------------------------------------------------------------------------------
-# What a node keeps beside its networks, so that it can be started again where it was.
+# -- resuming --------------------------------------------------------------------------------------
 
 
 class Sealed(msgspec.Struct, frozen=True, kw_only=True):
-    """What the loop keeps: the machine's state, and where the streams that it draws from stand."""
+    """The loop's part of a checkpoint: the machine's state and its streams' positions."""
 
     machine: bytes
     draws: tuple[str, ...]
@@ -38,16 +37,16 @@ class Sealed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Kept(msgspec.Struct, frozen=True, kw_only=True):
-    """What the work keeps on top: where its own streams stand, and its counters."""
+    """The work's part of a checkpoint: its streams' positions and its counters."""
 
     sealed: bytes
     streams: tuple[str, ...] = ()
     steps: int = 0
-    """Of Adam."""
+    """Adam's step count."""
     rounds: int = 0
-    """Means made."""
+    """FL-GAN's finished rounds."""
     memory: Memory = Memory()
-    """What a peer's training goes on from, less the moments, which are tensors."""
+    """A peer's training state, except the moments, which are stored as tensors."""
 
     def encode(self) -> bytes:
         return msgspec.msgpack.encode(self)
@@ -55,21 +54,21 @@ class Kept(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, kw_only=True)
 class Resumption:
-    """A checkpoint that a node goes on from."""
+    """A checkpoint that a node resumes from."""
 
     path: Path
     checkpoint: Checkpoint
     kept: Kept
     sealed: Sealed
     passed_over: str = ""
-    """Why it is not the newest; empty: it is."""
+    """Why the newest checkpoint was skipped, if it was."""
 
     @classmethod
     def newest(cls, path: Path, model: Model) -> "Resumption | None":
-        """What was saved last, or before that, if the last file cannot be read; `None`: nothing.
+        """Reads the latest checkpoint, or the previous one if that fails; `None` if neither exists.
 
         Raises:
-            CheckpointError: if something was saved, and nobody can go on from it.
+            CheckpointError: if checkpoints exist and none is usable.
         """
         if not path.is_file() and not previous_of(path).is_file():
             return None
@@ -83,19 +82,19 @@ class Resumption:
 
     @classmethod
     def read(cls, path: Path, model: Model) -> "Resumption":
-        """What was saved there.
+        """Reads one checkpoint.
 
         Raises:
-            CheckpointError: if there is no such file, or nobody can go on from it.
+            CheckpointError: if the file is missing or unusable.
         """
         return cls.of(path, load(path, model))
 
     @classmethod
     def of(cls, path: Path, checkpoint: Checkpoint) -> "Resumption":
-        """What was saved, or is to be gone on from as if it had been.
+        """Decodes the state in a checkpoint, which need not be on disk.
 
         Raises:
-            CheckpointError: if nobody can go on from it.
+            CheckpointError: if it holds no node's state.
         """
         try:
             kept = msgspec.msgpack.decode(checkpoint.state, type=Kept)
@@ -111,7 +110,7 @@ class Resumption:
 
 
 def _with_way_out(error: CheckpointError, path: Path) -> CheckpointError:
-    """The error with what to do where nothing that was saved can be read."""
+    """Adds the hint for a node without a readable checkpoint."""
     there = " and ".join(str(file) for file in (path, previous_of(path)) if file.is_file())
     hints = [error.hint] if error.hint else []
     return CheckpointError(
@@ -123,20 +122,20 @@ def _with_way_out(error: CheckpointError, path: Path) -> CheckpointError:
 
 
 def previous_of(path: Path) -> Path:
-    """Where the checkpoint is that was saved before the one at this path."""
+    """The path of the checkpoint before this one."""
     return path.with_suffix(f".previous{path.suffix}")
 
 
 def positions(streams: Sequence[np.random.Generator]) -> tuple[str, ...]:
-    """Where streams stand."""
+    """The positions of random streams."""
     return tuple(map(position, streams))
 
 
 def set_positions(streams: Sequence[np.random.Generator], kept: Sequence[str]) -> None:
-    """Sets streams to where they stood.
+    """Restores the positions of random streams.
 
     Raises:
-        CheckpointError: if it is not one position for each.
+        CheckpointError: if the positions do not fit the streams.
     """
     try:
         for generator, where in zip(streams, kept, strict=True):
@@ -147,8 +146,7 @@ def set_positions(streams: Sequence[np.random.Generator], kept: Sequence[str]) -
         ) from None
 
 
-# --------------------------------------------------------------------------------------------------
-# Images that a node's generator makes on its way, in small files beside its checkpoint.
+# -- sample images ---------------------------------------------------------------------------------
 
 COLUMNS: Final = 8
 """Images in a row."""
@@ -157,18 +155,12 @@ COLUMNS: Final = 8
 def save_samples(
     design: RunPlan, node: str, vector_P: Tensor, folder: Path, iterations: int
 ) -> SamplesSaved | None:
-    """Writes what a node's generator makes of the noise that is always the same.
+    """Writes a sheet of a generator's images for fixed noise under `folder/samples`.
 
-    A picture is worth less than the training: what the disk refuses is left out.
+    A failed write is ignored, since a picture is worth less than the training.
 
-    Args:
-        design: what is run.
-        node: whose generator it is.
-        vector_P: the generator.
-        folder: the node's, where its checkpoint lies.
-        iterations: of the node so far, which name the file.
     Returns:
-        What the log says of it; `None`: the node saves none.
+        The record to log; `None` if nothing was saved.
     """
     images_KCHW = design.samples(vector_P, node)
     if images_KCHW is None:
@@ -183,7 +175,7 @@ def save_samples(
 
 
 def _write(folder: Path, iterations: int, png: bytes) -> Path:
-    """Where it is now: networks change without training as well, and what was saved stays."""
+    """Writes without overwriting: mixing can change a generator at the same iteration."""
     folder.mkdir(parents=True, exist_ok=True)
     for number in itertools.count(1):
         path = folder / (f"{iterations}.png" if number == 1 else f"{iterations}-{number}.png")
@@ -195,12 +187,11 @@ def _write(folder: Path, iterations: int, png: bytes) -> Path:
     raise AssertionError("numbers have no end")
 
 
-# --------------------------------------------------------------------------------------------------
-# What the images of a node's shard have been used for, on the disk before it happens.
+# -- the privacy ledger ----------------------------------------------------------------------------
 #
-# A node that is killed may have sent what it had not saved. Going on from its checkpoint it would
-# forget steps of which others have seen the result, and promise more privacy than there is. So
-# steps are booked ahead, some at a time, and who saves gives back what was not used.
+# A killed node may have sent results that it had not saved. Resuming from its checkpoint would
+# forget those steps and overstate its privacy. So steps are booked on disk in advance, and a save
+# returns the unused ones.
 
 AHEAD: Final = 200
 """Iterations that are booked at a time. A node that is killed pays for those that it did not make;
@@ -210,15 +201,15 @@ NAME: Final = "privacy.json"
 
 
 def ledger_beside(checkpoint: Path) -> Path:
-    """Where the ledger of a node lies, by where its networks do."""
+    """The path of the ledger that belongs to a checkpoint."""
     return checkpoint.with_name(NAME)
 
 
 class Ledger:
-    """What one node has spent, all its starts together."""
+    """The privacy that one node has spent over all its starts."""
 
     def __init__(self, experiment: Experiment, node: str, path: Path) -> None:
-        """Goes on with what is there.
+        """Continues the ledger at `path`, if there is one.
 
         Raises:
             CheckpointError: if it cannot be read.
@@ -229,23 +220,23 @@ class Ledger:
         self._used = self._booked = 0
 
     def spend(self, iterations: int) -> None:
-        """To be called before so many iterations.
+        """Books iterations before they are made.
 
         Raises:
-            CheckpointError: if the disk refuses: what nobody counts must not happen.
+            CheckpointError: if the write fails; unbooked steps must not happen.
         """
         self._used += iterations
         if self._used > self._booked:
             self._book(self._used + AHEAD)
 
     def settle(self) -> None:
-        """Gives back what is booked and was not used; raises as `spend`."""
+        """Returns unused bookings; raises as `spend`."""
         if self._booked > self._used:
             self._book(self._used)
 
     @property
     def epsilon(self) -> float:
-        """ε of all iterations that were made, as far as anybody knows."""
+        """ε of all iterations that may have been made."""
         return epsilon([*self._before, self._spending(self._used)], self._delta)
 
     def _book(self, iterations: int) -> None:
@@ -258,7 +249,7 @@ class Ledger:
 
 
 def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
-    """A node's ledger; `None`: nothing is private, or nobody has images.
+    """A node's ledger; `None` without differential privacy or without images.
 
     Raises:
         CheckpointError: if there is one that cannot be read.
@@ -269,7 +260,7 @@ def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
 
 
 def read(path: Path) -> list[Spending]:
-    """What a ledger says; empty: there is none.
+    """The entries of a ledger; empty if the file is missing.
 
     Raises:
         CheckpointError: if it cannot be read.
@@ -288,7 +279,7 @@ def read(path: Path) -> list[Spending]:
 
 
 def write_checkpoint(path: Path, data: bytes, reached: Reached = unwatched) -> None:
-    """Writes a file of a checkpoint to the disk, all of it or nothing; the one before is kept.
+    """Writes a checkpoint atomically and keeps the previous one.
 
     Raises:
         CheckpointError: if the disk refuses; the files that were there stay.
@@ -298,25 +289,24 @@ def write_checkpoint(path: Path, data: bytes, reached: Reached = unwatched) -> N
 
 @dataclass(frozen=True, kw_only=True)
 class NodePlace:
-    """Who a node is, and where it keeps what it has learned."""
+    """A node's identity, keys and files for one start."""
 
     node: str
     run: str
     checkpoint: Path
-    """Where its networks are saved."""
     boot: str
     """Tells this start of the node from all others."""
     resumption: Resumption | None = None
-    """What it goes on from; `None`: it begins."""
+    """`None` for a fresh start."""
     random: Callable[[int], bytes] = urandom
-    """So many bytes that nobody can foresee, for secrets: the run's seed is known to all."""
+    """The source of secret bytes; all members know the run's seed."""
     keys: Keys | None = None
-    """`None`: nodes have none, and believe who somebody says it is."""
+    """`None`: nodes trust the ids that callers claim."""
     write: Callable[[Path, bytes], None] = write_checkpoint
-    """Writes a file, all of it or nothing; raises `CheckpointError` if the disk refuses."""
+    """Writes a file atomically, or raises `CheckpointError`."""
 
     def save(self, checkpoint: Checkpoint, model: Model) -> Path:
-        """Saves networks; where.
+        """Writes a checkpoint and returns its path.
 
         Raises:
             CheckpointError: if the disk refuses; the file that was there stays.
@@ -327,5 +317,4 @@ class NodePlace:
     def save_samples(
         self, design: RunPlan, vector_P: Tensor, iterations: int
     ) -> SamplesSaved | None:
-        """Saves images of the node's generator (`node.samples.save_samples`)."""
         return save_samples(design, self.node, vector_P, self.checkpoint.parent, iterations)

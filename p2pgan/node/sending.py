@@ -1,4 +1,8 @@
-"""How connections of nodes behave: what daemons ask of ZeroMQ, and virtual time imitates."""
+"""The part of a connection that daemons and virtual time share.
+
+Messages become frames and wait in an outbox under flow control; received frames become events. Both
+directions are counted.
+"""
 
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -34,63 +38,56 @@ of a frame; 15 s let 256 KiB through at 20 KB/s."""
 
 RECONNECT_MS: Final = 100
 RECONNECT_MAX_MS: Final = 5_000
-"""Attempts back off from the first to the second: nobody knocks at a dead peer's door for ever ten
-times a second."""
+"""Bounds of the backoff, so that a dead peer is not called ten times a second for ever."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Keys:
-    """A node's own secret key, and what it knows of others; 32 bytes each, for X25519."""
+    """A node's secret key and its peers' public keys: X25519, 32 bytes each."""
 
     secret: bytes = field(repr=False)
     public_of: Callable[[str], bytes | None]
-    """That of a node, as it is known now."""
+    """A node's current public key, if known."""
 
 
-# --------------------------------------------------------------------------------------------------
-# How much of vectors may be on its way to one peer at a time.
+# -- flow control ----------------------------------------------------------------------------------
 #
-# Theory of operation. Whatever has been handed to a connection stands in a line, in this machine,
-# on the link and at its other end, and a message that is handed to it next waits behind all of
-# that. So no more is handed over than what takes about half a second: a window of bytes that were
-# sent and of which nobody has said yet that they have come. The receiver says so with the
-# acknowledgment of a whole vector, or with a `Credit` for a chunk that asks; who asks is who has
-# sent half a window since it has last heard. So small vectors cost no credit, and large ones two
-# in a window.
+# A message waits behind all bytes that its connection has already taken. So the unconfirmed bytes
+# are limited to a window of about half a second. The receiver confirms with a vector's
+# acknowledgment, or with a `Credit` for a chunk that asks for one, as a chunk does after each half
+# window. Small vectors thus need no credit, and large ones two per window.
 #
-# What came between a chunk's sending and its credit tells the rate. The window doubles as long as
-# the rate is for more, and is cut down to what the rate allows when a chunk takes longer than
-# half a second. On a way that is itself longer than that the least window is all there is.
+# The bytes confirmed between a chunk and its credit give the rate. The window doubles while the
+# rate allows, and shrinks to the rate when a chunk takes over half a second. A link with a longer
+# latency stays at the least window.
 #
-# What has no credit after a multiple of the usual time is given up, and half as much is sent:
-# credit or chunks may be lost, or come after all. It is a stop, not an end.
+# Bytes unconfirmed after a multiple of the usual time are written off, and the window is halved. A
+# lost chunk or credit therefore only pauses the link.
 
 WINDOW_S: Final = 0.5
-"""What is on its way should have come after so long: probes wait for it, with a second's patience
-or more."""
+"""Target time in flight. Probes queue behind it, and time out after a second or more."""
 
 START_WINDOW: Final = 1_048_576
-"""What nobody knows anything of is no slow link, mostly: two of the largest chunks."""
+"""Two of the largest chunks, since most links are fast."""
 
 LEAST_WINDOW: Final = 65_536
-"""Less is mostly headers and waiting: a link of 128 KB/s is full with it."""
+"""Fills a link of 128 KB/s; a smaller window is mostly headers and waiting."""
 
 MOST_WINDOW: Final = 4_194_304
-"""At 1 GB/s it takes 4 ms, far longer than a loop needs to look up."""
+"""Takes 4 ms at 1 GB/s, far longer than a turn of the loop."""
 
 PIECES: Final = 2
-"""Chunks of a window, at least, so that one comes while another is on its way."""
+"""Least chunks per window, so that one arrives while another is in flight."""
 
 PATIENCE_S: Final = 15.0
-"""Until anything is known; as long as a silent connection lives."""
+"""Initial timeout for credit: as long as a silent connection lives."""
 
 LEAST_PATIENCE_S: Final = 2.0
 PATIENCE: Final = 4
-"""How long to wait for credit: so many times as long as it took, but not less than the first."""
+"""The timeout for credit is this multiple of the last delay, and at least `LEAST_PATIENCE_S`."""
 
 MARKS_MAX: Final = 1024
-"""Chunks whose answer is recognised; of vectors so small that more of them are on their way, the
-oldest are answered with the later ones."""
+"""Chunks tracked for an answer; older ones are confirmed by the answers to later ones."""
 
 
 class Mark(NamedTuple):
@@ -101,10 +98,10 @@ class Mark(NamedTuple):
     """Bytes of all vectors up to its end."""
     sent_s: float
     credited: int
-    """Bytes of all vectors that were known to have come when it was sent."""
+    """Bytes confirmed when it was sent."""
 
     def is_meant(self, answer: Credit | VectorAck) -> bool:
-        """Whether this is the answer; to the last chunk an acknowledgment is one as well."""
+        """Whether an answer confirms this chunk; an acknowledgment confirms the last one."""
         chunk = self.chunk
         if chunk.exchange != answer.exchange:
             return False
@@ -113,10 +110,10 @@ class Mark(NamedTuple):
 
 @dataclass(slots=True)
 class Flow:
-    """What is on its way over one connection.
+    """The send window of one connection.
 
-    Invariants: no more is credited than was sent; the window stays within its bounds; marks are in
-    the order of their sending, and of what nothing was heard of.
+    Invariants: no more is credited than was sent; the window stays within its bounds; marks are
+    unanswered and in sending order.
     """
 
     window: int = START_WINDOW
@@ -135,11 +132,7 @@ class Flow:
         return self._sent - self._credited
 
     def size(self, most: int) -> int:
-        """Of the next chunk.
-
-        Args:
-            most: what it may be at most, and is on a fast link.
-        """
+        """The size of the next chunk, which is `most` on a fast link."""
         return min(most, self.window // PIECES)
 
     def has_room(self, size: int, now: float) -> bool:
@@ -154,7 +147,7 @@ class Flow:
 
     @property
     def resumes_s(self) -> float:
-        """When what is on its way is given up, if nothing is heard until then."""
+        """When the bytes in flight are written off, unless credit arrives."""
         return self._latest_s + self._patience_s
 
     def asks(self, size: int) -> bool:
@@ -163,7 +156,6 @@ class Flow:
         return self._sent + size - heard >= self.window // 2
 
     def send(self, chunk: Chunk, now: float) -> None:
-        """A chunk is sent."""
         self._sent += chunk.end - chunk.begin
         self._latest_s = now
         if chunk.asks:
@@ -172,7 +164,7 @@ class Flow:
             self._marks.append(Mark(chunk, self._sent, now, self._credited))
 
     def credit(self, answer: Credit | VectorAck, now: float) -> None:
-        """A chunk or a whole vector has come, and all that went before it."""
+        """Confirms a chunk or vector, and all bytes before it."""
         found = next((mark for mark in self._marks if mark.is_meant(answer)), None)
         if found is None:
             return  # of a former connection, given up, overtaken, or made up
@@ -194,17 +186,15 @@ class Flow:
             self.window = int(min(fitting, 2 * self.window, MOST_WINDOW))
 
 
-# --------------------------------------------------------------------------------------------------
-# What a node sends and receives, counted by kind of message.
+# -- traffic by kind of message --------------------------------------------------------------------
 #
-# The kind of a chunk is what its vector is for, so that FL-GAN's models, MD-GAN's batches and the
-# networks of gossip are told apart; that of any other message is its name.
+# A chunk's kind is its vector's purpose, which tells models, batches and gossip apart.
 
 CountedFrames = Sequence[bytes | memoryview]
 
 
 class Tallies:
-    """Counts both directions, and gives what came since it was last asked.
+    """Counts the traffic in both directions.
 
     A vector in many chunks is one message, which counts with its last chunk; bytes count chunk by
     chunk. What cannot be read as a message has no kind, and is not counted.
@@ -215,20 +205,19 @@ class Tallies:
         self._received: dict[str, Tally] = {}
 
     def sent(self, message: Message, frames: CountedFrames) -> None:
-        """Counts what ZeroMQ is given.
+        """Counts an outgoing message.
 
         Args:
-            message: what the frames say.
             frames: header and payload, without the route of an answer.
         """
         _add(self._sent, message, frames)
 
     def received(self, message: Message, frames: CountedFrames) -> None:
-        """Counts what ZeroMQ gave; as `sent`."""
+        """Counts an incoming message, as `sent`."""
         _add(self._received, message, frames)
 
     def take(self) -> tuple[dict[str, Tally], dict[str, Tally]]:
-        """What was sent and what was received, by kind, since the last call."""
+        """Returns and resets the sent and received counts."""
         taken = self._sent, self._received
         self._sent, self._received = {}, {}
         return taken
@@ -238,7 +227,7 @@ PURPOSES: Final = frozenset(get_args(Purpose))
 
 
 def kind_of(message: Message) -> str:
-    """What a vector is for, or the name of any other message, such as `hello`.
+    """A chunk's purpose, or the name of any other message, such as `hello`.
 
     A message that is named as a vector's purpose, since it asks for such a vector, is an order: a
     `move` is a discriminator on its way, and a `move_order` sends it there.
@@ -260,8 +249,7 @@ def _add(counts: dict[str, Tally], message: Message, frames: CountedFrames) -> N
     )
 
 
-# --------------------------------------------------------------------------------------------------
-# What waits for one peer, in order, and never more than a little of it.
+# -- the bounded queue of one peer -----------------------------------------------------------------
 
 Frames = list[bytes | memoryview]
 """One message as the transport sends it."""
@@ -271,8 +259,7 @@ CONTROL_QUEUE_MAX: Final = 1024
 handful in flight, and a round's votes: 20 messages for a thousand nodes."""
 
 TALK_QUEUE_MAX: Final = 64
-"""Messages that overtake vectors, of which the oldest are given up: what they ask or tell is of the
-moment."""
+"""Queued membership messages. They go stale quickly, so the oldest are dropped."""
 
 
 @dataclass(slots=True)
@@ -292,35 +279,33 @@ class QueuedVector:
 
 @dataclass(slots=True)
 class Outbox:
-    """What waits for one peer, in order: messages, and vectors in the making."""
+    """The ordered queue of messages and vectors for one peer."""
 
     items: deque[Frames | QueuedVector] = field(default_factory=deque)
     talk: deque[Frames] = field(default_factory=lambda: deque(maxlen=TALK_QUEUE_MAX))
-    """What goes ahead of all items."""
+    """Membership messages, which go first."""
     flow: Flow = field(default_factory=Flow)
     under_way: QueuedVector | None = None
-    """The vector that the latest frames were a chunk of; `None`: they were none."""
+    """The vector that the latest frames belong to, if any."""
 
     @property
     def has_items(self) -> bool:
-        """Whether anything waits."""
         return bool(self.items or self.talk)
 
     def push(self, frames: Frames) -> None:
-        """Adds a message behind everything else; lost where the peer has not read for long, and
-        so many wait."""
+        """Appends a message, or drops it if the queue is full."""
         if sum(not isinstance(item, QueuedVector) for item in self.items) < CONTROL_QUEUE_MAX:
             self.items.append(frames)
 
     def push_talk(self, frames: Frames) -> None:
-        """Adds a message that needs no order with others: it overtakes what waits."""
+        """Adds a message that overtakes the queue."""
         self.talk.append(frames)
 
     def push_vector(self, vector: QueuedVector) -> str | None:
-        """Adds a vector behind everything else, so that no message that went before it comes after
-        it; one of the same networks for the same purpose that has not begun is given up, and its
-        exchange id returned. One that has begun goes on: its receiver has paid for a part of it,
-        and on a slow link nothing would ever come whole.
+        """Appends a vector, and returns the exchange id of the one that it replaces, if any.
+
+        It replaces an unstarted vector of the same networks and purpose. A started one continues,
+        or nothing would ever arrive whole on a slow link.
         """
         older = next((item for item in self.items if _gives_way(item, vector)), None)
         if older is not None:
@@ -329,8 +314,7 @@ class Outbox:
         return older.exchange if isinstance(older, QueuedVector) else None
 
     def next(self, now: float) -> Frames | None:
-        """The next frames to send; `None` if nothing waits, or what waits has to until there is
-        credit, or until `resumes_s`."""
+        """The next frames to send; `None` if the queue is empty or awaits credit."""
         self.under_way = None
         if self.talk:
             return self.talk.popleft()
@@ -356,13 +340,12 @@ class Outbox:
         return vector.seal(chunk, payload)
 
     def credit(self, answer: Credit | VectorAck, now: float) -> None:
-        """The peer says that a chunk or a whole vector has come."""
+        """As `Flow.credit`."""
         self.flow.credit(answer, now)
 
     @property
     def resumes_s(self) -> float | None:
-        """When to ask for frames again without having heard of any credit; `None`: no vector waits
-        for it."""
+        """When to retry without credit; `None` if no vector awaits any."""
         is_held = not self.talk and self.items and isinstance(self.items[0], QueuedVector)
         return self.flow.resumes_s if is_held else None
 
@@ -373,20 +356,19 @@ def _gives_way(item: Frames | QueuedVector, vector: QueuedVector) -> bool:
     return (item.nets, item.purpose) == (vector.nets, vector.purpose)
 
 
-# --------------------------------------------------------------------------------------------------
-# Messages and vectors become frames, whoever carries them; what goes out is counted.
+# -- sending ---------------------------------------------------------------------------------------
 
 
 def counted(message: Message, tallies: Tallies, payload: bytes | memoryview = b"") -> Frames:
-    """The frames of a message that goes out now."""
+    """Encodes and counts an outgoing message."""
     frames = encode(message, payload)
     tallies.sent(message, frames)
     return frames
 
 
 def post(message: Message, outbox: Outbox, tallies: Tallies) -> None:
-    """Puts a message into an outbox. What members say of each other goes ahead of all else; other
-    messages say something of what was sent before them."""
+    """Queues a message. Membership messages go first; others may refer to earlier ones and keep
+    their order."""
     frames = counted(message, tallies)
     if isinstance(message, Talk):
         outbox.push_talk(frames)
@@ -395,8 +377,8 @@ def post(message: Message, outbox: Outbox, tallies: Tallies) -> None:
 
 
 def queued(order: SendVector, data: bytes, chunk_bytes: int, tallies: Tallies) -> QueuedVector:
-    """A vector for an outbox. Its chunks are made one by one, as they are asked for, so that what
-    is given up in the queue is not counted."""
+    """Prepares a vector for an outbox. Chunks are cut on demand, so a replaced vector is not
+    counted."""
     return QueuedVector(
         exchange=order.exchange,
         nets=order.nets,
@@ -411,19 +393,19 @@ def queued(order: SendVector, data: bytes, chunk_bytes: int, tallies: Tallies) -
 
 INFINITY: Final = 0x7F800000
 MINUS_INFINITY: Final = 0xFF800000
-"""Bits of the two as float32; a NaN has more, with the same sign."""
+"""Bit patterns of ±infinity in float32; a NaN of the same sign is larger."""
 
 
 def received(
     route: bytes, frames: CountedFrames, tallies: Tallies, caller: str | None = None
 ) -> ev.Received | ev.Malformed:
-    """What a caller said.
+    """Decodes a caller's frames into an event.
 
     Args:
-        route: stands for its connection.
+        route: identifies its connection.
         frames: without the route.
-        tallies: count it; what cannot be read is not counted.
-        caller: whose key the connection has; `None`: nodes have no keys.
+        tallies: counts well-formed messages.
+        caller: the authenticated node; `None` without keys.
     """
     try:
         message, payload = decode(frames)
@@ -436,7 +418,7 @@ def received(
 
 
 def answered(peer: str, frames: CountedFrames, tallies: Tallies) -> ev.Answered | ev.Malformed:
-    """What came back over our own connection to a peer; counted as `received`."""
+    """Decodes an answer on our own connection into an event, and counts it."""
     try:
         message, _ = decode(frames)
     except RemoteProtocolError:
@@ -450,7 +432,7 @@ def is_finite(payload: bytes | memoryview) -> bool:
     whole = len(payload) - len(payload) % NET_WORD_BYTES
     if not whole:
         return True
-    # Compared as integers, which float32 numbers of one sign are ordered as: nothing is copied.
+    # Floats of one sign are ordered like their bits, so integer maxima suffice, without a copy.
     above_0 = np.frombuffer(payload, dtype="<i4", count=whole // NET_WORD_BYTES).max()
     below_0 = np.frombuffer(payload, dtype="<u4", count=whole // NET_WORD_BYTES).max()
     return bool(above_0 < INFINITY and below_0 < MINUS_INFINITY)

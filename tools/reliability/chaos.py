@@ -30,7 +30,7 @@ LOOK_S: Final = 0.05
 """Between two looks at the logs: how exact times are."""
 
 DEADLINE_S: Final = 120.0
-"""For whatever is waited for, if nobody says otherwise."""
+"""The default timeout of every wait."""
 
 STUCK: Final = "stuck"
 """A file of this name beside a node's log makes its training hang."""
@@ -116,7 +116,7 @@ class Chaos:
     # -- asking ------------------------------------------------------------------------------------
 
     def follow(self, node: str) -> None:
-        """Looks at the log of a node as well that somebody else has started in this run."""
+        """Also follows the log of a node that was started by hand."""
         self._followers[node] = Follower(self.family.directory.node_events(node))
 
     def address(self, node: str) -> str:
@@ -253,7 +253,7 @@ def chaos(
     Args:
         config, data_dir, out: of the run.
         prepare: writes what is to be wrong with nodes from the start.
-        empty: nodes that are not started, so that somebody else can take their place.
+        empty: nodes that are not started, so that an intruder can take their place.
     """
     children.run_child = run_disturbed
     try:
@@ -309,7 +309,7 @@ def _hang_at(mark: Path) -> None:
 
 
 def _go_by(routes: Mapping[str, str]) -> None:
-    """Has this process connect elsewhere, whoever tells it of an address."""
+    """Redirects every dial of this process by the given routes."""
     dial = Transport.dial
 
     def dial_by(self: Transport, peer: str, address: str) -> None:

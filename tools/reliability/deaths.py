@@ -147,7 +147,7 @@ def detection(asked: Asked) -> Outcome:
 
 
 def _death(run: Chaos, node: str) -> Noticed:
-    """Ends a node, and starts it again when everybody knows."""
+    """Kills a node, and restarts it once all members know."""
     run.watch(SETTLE_S)
     others = len(run.nodes) - 1
     gone_s = run.kill([node])

@@ -78,7 +78,7 @@ class Link:
         self._do(lambda: self._set("delay_s", seconds))
 
     def cut(self) -> None:
-        """Nothing passes, and nobody is told: connections stand, new ones are taken."""
+        """Silently stops all traffic; connections stay open and new ones are accepted."""
         self._do(self._passes.clear)
 
     def heal(self) -> None:
@@ -186,7 +186,7 @@ class FaultyLinks:
         self.close()
 
     def to(self, address: str) -> Link:
-        """A new link to `tcp://HOST:PORT`, where nobody has to listen yet."""
+        """A new link to `tcp://HOST:PORT`, which need not listen yet."""
         return self._run(self._listen(address))
 
     def close(self) -> None:

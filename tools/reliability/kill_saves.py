@@ -2,9 +2,9 @@
 
     python -m tools.reliability.kill_saves --kills 100
 
-Each life is a process of its own, forked so that it starts at once, and ends by SIGKILL. After each
-there must be a checkpoint that can be read, at most one interval behind the log. At the end the run
-must have computed what one computes that nobody has killed. Exit code 1: something was lost.
+Each life is a forked process that ends by SIGKILL. After each, a readable checkpoint must be at
+most one interval behind the log. The final result must equal that of an undisturbed run. Exit code
+1: something was lost.
 """
 
 import os
@@ -41,7 +41,7 @@ LIFE_S: Final = 0.6
 """Longest life of a process that is killed at a random moment; it starts in a part of that."""
 
 LONGEST_S: Final = 60.0
-"""Of one that kills itself."""
+"""Longest life of a process that kills itself."""
 
 LAST_S: Final = 0.5
 """Life of the last one, which is asked to stop."""

@@ -11,14 +11,14 @@ from tools.reliability.chaos import DESCRIPTORS, Chaos, put_beside
 from tools.reliability.runs import CONFIG, Asked, Outcome
 
 LIMIT: Final = 64
-"""Of the row; a node with this overlay needs more than twice as many."""
+"""The limit of descriptors; a node of this overlay needs more than twice as many."""
 
 NODES: Final = 12
 
 WATCHED_S: Final = 30.0
 
 SHORT: Final = "0"
-"""Who is kept short."""
+"""The node with the limit."""
 
 WORD: Final = "too few for all neighbors"
 

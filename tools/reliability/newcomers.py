@@ -19,10 +19,10 @@ from tools.reliability.chaos import Chaos
 from tools.reliability.runs import CONFIG, Asked, Outcome
 
 TRAINED_ROUNDS: Final = 300
-"""Of every member, before somebody comes."""
+"""Rounds of every member before the newcomer joins."""
 
 ROUNDS: Final = 5
-"""Of the newcomer, before it is compared."""
+"""Rounds of the newcomer before it is compared."""
 
 SAMPLES: Final = 500
 
@@ -37,7 +37,7 @@ CONFIG_20: Final = msgspec.structs.replace(
 )
 
 OPEN_ROUNDS: Final = 30
-"""Of every member, before the names come."""
+"""Rounds of every member before the Sybils join."""
 
 SYBILS: Final = ("sybil-0", "sybil-1", "sybil-2", "sybil-3")
 """Names of one stranger."""
@@ -76,8 +76,8 @@ def _rounds(run: Chaos, nodes: Sequence[str]) -> int:
 
 
 def sybils(asked: Asked) -> Outcome:
-    """The members' generators before and after somebody has come by many names, with noise for
-    networks. Without keys nobody can tell that it is one."""
+    """Scores the members before and after one attacker joins under many names and sends noise.
+    Without keys the names cannot be linked."""
     before: list[float] = []
     after: list[float] = []
     for repeat in range(asked.repeats):

@@ -31,7 +31,7 @@ ROUNDS: Final = 5
 """After a cut, until the nodes should be as far from each other as without it."""
 
 SNAPSHOTS: Final = 4
-"""Of all networks, whose distances are averaged: each is of one moment between two exchanges."""
+"""Snapshots of all networks whose distances are averaged, each taken between two exchanges."""
 
 NEAR: Final = 0.1
 """Share by which the distances may differ."""
@@ -88,7 +88,7 @@ def freeze(asked: Asked) -> Outcome:
 
 
 def _is_back(run: Chaos, node: str) -> bool:
-    """Whether nobody doubts a node, and all its neighbors send there, and it to them."""
+    """Whether no member suspects a node, and it exchanges with all its neighbors."""
     around = neighbors(run, node)
     ready = [_state(run, other, node) == _state(run, node, other) == "ready" for other in around]
     return all(ready) and all(_nodes(run, other) == len(run.nodes) for other in run.nodes)
@@ -215,7 +215,7 @@ def _iterations(run: Chaos) -> float:
 
 
 def _undisturbed(asked: Asked, iterations: float) -> dict[Net, float]:
-    """Distances in a run that nobody cuts, when it has made as many iterations."""
+    """Distances in an uncut run after as many iterations."""
     with asked.run(asked.config(CONFIG)) as run:
         run.wait("as many iterations", lambda: _iterations(run) >= iterations, math.inf)
         return _distances(run)

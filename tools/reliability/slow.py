@@ -29,7 +29,7 @@ SETTLE_S: Final = 30.0
 """Until what was on its way before a change has come: up to 4 MiB to each peer that was quick."""
 
 PHASES: Final = 3
-"""Of each kind, by turns, so that what else the machine does falls on both alike."""
+"""Phases of each kind; they alternate, so that other load affects both alike."""
 
 SLOW_CONFIG: Final = msgspec.structs.replace(CONFIG, nodes=4, overlay="complete", exchange_every=20)
 
@@ -41,7 +41,7 @@ class Phase:
     round_s: float
     """Median over all rounds of the others."""
     came_bytes: int
-    """Of vectors that came whole at the slow node, or from it."""
+    """Bytes of complete vectors to or from the slow node."""
     superseded: int
     """Vectors that gave way to newer ones."""
     lost: int

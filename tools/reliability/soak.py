@@ -1,4 +1,4 @@
-"""A long run in which somebody always dies."""
+"""A long run with regular deaths."""
 
 import sys
 import time

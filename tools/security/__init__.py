@@ -1,1 +1,1 @@
-"""What becomes of live nodes when somebody means them harm."""
+"""Measures how live nodes on this machine withstand attacks."""

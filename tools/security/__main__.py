@@ -1,4 +1,4 @@
-"""What becomes of live nodes when somebody means them harm: a line of a table for each row.
+"""Measures one attack on live nodes and prints its row of the table.
 
     python -m tools.security --row 12
     python -m tools.security --row 14 --keys none

@@ -1,4 +1,4 @@
-"""Callers that have no business with a node, while whoever should turn them away is well, or not.
+"""Unauthorized callers against a working, stopped or broken authenticator.
 
 The node is a transport in this process: so all that gets through to it can be counted.
 """
@@ -31,10 +31,10 @@ NODE: Final = "A"
 HONEST: Final = "B"
 
 KEYS: Final = 1000
-"""Callers with a key of their own that nobody knows."""
+"""Callers with unknown keys."""
 
 KEYS_WHILE_ILL: Final = 20
-"""The same while nobody answers who may come: each is waited for."""
+"""The same while the authenticator is down, when each one must time out."""
 
 PATIENCE_S: Final = 0.5
 """For a caller that is told nothing."""
@@ -44,7 +44,7 @@ SERVED_S: Final = 5.0
 DEADLINE_S: Final = 60
 
 QUESTION: Final = Inquire(clock=0, protocol=PROTOCOL_VERSION)
-"""What every caller says: a node answers it, whoever asks."""
+"""A message that a node answers for any caller."""
 
 
 class Door:
@@ -54,7 +54,7 @@ class Door:
         self._over = threading.Event()
         self._wishes: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self.heard: list[str | None] = []
-        """Who has sent each message that got through."""
+        """The sender of each message that got through."""
         self._transport = Transport("tcp://127.0.0.1:*", {}, keys=Keyring(folder, NODE))
         self.address = self._transport.address
         self._thread = threading.Thread(target=self._serve)
@@ -62,7 +62,6 @@ class Door:
 
     @property
     def authenticator(self) -> Authenticator:
-        """Who says who may come."""
         found = self._transport._authenticator
         assert found is not None, "it has keys"
         return found
@@ -106,7 +105,7 @@ def well(door: Door) -> Iterator[None]:
 
 @contextmanager
 def stopped(door: Door) -> Iterator[None]:
-    """Nobody answers ZeroMQ."""
+    """The authenticator does not answer."""
     attend = door.authenticator.attend
 
     def stop() -> None:
@@ -125,7 +124,7 @@ def stopped(door: Door) -> Iterator[None]:
 
 @contextmanager
 def broken(door: Door) -> Iterator[None]:
-    """Whatever it looks up raises."""
+    """Every key lookup raises."""
     keys = door.authenticator._keys
 
     class Broken:
@@ -169,7 +168,7 @@ def strangers(door: Door, public: str, count: int, *, is_well: bool) -> int:
 
 
 def _say(context: zmq.Context[Any], address: str, keys: Keys | None, is_well: bool) -> None:
-    """Calls, and says something as soon as it could; or, if nobody says no, for a while."""
+    """Connects and sends as early as possible; without a rejection, keeps trying for a while."""
     connection = call(context, NODE, address, keys)
     until_s = time.monotonic() + (DEADLINE_S if is_well else PATIENCE_S)
     while connection.monitor.poll(max(0, round(1000 * (until_s - time.monotonic())))):

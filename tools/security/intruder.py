@@ -1,4 +1,4 @@
-"""Somebody who speaks the language of nodes, and takes the place of one to do harm."""
+"""An attacker that speaks the protocol and takes a member's place."""
 
 import time
 from collections.abc import Sequence
@@ -81,7 +81,7 @@ class Intruder:
     # -- talking -----------------------------------------------------------------------------------
 
     def say(self, frames: Frames) -> bool:
-        """Sends frames, whatever they are; `False`: they are not taken now."""
+        """Sends arbitrary frames; returns whether the socket took them."""
         with suppress(zmq.Again):
             self.dealer.send_multipart(list(frames), zmq.NOBLOCK)
             return True
@@ -118,7 +118,7 @@ class Intruder:
         raise TooLate(f"`{self.victim}` has not answered `{self.node}` within {ANSWER_S:g} s")
 
     def be_read(self) -> None:
-        """Waits until the victim has read everything, by a question that anybody is answered.
+        """Waits until the victim has read everything, by a request that is always answered.
 
         Raises:
             TooLate: if it is not answered.

@@ -1,4 +1,4 @@
-"""What all attacks share: runs with places that nobody of ours takes, and an eye on the victim."""
+"""Shared by all attacks: runs with vacant places, and measurements of the victim."""
 
 import threading
 import time
@@ -98,7 +98,7 @@ class Memory:
 
 
 def lives(run: Chaos, node: str = VICTIM) -> bool:
-    """Whether a node answers, has told of no error, and nobody has ended it."""
+    """Whether a node is running, answers, and has printed no traceback."""
     run.look()
     answer = run.ask(node, control.StatusRequest())
     return isinstance(answer, control.StatusAnswer) and not run.tracebacks()

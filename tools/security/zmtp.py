@@ -18,7 +18,7 @@ MORE, LONG, COMMAND = 1, 2, 4
 GREETING_BYTES: Final = 64
 
 DRIP_S: Final = 0.3
-"""Between two bytes of whoever sends one at a time."""
+"""Pause between the bytes of a slow sender."""
 
 CONNECT_S: Final = 10.0
 
@@ -32,7 +32,6 @@ def frame(body: bytes, flags: int = 0, size: int | None = None) -> bytes:
     """A frame.
 
     Args:
-        body: of it.
         flags: of its first byte, but for `LONG`.
         size: that it says to have; `None`: its own.
     """
@@ -67,7 +66,7 @@ def greeted(line: socket.socket) -> None:
     """Comes through the handshake of a node without keys.
 
     Raises:
-        OSError: if it lets nobody in like that.
+        OSError: if the node rejects the handshake.
     """
     line.sendall(greeting())
     heard = b""
@@ -136,7 +135,7 @@ def _is_over(line: socket.socket) -> bool:
 def endless(
     address: str, say: Callable[[socket.socket], None], part: bytes, until_s: float
 ) -> float:
-    """Sends parts of one message that never ends; MiB that were taken until somebody cut it."""
+    """Sends one endless message; returns the MiB taken before the connection was cut."""
     with line_to(address) as line:
         line.settimeout(5.0)
         sent, ends_at_s = 0, time.monotonic() + until_s

@@ -1,13 +1,12 @@
-"""Who may call a node: ZeroMQ asks for every caller's key, and nobody gets in without a yes.
+"""Authentication of callers by their CURVE keys; the default is to deny.
 
-ZeroMQ puts its questions to a socket inside the process (ZAP, https://rfc.zeromq.org/spec/27). The
-node's own loop answers them, so there is no second thread that could end unnoticed. pyzmq's
-`Authenticator` would do, but says yes in more cases than one: to callers without a key, for one.
+ZeroMQ sends its requests to an in-process socket (ZAP, https://rfc.zeromq.org/spec/27). The node's
+loop answers them, so no second thread can die unnoticed. pyzmq's `Authenticator` accepts too much,
+such as callers without a key.
 
-Who belongs may still not call as often as it likes. A caller can claim any route, also one that
-ZeroMQ is about to give to somebody else; then ZeroMQ ends the process (4.3.5, `socket_base.cpp`,
-`add_out_pipe`). There are 2³² of them: it takes thousands of connections that stand, and many
-thousands that come, to hit one.
+Members are rate-limited too. A caller can claim any route, and if ZeroMQ is about to assign the
+same one it aborts the process (4.3.5, `socket_base.cpp`, `add_out_pipe`). Among 2³² routes a hit
+takes thousands of open connections and many thousands of new ones.
 """
 
 import math
@@ -32,26 +31,19 @@ DENIED: Final = b"400"
 BROKEN: Final = b"500"
 
 STRANGERS_TOLD: Final = 16
-"""Keys that people are told of; who makes a new one for each call fills no disk."""
+"""Unknown keys that are reported, so that a caller with ever new keys cannot fill the disk."""
 
 CALLS_MAX: Final = 128
-"""Of one key within `CALLS_S`; a neighbor that cannot get through tries once a second."""
+"""Calls per key within `CALLS_S`; a rejected neighbor retries once a second."""
 
 CALLS_S: Final = 60.0
 
 CONNECTIONS_MAX: Final = 8
-"""Of one key; a neighbor has one, and people may ask in its name."""
+"""Connections per key: a neighbor has one, and its user's commands may add some."""
 
 
 class Authenticator:
-    """Answers ZeroMQ, and knows whose key a message came with.
-
-    Args:
-        context: the one whose sockets ask.
-        poller: tells when there is a question.
-        keys: who may come.
-        say: takes lines for people.
-    """
+    """Answers ZAP requests and maps messages to their senders."""
 
     def __init__(
         self,
@@ -63,16 +55,15 @@ class Authenticator:
         self._context, self._poller, self._keys, self._say = context, poller, keys, say
         self._told: set[str] = set()
         self._callers: dict[int, str] = {}
-        """Whose key a connection has, by its descriptor."""
+        """The key of each connection, by descriptor."""
         self._banned_s: dict[str, float] = {}
-        """Until when keys are not let in."""
+        """End of each key's ban."""
         self._calls: Counter[str] = Counter()
         """How often each key has called since `_counted_s`."""
         self._counted_s = -math.inf
         self.port: int | None = None
-        """Where callers come in, so that no other connection is cut."""
+        """The listening port; only connections to it are cut."""
         self.turned_away = 0
-        """Callers that were not let in."""
         self.socket = self._opened()
 
     def _opened(self) -> Socket:
@@ -83,14 +74,14 @@ class Authenticator:
         return asked
 
     def attend(self) -> None:
-        """Sees to it that somebody answers. As long as nobody does, nobody is let in."""
+        """Reopens the ZAP socket if it was closed. Until then all callers are rejected."""
         if self.socket.closed:
             self._poller.unregister(self.socket)
             self._say("warning: nobody has answered who may call this node; from now on it does")
             self.socket = self._opened()
 
     def answer(self) -> None:
-        """Answers what ZeroMQ asks, so much that others have their turn soon."""
+        """Answers a bounded batch of ZAP requests."""
         for _ in range(MESSAGES_AT_ONCE):
             try:
                 route, empty, version, request, *asked = self.socket.recv_multipart(zmq.NOBLOCK)
@@ -102,7 +93,7 @@ class Authenticator:
             self.socket.send_multipart([route, empty, *answer], zmq.NOBLOCK)
 
     def _judge(self, version: bytes, asked: list[bytes]) -> tuple[bytes, str]:
-        """A verdict, and the key if it is let in. A fault of ours costs this caller alone."""
+        """The ZAP status, and the key if accepted. An internal error rejects only this caller."""
         try:
             domain, address, _, mechanism, *credentials = asked
             if (version, domain, mechanism) != (VERSION, DOMAIN, b"CURVE"):
@@ -117,7 +108,7 @@ class Authenticator:
                 f"warning: a caller from {address.decode()} was turned away: nobody here has its "
                 f"key `{key}` (hint: whose is it? put it into {self._keys.folder} as `ID.key`)",
             )
-        except Exception as fault:  # noqa: BLE001 - whatever it is, others still want an answer
+        except Exception as fault:  # noqa: BLE001 - other callers still need answers
             self._tell(repr(fault), f"warning: a caller was turned away by a fault: {fault!r}")
             return BROKEN, ""
         return DENIED, ""
@@ -138,7 +129,7 @@ class Authenticator:
     # -- who is in ---------------------------------------------------------------------------------
 
     def caller(self, frame: zmq.Frame) -> str | None:
-        """Who has sent a message; `None`: its key was taken away. Then its connection is cut."""
+        """The sender of a message. If its key was revoked, cuts the connection and returns `None`."""
         key, descriptor = str(frame.get("User-Id")), frame.get(zmq.SRCFD)
         assert isinstance(descriptor, int)
         node = self._keys.node_of(key)
@@ -154,12 +145,12 @@ class Authenticator:
         return node
 
     def forget(self, descriptor: int) -> None:
-        """A connection has come or gone: whose key that descriptor had counts no more."""
+        """Forgets the key of a descriptor that was closed or reused."""
         self._callers.pop(descriptor, None)
 
     def ban(self, descriptor: int) -> str | None:
-        """Lets the key of a connection that was cut in no more, for as long as machines refuse it;
-        whose it is, if it has ever said anything."""
+        """Bans a connection's key for as long as machines refuse a peer; returns its node, if
+        known."""
         key = self._callers.pop(descriptor, None)
         if key is None:
             return None
@@ -167,7 +158,7 @@ class Authenticator:
         return self._keys.node_of(key)
 
     def cut_strangers(self) -> None:
-        """Cuts all whose key was taken away; those that said nothing yet are cut when they do."""
+        """Cuts callers with revoked keys. Silent ones are cut at their first message."""
         for descriptor, key in list(self._callers.items()):
             if self._keys.node_of(key) is None:
                 del self._callers[descriptor]

@@ -1,4 +1,4 @@
-"""A word with a node that we are no neighbor of, such as a member of a run that we want to join."""
+"""A blocking client for a node that is no neighbor: for joining, reading logs and the doctor."""
 
 import socket
 import time
@@ -18,8 +18,8 @@ from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.messages import Message
 
 Welcome = Literal["welcome", "unknown_key", "unlike", "other_key", "silent"]
-"""How a node takes a call: it lets us in; it does not know our key; one of us has keys and the
-other has none; it has none of the keys that we know; it does not say."""
+"""Result of a handshake: accepted; our key is unknown; only one side has keys; the node's key is
+not the expected one; no answer."""
 
 VERDICTS: Final[dict[int, Welcome]] = {
     zmq.EVENT_HANDSHAKE_SUCCEEDED: "welcome",
@@ -37,17 +37,15 @@ GREETING_BYTES: Final = 32
 def conversation(
     address: str, timeout_s: float, keys: Keyring | None = None, node: str | None = None
 ) -> Iterator[Callable[[Message], Message]]:
-    """A connection to a node: says a message, and returns the answer.
+    """Connects to a node and yields a function that sends a message and returns the answer.
 
     Args:
-        address: where it listens.
-        timeout_s: how long it may take to let us in, and to answer.
-        keys: ours, and those that it may have.
-        node: who listens there; `None`: all keys are tried, which takes a moment for each.
+        timeout_s: for the handshake, and for each answer.
+        keys: ours, and the candidates for the node's.
+        node: the expected node; `None`: all known keys are tried in turn.
     Raises:
-        TransportError: if the address makes no sense, we are not let in, or no answer comes in
-            time.
-        RemoteProtocolError: if what comes is no message.
+        TransportError: if the address is malformed, or the node rejects us or times out.
+        RemoteProtocolError: if an answer is malformed.
     """
     with zmq.Context() as context:
         welcome, connection = _knock(context, address, timeout_s, _pairs(keys, node))
@@ -67,10 +65,10 @@ def conversation(
 
 
 def welcome_of(address: str, timeout_s: float, keys: Keys | None) -> Welcome:
-    """How whoever listens at an address takes a call of ours.
+    """Tries a handshake and returns its result.
 
     Raises:
-        TransportError: if the address makes no sense.
+        TransportError: if the address is malformed.
     """
     with zmq.Context() as context:
         welcome, connection = _knock(context, address, timeout_s, [keys])
@@ -80,10 +78,10 @@ def welcome_of(address: str, timeout_s: float, keys: Keys | None) -> Welcome:
 
 
 def numeric(address: str, timeout_s: float) -> str:
-    """The first number of a name at which a node answers; if none does, the first.
+    """The first numeric address of a name at which a node answers, or else the first.
 
     Raises:
-        TransportError: if the name stands for none.
+        TransportError: if the name does not resolve.
     """
     found = look_up(address, timeout_s)
     if not found.addresses:
@@ -100,7 +98,7 @@ def numeric(address: str, timeout_s: float) -> str:
 
 
 def _pairs(keys: Keyring | None, node: str | None) -> Sequence[Keys | None]:
-    """What a connection to somebody can be encrypted with, of whom we may not know who it is."""
+    """The keys to try for a node whose identity may be unknown."""
     if keys is None:
         return [None]
     known = (keys.key_of(node) for node in ([node] if node else sorted(keys.nodes())))
@@ -110,7 +108,7 @@ def _pairs(keys: Keyring | None, node: str | None) -> Sequence[Keys | None]:
 def _knock(
     context: Context, address: str, timeout_s: float, tried: Sequence[Keys | None]
 ) -> tuple[Welcome, Connection | None]:
-    """Calls whoever listens at an address, with one key after the other."""
+    """Connects with one key after the other."""
     ends_s = time.monotonic() + timeout_s
     address = numeric(address, timeout_s)
     welcome: Welcome = "other_key"
@@ -128,7 +126,7 @@ def _knock(
 
 
 def _wants_key(address: str, timeout_s: float) -> bool | None:
-    """Whether whoever listens there encrypts; `None`: it does not say."""
+    """Whether the listener uses CURVE; `None` if it sends no greeting."""
     parts = urlsplit(address)
     if parts.scheme != "tcp" or parts.hostname is None or parts.port is None:
         return None
@@ -139,11 +137,11 @@ def _wants_key(address: str, timeout_s: float) -> bool | None:
 
 
 def greeting_of(host: str, port: int, timeout_s: float) -> bytes:
-    """What ZeroMQ says first at a port: 12 bytes, and 20 with how it encrypts; empty, if something
-    else listens there (ZMTP 3.1, section 3.2).
+    """The ZMTP greeting at a port: 12 bytes, then 20 that name the mechanism (ZMTP 3.1, section
+    3.2). Empty if the listener is not ZeroMQ.
 
     Raises:
-        OSError: if nobody answers.
+        OSError: if the connection fails or times out.
     """
     heard = b""
     with socket.create_connection((host, port), timeout=timeout_s) as asking:
@@ -168,7 +166,7 @@ def _verdict(connection: Connection, ends_s: float) -> Welcome:
 
 
 def _shut(welcome: Welcome, address: str, timeout_s: float, keys: Keyring | None) -> TransportError:
-    """Why nobody talks to us there, and what to do about it."""
+    """The error for a failed handshake."""
     expected, got, hint = {
         "unknown_key": (
             "to be let in",

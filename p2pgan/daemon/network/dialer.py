@@ -34,10 +34,10 @@ from p2pgan.node.sending import RECONNECT_MAX_MS, RECONNECT_MS, Frames, Outbox
 from p2pgan.protocol import events as ev
 
 AGAIN_S: Final = 1.0
-"""Until a peer is called again that did not want us; the key that it lacks may have come."""
+"""Pause after a rejected handshake; the peer may have got our key by then."""
 
 REBUFFS_BORNE: Final = 3
-"""One after the other, before people are told."""
+"""Consecutive rejections before a warning."""
 
 
 @dataclass(slots=True)
@@ -54,7 +54,7 @@ class PeerSocket:
     is_watched: bool = False
     """Whether the poller tells when the socket takes more."""
     stream_fd: int | None = None
-    """Of the TCP connection, while there is one."""
+    """Descriptor of the TCP connection, while it is open."""
 
     def forget(self) -> None:
         """Empties the queue: the connection that it was meant for is gone."""
@@ -90,13 +90,13 @@ class Target:
     untried: list[str] = field(default_factory=list)
     """Numeric addresses that are left of this pass."""
     pause_s: float = RECONNECT_MS / 1000
-    """After this pass; it doubles."""
+    """Pause after this pass; it doubles each time."""
     rebuffs: int = 0
-    """How often it did not want us, one time after the other."""
+    """Consecutive rejected handshakes."""
     problem: str = ""
     """Why there is no connection, if more is known than that nothing answers."""
     is_resting: bool = False
-    """Whether it is reached in another way, and not called."""
+    """Whether calls are suspended, because a circuit reaches the peer."""
 
     @property
     def is_plain(self) -> bool:
@@ -105,16 +105,7 @@ class Target:
 
 
 class Dialer:
-    """Keeps a connection to each peer, or tries to.
-
-    Args:
-        context: of the node's sockets.
-        poller: is given the descriptors of all connections.
-        intake: is told of all connections.
-        keys: `None`: nothing is encrypted.
-        clock: monotonic seconds.
-        say: takes lines for people.
-    """
+    """Keeps a connection to each peer, encrypted unless `keys` is `None`."""
 
     def __init__(
         self,
@@ -131,7 +122,7 @@ class Dialer:
         self.targets: dict[str, Target] = {}
         self.sockets: dict[str, PeerSocket] = {}
         self._names: dict[int, str] = {}
-        """Whose connection, or monitor of it, a file descriptor belongs to."""
+        """The peer of each socket's and monitor's descriptor."""
         self._touched: dict[str, None] = {}
         """Peers whose connections were used since they were last looked at."""
         self._again: dict[str, float] = {}
@@ -160,7 +151,7 @@ class Dialer:
         self._let_go(peer)
 
     def hurry(self, peer: str) -> None:
-        """Calls a peer without the pause that failed calls have earned it."""
+        """Resets the backoff and calls a peer now."""
         target, there = self.targets[peer], self.sockets.get(peer)
         target.is_resting, target.pause_s = False, RECONNECT_MS / 1000
         if there is None or there.stream_fd is None:
@@ -177,7 +168,7 @@ class Dialer:
         return True
 
     def rekey(self, peers: Collection[str]) -> Iterator[ev.LinkDown]:
-        """Calls anew those whose keys have changed."""
+        """Reconnects to peers whose keys have changed."""
         for peer in sorted(self.targets.keys() & peers):
             was_called = peer in self.sockets
             if not self.targets[peer].is_resting:
@@ -186,19 +177,18 @@ class Dialer:
                 yield ev.LinkDown(peer=peer)
 
     def problem(self, peer: str) -> str:
-        """Why no connection of ours leads to a peer, for people."""
+        """Why there is no connection to a peer, as text for the user."""
         target = self.targets[peer]
         return f"{target.addresses[0]}: {target.problem or 'no answer'}"
 
     def close(self, linger_ms: int) -> None:
-        """Closes all connections."""
         for peer in self.sockets.values():
             peer.connection.close(linger_ms)
 
     # -- a turn of the loop ------------------------------------------------------------------------
 
     def attend(self) -> float:
-        """Calls those whose time has come, and sends what waits; when to do so again."""
+        """Makes due calls, sends queued data, and returns when to call again."""
         now = self._clock()
         for name in [name for name, at_s in self._again.items() if at_s <= now]:
             del self._again[name]
@@ -215,7 +205,7 @@ class Dialer:
         return due_s
 
     def flush(self, peer: PeerSocket) -> None:
-        """Sends what waits; where the socket does not take all of it, it says when it does."""
+        """Sends queued data, and polls for writability while the socket is full."""
         if peer.has_more:
             peer.flush(self._clock())
             self._touched[peer.name] = None
@@ -228,28 +218,27 @@ class Dialer:
                 self._poller.unregister(peer.connection.dealer)
 
     def write(self, name: str, frames: Frames) -> bool:
-        """Whether the connection to a peer took a message, which passes its outbox."""
+        """Writes past the outbox; returns whether the socket took the message."""
         self._touched[name] = None
         return name in self.sockets and self.sockets[name].write(frames)
 
     def half_heard(self) -> list[str]:
-        """Peers whose answers are there, though nothing tells of it any more.
+        """Peers with unread answers that no descriptor will signal.
 
-        Connections are watched by their file descriptors, which costs nothing for each, where to
-        ask every socket takes as long as to read a message. ZeroMQ signals there only once: what it
-        notices while it sends, or what was left unread, is not signalled again (zmq_getsockopt,
-        ZMQ_FD).
+        Polling descriptors is free, while asking a socket costs as much as reading a message. But
+        `ZMQ_FD` is edge-triggered: input that arrives during a send, or is left unread, is not
+        signalled again.
         """
         touched, self._touched = self._touched, {}
         there = (self.sockets[name] for name in touched if name in self.sockets)
         return [peer.name for peer in there if has_message(peer.connection.dealer)]
 
     def signalled(self, ready: Mapping[Any, int]) -> list[str]:
-        """Peers that a poll has found to have news."""
+        """Peers whose descriptors are ready."""
         return [self._names[source] for source in ready if source in self._names]
 
     def answers(self, name: str) -> list[Heard]:
-        """What has come back from a peer."""
+        """Reads a peer's answers."""
         if name not in self.sockets:
             return []
         self._touched[name] = None  # there may be more than are read at once
@@ -259,7 +248,7 @@ class Dialer:
         return found
 
     def changes(self, name: str, ready: Mapping[Any, int]) -> list[ev.LinkUp | ev.LinkDown]:
-        """Whether the connection to a peer has come or gone."""
+        """Reads the monitor of a peer's connection."""
         peer, found = self.sockets.get(name), list[ev.LinkUp | ev.LinkDown]()
         if peer is None or peer.monitor_fd not in ready:
             return found
@@ -332,8 +321,8 @@ class Dialer:
             target.pause_s = min(2 * target.pause_s, RECONNECT_MAX_MS / 1000)
 
     def _rebuffed(self, peer: str, why: str) -> None:
-        """A peer does not want us: calls it again after a while, as ZeroMQ would not, or would all
-        the time."""
+        """Redials after `AGAIN_S`. ZeroMQ never retries a refused handshake, and retries a broken
+        one ten times a second."""
         target = self.targets[peer]
         target.rebuffs, target.problem = target.rebuffs + 1, why
         if target.rebuffs == REBUFFS_BORNE:  # it may just have been busy

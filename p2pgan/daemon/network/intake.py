@@ -1,21 +1,20 @@
-"""How much of what came over each connection is still in memory, and who fills it.
+"""Bounds the memory that incoming data may hold, and cuts connections that exceed it.
 
-Theory of operation. ZeroMQ keeps all parts of a message until its last one has come, however many
-there are: its limits are of one part, and of messages that are whole. Until then the application
-hears nothing, and a message without an end fills the memory. But the kernel counts what has come
-over a connection (`tcp.received_bytes`), and we know what was read of it: the difference is in
-queues, or part of a message that is still coming. What may be there is known: vectors are sent no
-faster than they are acknowledged (`node.flow`), and all else is short. Who has more there is cut,
-and ZeroMQ lets go of it all.
+ZeroMQ buffers all parts of a message until the last one arrives. Its limits cover single parts and
+whole messages, so an endless message fills the memory unnoticed. The kernel counts the bytes of
+each connection, and this module counts those that were read: the difference is buffered. Flow
+control bounds it for honest peers. A connection above the bound is cut, which frees its buffers.
+`RLIMIT_AS` is no substitute: it counts address space, of which PyTorch reserves far more than it
+uses.
 
-Headers of ZeroMQ's own and heartbeats are in the difference as well: a few bytes that would add up
-in days. They are left out whenever a message has been read and next to nothing is there.
+ZeroMQ's headers and heartbeats would add up in the difference over days, so a small difference is
+reset after each read.
 
-Whoever opens a connection and says nothing is cut after a while, and so is who sends rubbish.
-Strangers are never left so many descriptors that none would be there for neighbors and files.
+Callers that stay silent or send garbage are cut too. Strangers never get the descriptors that
+neighbors and files need.
 
-Looking costs a few microseconds for each connection, so it is done once a second; but a loop that
-waits looks up `WATCH_S` after `WATCH_S` whether the process has grown, and if so, then.
+A check costs microseconds per connection. It runs once a second, and earlier if the process has
+grown.
 """
 
 import math
@@ -28,56 +27,55 @@ from p2pgan.daemon.network.sockets import cut, descriptors, received_bytes
 from p2pgan.node.sending import HIGH_WATER_MARK
 
 HELD_BYTES: Final = HIGH_WATER_MARK * 262_144
-"""Of one connection, 16 MiB: a full queue of chunks of the usual size. What an honest peer has on
-its way is half of it at most: a window of 4 MiB, and what it has given up (`node.flow`)."""
+"""Bound per connection, 16 MiB: a full queue of usual chunks. An honest peer has half of it in
+flight at most: a window of 4 MiB, and one that it has written off."""
 
 TRUNK_SHARES: Final = 3
 """A connection with several circuits may hold so many times that: their windows together can fill
 ZeroMQ's queue with the largest chunks, and the kernel's buffer behind it."""
 
 LEAST_PEERS: Final = 4
-"""All connections together may hold that for every neighbor, or for so many if there are fewer. So
-it does not help to open more of them."""
+"""All connections together may hold `HELD_BYTES` per neighbor, counting at least this many. Opening
+more connections gains nothing."""
 
 DRIFT_BYTES: Final = 65_536
-"""So little is headers and heartbeats, or will be read in a moment."""
+"""A smaller difference is headers, heartbeats or data about to be read."""
 
 LOOK_S: Final = 1.0
-"""Between two looks at all connections while the process does not grow."""
+"""Interval between checks while the process does not grow."""
 
 STRANGERS: Final = 0.25
-"""Of all descriptors, for callers that have said nothing yet. Neighbors are a fifth of them at most
-(`descriptors.has_room`), so that all of them may call at once."""
+"""Share of all descriptors for callers that have not spoken yet. Neighbors take a fifth at most
+(`sockets.has_room`), so all of them can call at once."""
 
 SILENT_S: Final = 30.0
-"""How long a caller may say nothing at first. ZeroMQ cuts those that do not greet in its own way;
-honest ones say who they are as soon as they have."""
+"""Time for a caller's first message. Honest ones say hello right after ZeroMQ's handshake."""
 
 RUBBISH_MAX: Final = 64
-"""Messages of one caller that cannot be read. Machines refuse a neighbor after eight, but as long
-as its connection stands, more of them cost as much time as before. Honest ones send none."""
+"""Malformed messages per caller. Machines refuse a neighbor after eight, but further ones cost time
+until the connection is cut."""
 
 WATCH_S: Final = 0.1
-"""Between two looks at the size of the process. At 500 MB/s 50 MB come in the meantime; but to wake
-up fifty times a second took a hundredth of a processor for every node that did nothing else."""
+"""Interval between checks of the process's size. At 500 MB/s it lets 50 MB in; fifty checks a
+second cost an idle node 1 % of a processor."""
 
 GROWTH_BYTES: Final = 4_194_304
-"""By how much the process may grow until connections are looked at."""
+"""Growth of the process that triggers an early check."""
 
 STATUS: Final = "/proc/self/statm"
-"""Where Linux says how large a process is; in pages, the second number being what is in memory."""
+"""Linux's sizes of this process in pages; the second number is the resident one."""
 
 
 @dataclass(slots=True)
 class Source:
-    """What is known of a connection."""
+    """The accounts of one connection."""
 
     peer: str = ""
-    """Whom we have called; empty: somebody has called us."""
+    """The peer that we called; empty for an incoming connection."""
     route: bytes = b""
-    """What stands for a caller, once it has said something."""
+    """A caller's route, known from its first message."""
     read: int = 0
-    """Bytes that were read, and those that need not be."""
+    """Bytes read, plus forgiven overhead."""
     is_stranger: bool = False
     """Whether it is a caller that has said nothing yet, and may have no key."""
     since_s: float = math.inf
@@ -91,31 +89,30 @@ class Source:
 
 
 class Intake:
-    """All connections of a node, by their descriptors. Where the system does not count what they
-    bring, nobody is cut."""
+    """A node's connections by descriptor. Without the kernel's byte counts, none is cut for its
+    size."""
 
     def __init__(self) -> None:
         self._connections: dict[int, Source] = {}
         self._early: set[int] = set()
-        """Callers whose first message was read before anybody told that they are there."""
+        """Callers whose first message was read before the monitor reported them."""
         self._size = resident_bytes()
-        """Of the process when connections were looked at last."""
+        """Resident size of the process at the latest check."""
         self.watch_s = WATCH_S if self._size else LOOK_S
         """How often `look` wants to be called."""
         self._watched_s = self._looked_s = -math.inf
 
     def opened(self, descriptor: int, peer: str = "") -> None:
-        """A connection is there; an earlier one of that descriptor is gone."""
+        """Registers a connection, replacing an earlier one with that descriptor."""
         is_known = bool(peer) or descriptor in self._early
         self._early.discard(descriptor)
         self._connections[descriptor] = Source(peer, is_stranger=not is_known)
 
     def closed(self, descriptor: int) -> None:
-        """A connection is gone."""
         self._connections.pop(descriptor, None)
 
     def read(self, descriptor: int | None, size: int, route: bytes = b"") -> None:
-        """A message of so many bytes was read."""
+        """Counts a message that was read."""
         if descriptor is None:
             return
         found = self._connections.get(descriptor)
@@ -126,13 +123,13 @@ class Intake:
         found.has_spoken, found.is_stranger, found.route = True, False, route
 
     def widen(self, descriptor: int | None) -> None:
-        """A connection carries several circuits."""
+        """Raises the bound of a connection with several circuits."""
         if descriptor is not None and descriptor in self._connections:
             self._connections[descriptor].shares = TRUNK_SHARES
 
     def spoilt(self, descriptor: int | None) -> dict[int, Source]:
-        """A message could not be read; with one too many its sender is cut, and returned as those
-        of `look`."""
+        """Counts a malformed message. Past `RUBBISH_MAX`, cuts the sender and returns it as `look`
+        does."""
         found = self._connections.get(descriptor) if descriptor is not None else None
         if descriptor is None or found is None:
             return {}
@@ -149,17 +146,14 @@ class Intake:
         return now >= self._looked_s + LOOK_S or resident_bytes() > self._size + GROWTH_BYTES
 
     def look(self, now: float, neighbors: int) -> dict[int, Source]:
-        """Cuts who has too much there, if it is time to look; and strangers that are silent for too
-        long, or too many, the oldest first.
+        """If a check is due, cuts connections over their bound, and strangers that are silent or
+        too many, oldest first.
 
-        Where all together have too much, strangers go first, and then the largest: else somebody
-        without a key could have members cut, and shut out, by many small connections.
+        If the total is too large, strangers go first and then the largest. Otherwise many small
+        connections without a key could get members cut and banned.
 
-        Args:
-            now: seconds, on a clock that never goes back.
-            neighbors: of this node.
         Returns:
-            Who had too much, by descriptors that are about to be closed.
+            The connections cut for their size, by descriptor.
         """
         if not self._is_due(now):
             return {}
@@ -194,7 +188,7 @@ class Intake:
 
 
 def resident_bytes() -> int:
-    """What this process has in memory; 0 where the system does not say so."""
+    """The process's resident size; 0 where the system does not report it."""
     with suppress(OSError), open(STATUS, "rb", buffering=0) as status:
         return int(status.read().split()[1]) * resource.getpagesize()
     return 0
@@ -206,7 +200,7 @@ def _held(descriptor: int, connection: Source) -> int:
     if came is None:
         return 0
     held, connection.has_spoken = came - connection.read, False
-    # Less than nothing: the messages of whoever had the descriptor before were read a moment ago.
+    # Negative: messages of the descriptor's previous connection were just read.
     if held < 0 or (spoke and held <= DRIFT_BYTES):
         connection.read = came
         return 0

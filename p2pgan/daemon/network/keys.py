@@ -1,10 +1,10 @@
 """Key files: a node's own pair, and the public keys of those that it lets in.
 
     KEYS/ID.key_secret             the pair of node ID, for its owner's eyes alone
-    KEYS/authorized_keys/ID.key    the public key of node ID, for everybody who is to know it
+    KEYS/authorized_keys/ID.key    the public key of node ID, for its peers
 
-Both are certificates as pyzmq writes and reads them. The name of a file says whose key it is, and
-nothing else does: keys are handed out by people and never travel between nodes.
+Both are pyzmq certificates. Only a file's name says whose key it is. People hand keys out; nodes
+never send them.
 """
 
 import os
@@ -34,22 +34,22 @@ PUBLIC: Final = ".key"
 _KEY_LINE: Final = re.compile(r"""^[ \t]*(public|secret)-key[ \t]*=[ \t'"]*([^\s'"]*)""", re.M)
 
 Stamp = tuple[int, int, int]
-"""When a file was written, its size and its number: what is another whenever its content is."""
+"""A file's modification time, size and inode, which change with its content."""
 
 
 @dataclass(frozen=True, slots=True)
 class KeyPair:
-    """A node's own, in Z85."""
+    """A node's own keys, in Z85."""
 
     public: str
     secret: str = field(repr=False)
 
 
 def check_new(folder: Path, node: str) -> None:
-    """Whether a key pair can be made for a node.
+    """Checks that a key pair can be made for a node.
 
     Raises:
-        ConfigError: if there is one, or the id is none.
+        ConfigError: if one exists, or the id is invalid.
     """
     if not is_id(node):
         raise ConfigError(
@@ -79,7 +79,7 @@ def create(folder: Path, node: str) -> KeyPair:
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         public.parent.mkdir(exist_ok=True)
-        # Nobody else can enter the folder in which they are written.
+        # The temporary folder is private, so the secret is never exposed.
         with tempfile.TemporaryDirectory(dir=folder, prefix=".new-") as made:
             written_public, written_secret = create_certificates(made, node)
             Path(written_secret).chmod(0o600)
@@ -103,7 +103,7 @@ def own_pair(folder: Path, node: str) -> KeyPair:
     path = _secret(folder, node)
     try:
         status = path.stat()
-        # As ssh: whoever mounts a file for us, such as Kubernetes, may let our group read it.
+        # As in ssh, a file that another user mounts, as Kubernetes does, may be group-readable.
         others = status.st_mode & (0o077 if status.st_uid == os.getuid() else 0o007)
         pair = None if others else _read(path)
     except OSError as error:
@@ -131,11 +131,10 @@ def own_pair(folder: Path, node: str) -> KeyPair:
 
 
 def folder_of(keys: str, run: Path) -> Path | None:
-    """Where the keys of a node are; `None`: it has none.
+    """The key folder that the setting `keys` stands for; `None`: no keys.
 
     Args:
-        keys: the setting of that name.
-        run: where those lie that were made for the run, if they were.
+        run: the folder of the keys made for this run, which `auto` uses if it exists.
     """
     if keys == "auto":
         return run if run.is_dir() else None
@@ -143,13 +142,12 @@ def folder_of(keys: str, run: Path) -> Path | None:
 
 
 def provide(keys: str, run: Path, nodes: Iterable[str]) -> None:
-    """Sees to it that all nodes of this machine have the keys that they are to have.
+    """Ensures that all nodes of this machine have their keys.
 
     Args:
-        keys, run: as for `folder_of`; `auto` has those made that are missing.
-        nodes: all of them.
+        keys, run: as for `folder_of`; `auto` creates missing keys.
     Raises:
-        ConfigError: as `create`; or as `own_pair`, in a folder that somebody has named.
+        ConfigError: as `create` and `own_pair`.
     """
     for node in nodes if keys == "auto" else ():
         if not _secret(run, node).exists():
@@ -162,22 +160,20 @@ def provide(keys: str, run: Path, nodes: Iterable[str]) -> None:
 
 
 def only_owner(folder: Path) -> str | None:
-    """Whose key pair lies in a folder, if it is a single one."""
+    """The owner of the only key pair in a folder; `None` if there are more or none."""
     owners = [path.name.removesuffix(SECRET) for path in folder.glob(f"[!.]*{SECRET}")]
     return owners[0] if len(owners) == 1 else None
 
 
 class Keyring:
-    """A node's own key pair, and who has which public key, as the files say it now.
+    """A node's key pair and its peers' public keys, kept up to date with the files.
 
-    What a file in `authorized_keys` says of a node goes before what the overlay says. A file that
-    is empty or malformed shuts its node out, and nobody else; two that are the same, both.
+    A file in `authorized_keys` overrides the overlay. An empty or malformed file shuts out only its
+    node; two equal keys shut out both nodes.
 
     Args:
         folder: with the pair of the node, and `authorized_keys`.
-        node: whose it is.
         listed: public keys that the overlay gives, by node.
-        say: takes lines for people.
     Raises:
         ConfigError: as `own_pair`.
     """
@@ -194,18 +190,18 @@ class Keyring:
         self._node, self._listed, self._say = node, dict(listed or {}), say
         self._stamps: dict[str, Stamp] = {}
         self._files: dict[str, str] = {}
-        """What the files say, by node; empty where one says nothing."""
+        """The key in each node's file; empty if the file is malformed."""
         self._keys: dict[str, str] = {}
         self._nodes: dict[str, str] = {}
         self._settle()
         self.look()
 
     def key_of(self, node: str) -> str | None:
-        """The public key of a node; `None`: nobody has told us."""
+        """A node's public key, if known."""
         return self._keys.get(node)
 
     def bytes_of(self, node: str) -> bytes | None:
-        """The same for whoever computes with it, 32 bytes; any thread may ask."""
+        """A node's public key as 32 bytes. Thread-safe."""
         key = self.key_of(node)
         return None if key is None else bytes(z85.decode(key))
 
@@ -215,17 +211,17 @@ class Keyring:
         return bytes(z85.decode(self.own.secret))
 
     def node_of(self, key: str) -> str | None:
-        """Whose public key that is; `None`: nobody's that may come."""
+        """The node with this public key, if it is authorized."""
         return self._nodes.get(key)
 
     def nodes(self) -> Collection[str]:
-        """Everybody whose key is known, ourselves included."""
+        """All nodes with a known key, this one included."""
         return self._keys.keys()
 
     def look(self) -> Collection[str]:
-        """Reads what has changed; nodes whose key came, went, or is another now.
+        """Rereads changed files and returns the nodes whose key was added, removed or replaced.
 
-        What cannot be read for the moment, as on a disk that is gone, is as it was.
+        Keys that cannot be read at the moment stay as they were.
         """
         try:
             stamps = _stamps(self.folder)
@@ -253,7 +249,7 @@ class Keyring:
         self._files[node] = "" if pair is None else pair.public
 
     def _settle(self) -> Collection[str]:
-        """Who has which key now; whose is another than before."""
+        """Rebuilds the key tables and returns the nodes whose key changed."""
         before = self._keys
         told = {**self._listed, **self._files, self._node: self.own.public}
         owners: dict[str, list[str]] = {}
@@ -283,7 +279,7 @@ def _public(folder: Path, node: str) -> Path:
 
 
 def _stamps(folder: Path) -> dict[str, Stamp]:
-    """Of the public keys in a folder, by node; none, if it is not there."""
+    """Stamps of a folder's public keys, by node; empty if the folder is missing."""
     found: dict[str, Stamp] = {}
     with suppress(FileNotFoundError), os.scandir(folder) as entries:
         for entry in entries:
@@ -296,11 +292,7 @@ def _stamps(folder: Path) -> dict[str, Stamp]:
 
 
 def _read(path: Path) -> KeyPair | None:
-    """What a certificate says, however an editor has saved it; `None`: it is none.
-
-    Raises:
-        OSError: if it cannot be read.
-    """
+    """Parses a certificate in any editor's encoding; `None` if malformed. May raise `OSError`."""
     try:
         text = decode(path.read_bytes(), str(path), ConfigError)
     except ConfigError:
@@ -314,19 +306,14 @@ def _read(path: Path) -> KeyPair | None:
     return pair
 
 
-# --------------------------------------------------------------------------------------------------
-# Whether other machines can reach a node, which nobody is to open to them unawares.
+# -- exposure to other machines --------------------------------------------------------------------
 
 
 def check_exposure(address: str, *, has_keys: bool, is_insecure: bool) -> None:
-    """Does nothing if a node may listen there.
+    """Checks that a node is not opened to other machines by accident.
 
-    Args:
-        address: `tcp://HOST:PORT` or `ipc://PATH`.
-        has_keys: whether it knows its callers by their keys.
-        is_insecure: whether its owner wants it open to everybody.
     Raises:
-        ConfigError: if everybody could call it who reaches this machine.
+        ConfigError: for a public address with neither keys nor `--insecure`.
     """
     if has_keys or is_insecure or is_local(address):
         return

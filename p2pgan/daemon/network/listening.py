@@ -1,4 +1,4 @@
-"""Where a node listens, if its address has a host name."""
+"""The addresses to bind for a host name."""
 
 import socket
 from typing import NamedTuple
@@ -9,22 +9,21 @@ from p2pgan.overlay.addresses import with_host
 
 
 class Places(NamedTuple):
-    """What ZeroMQ is to bind."""
+    """The addresses to bind."""
 
     addresses: tuple[str, ...]
     """Numeric; those that this machine has are bound."""
     remark: str = ""
-    """For the node's owner, if they are not what the name suggests."""
+    """A warning, if they are not what the name suggests."""
 
 
 def places_of(address: str, *, may_be_open: bool) -> Places:
     """Where to listen so that peers who call an address get through.
 
     Args:
-        address: as the overlay or `--address` has it.
         may_be_open: whether other machines may call the node: it has keys, or is `--insecure`.
     Raises:
-        TransportError: for a name that stands for nothing.
+        TransportError: if the name does not resolve.
     """
     name = name_in(address)
     if name is None or name in (interface for _, interface in socket.if_nameindex()):

@@ -1,4 +1,4 @@
-"""Host names become numeric addresses, outside ZeroMQ and outside a node's loop.
+"""Resolves host names for calling and listening, outside ZeroMQ and a node's loop.
 
 libzmq looks names up in its only I/O thread, where a silent name server stops every connection. So
 it is given numbers alone. The system's lookup cannot be interrupted: each runs in a thread that
@@ -24,7 +24,7 @@ SILENT: Final = "no name server answers"
 
 
 class Found(NamedTuple):
-    """What an address stands for."""
+    """The result of resolving an address."""
 
     addresses: tuple[str, ...] = ()
     """Numeric, IPv4 first."""
@@ -33,7 +33,7 @@ class Found(NamedTuple):
 
 
 class Lookup(threading.Thread):
-    """One question for a host's numbers, which begins at once."""
+    """A host's lookup in a thread, started at once."""
 
     def __init__(self, host: str) -> None:
         super().__init__(name="lookup", daemon=True)
@@ -54,7 +54,7 @@ class Lookup(threading.Thread):
 
 
 class Resolver:
-    """Answers at once with what is known of a name, and looks it up again meanwhile.
+    """Answers from its cache without blocking, and refreshes the name in the background.
 
     A lookup that fails leaves the last answer in place: a peer that has not moved is reached
     without a name server.
@@ -66,7 +66,7 @@ class Resolver:
         self._problems: dict[str, str] = {}
 
     def find(self, address: str) -> Found:
-        """What an address stands for, as far as is known now."""
+        """The cached result for an address."""
         host = name_in(address)
         if host is None:
             return Found((address,))
@@ -93,7 +93,7 @@ class Resolver:
 
 
 def look_up(address: str, timeout_s: float | None = None) -> Found:
-    """What an address stands for; waits for the answer, by default `LOOKUP_S` at most."""
+    """Resolves an address, blocking for `timeout_s` or `LOOKUP_S` at most."""
     host = name_in(address)
     if host is None:
         return Found((address,))

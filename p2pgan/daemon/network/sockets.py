@@ -1,4 +1,4 @@
-"""ZeroMQ's sockets: how they are made and set, and how messages are read from them.
+"""Creates, configures and reads ZeroMQ sockets, and manages their descriptors.
 
 Every socket that faces other nodes is made here, so that none lacks a limit.
 """
@@ -37,13 +37,13 @@ LINGER_MS: Final = 1_000
 """How long a closing socket may still send: the last acknowledgments are on their way."""
 
 HANDSHAKE_MS: Final = 5_000
-"""A caller that does not greet in ZeroMQ's own way by then is cut."""
+"""Timeout of ZeroMQ's handshake."""
 
 CONNECT_TIMEOUT_MS: Final = 5_000
 """An address that swallows packets is given up and tried again."""
 
 MESSAGES_AT_ONCE: Final = 64
-"""Read from one socket before the others have their turn."""
+"""Messages read from one socket before the others get their turn."""
 
 
 BACKLOG: Final = 1024
@@ -51,8 +51,8 @@ BACKLOG: Final = 1024
 
 
 def new_context() -> Context:
-    """One with room for as many sockets as there are descriptors; ZeroMQ's default is 1,023, and a
-    neighbor takes three."""
+    """A context with as many sockets as descriptors. ZeroMQ's default is 1,023, and a neighbor
+    takes three."""
     context: Context = zmq.Context()
     most = context.get(zmq.SOCKET_LIMIT)
     context.set(zmq.MAX_SOCKETS, int(min(most, descriptors())))
@@ -60,31 +60,30 @@ def new_context() -> Context:
 
 
 class Connection(NamedTuple):
-    """Our own connection to somebody."""
+    """An outgoing connection."""
 
     dealer: Socket
     monitor: Socket
-    """Tells when it stands, and when it breaks."""
+    """Reports connects and disconnects."""
 
     def close(self, linger_ms: int) -> None:
-        """Closes both; what the dealer took has so long to leave."""
+        """Closes both sockets; queued messages get `linger_ms` to leave."""
         self.dealer.disable_monitor()
         self.monitor.close(linger=0)
         self.dealer.close(linger=linger_ms)
 
 
 DOMAIN: Final = b"p2pgan"
-"""Without a name of the domain ZeroMQ would let everybody in whom no authenticator refuses."""
+"""Without a ZAP domain, ZeroMQ accepts every caller that no authenticator refuses."""
 
 
 class Listening(NamedTuple):
-    """A socket that others call, and what tells of their connections."""
+    """A listening socket and its monitor."""
 
     router: Socket
     monitor: Socket
 
     def close(self) -> None:
-        """Ends all of them."""
         self.router.disable_monitor()
         self.monitor.close(linger=0)
         self.router.close(linger=0)
@@ -93,25 +92,23 @@ class Listening(NamedTuple):
 def listen(
     context: Context, address: str, own: KeyPair | None = None, others: Sequence[str] = ()
 ) -> Listening:
-    """A ROUTER that others call.
+    """Binds a ROUTER.
 
     Args:
-        context: where an `Authenticator` says who may, if there is a key.
-        address: where.
-        own: our key pair; without one, nothing is encrypted and everybody may call.
+        context: needs an `Authenticator` if there is a key.
+        own: our key pair; `None`: no encryption and no authentication.
         others: further addresses of the same name and port, such as that of the other IP family.
     Raises:
         TransportError: if one is in use, or none is this machine's.
     """
     bound = context.socket(zmq.ROUTER)
     _configure(bound)
-    # An answer to nobody is an error here, not a silent loss. Routes are made up by ZeroMQ (no
-    # handover), so that no caller can take another one's.
+    # An unroutable answer raises. Without handover, no caller can take over another's route.
     bound.setsockopt(zmq.ROUTER_MANDATORY, 1)
     if own is not None:
         bound.setsockopt(zmq.CURVE_SERVER, 1)
         bound.setsockopt(zmq.CURVE_SECRETKEY, own.secret.encode())
-        # Both are needed: else a caller is let in when nobody answers ZeroMQ who it is.
+        # Without both options, a caller is accepted when no authenticator answers.
         bound.setsockopt(zmq.ZAP_DOMAIN, DOMAIN)
         bound.setsockopt(zmq.ZAP_ENFORCE_DOMAIN, 1)
     listening = Listening(bound, _arrivals(context, bound))
@@ -139,10 +136,9 @@ def _bind(bound: Socket, address: str) -> None:
 
 
 def _arrivals(context: Context, bound: Socket) -> Socket:
-    """Tells of every connection that is accepted, and of its end.
+    """A monitor of accepted and closed connections.
 
-    However many call, ZeroMQ's own thread never waits until we have read that: a socket whose
-    monitor is full can neither go on nor be closed.
+    Its queue is unbounded: a full monitor would block ZeroMQ's thread, even on close.
     """
     place = f"inproc://arrivals.{descriptor(bound)}"
     bound.monitor(place, zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED)
@@ -153,11 +149,11 @@ def _arrivals(context: Context, bound: Socket) -> Socket:
 
 
 class Keys(NamedTuple):
-    """What a connection of ours is encrypted with."""
+    """The CURVE keys of an outgoing connection."""
 
     own: KeyPair
     theirs: str
-    """The public key of whoever is called: nobody else can answer."""
+    """The peer's public key; only its holder can answer."""
 
 
 REBUFFS: Final[Mapping[int, str]] = {
@@ -179,11 +175,9 @@ def call(
     *,
     tells_retries: bool = False,
 ) -> Connection:
-    """A DEALER that connects to a peer, again and again if need be, but for what `REBUFFS` says.
+    """Connects a DEALER to a peer. It reconnects by itself, except as `REBUFFS` says.
 
     Args:
-        context: of the process.
-        peer: its id, for errors.
         address: where it listens; numeric, or ZeroMQ's I/O thread waits for the name server.
         keys: `None`: nothing is encrypted.
         tells_retries: whether the monitor tells of each call that has failed.
@@ -227,7 +221,7 @@ def _configure(made: Socket) -> None:
 
 
 def descriptor(made: Socket) -> int:
-    """The file descriptor that signals when a socket has something to tell."""
+    """The descriptor that signals a socket's events."""
     found = made.getsockopt(zmq.FD)
     assert isinstance(found, int)
     return found
@@ -244,25 +238,24 @@ def endpoint(bound: Socket) -> str:
 
 
 def has_message(source: Socket) -> bool:
-    """Whether one can be read at once."""
     events = source.getsockopt(zmq.EVENTS)
     assert isinstance(events, int)
     return bool(events & zmq.POLLIN)
 
 
 class Heard(NamedTuple):
-    """A message that has come."""
+    """A received message."""
 
     parts: list[bytes | memoryview]
     frame: zmq.Frame
-    """Its last one, which tells over what connection it came."""
+    """The last frame, which identifies the connection."""
     size: int
-    """Of all its parts, whether or not they are kept, in bytes."""
+    """Bytes of all parts, discarded ones included."""
 
     @property
     def descriptor(self) -> int | None:
-        """Of the connection that it came over, which may be closed by now. `None`: it is in ZMTP
-        1.0, or garbage that passes for it, which ZeroMQ takes where there are no keys."""
+        """The connection's descriptor, possibly closed by now. `None` for ZMTP 1.0 or garbage that
+        passes for it, which ZeroMQ accepts without keys."""
         try:
             found = self.frame.get(zmq.SRCFD)
         except zmq.ZMQError:
@@ -272,7 +265,7 @@ class Heard(NamedTuple):
 
 
 def messages(source: Socket) -> Iterator[Heard]:
-    """Messages that are there, so many that other sockets have their turn soon."""
+    """Reads up to `MESSAGES_AT_ONCE` messages without blocking."""
     for _ in range(MESSAGES_AT_ONCE):
         try:
             yield hear(source)
@@ -281,14 +274,14 @@ def messages(source: Socket) -> Iterator[Heard]:
 
 
 COPIED_BYTES: Final = 16_384
-"""Below, a copy costs less than to keep what ZeroMQ has allocated."""
+"""Smaller parts are copied, which costs less than keeping ZeroMQ's allocation."""
 
 PARTS_KEPT: Final = 5
 """A route, an envelope, a header, a payload, and one that proves that there are too many."""
 
 
 def hear(source: Socket) -> Heard:
-    """The parts of one message; of one with too many, the first few. Large ones are not copied."""
+    """Reads one message and keeps its first `PARTS_KEPT` parts."""
     parts: list[bytes | memoryview] = []
     size = 0
     while True:
@@ -304,7 +297,7 @@ def hear(source: Socket) -> Heard:
 
 
 class Capabilities(NamedTuple):
-    """What the ZeroMQ library at hand can do."""
+    """Version and features of the installed libzmq."""
 
     libzmq: str
     has_ipc: bool
@@ -312,7 +305,6 @@ class Capabilities(NamedTuple):
 
 
 def capabilities() -> Capabilities:
-    """What the ZeroMQ library at hand can do."""
     return Capabilities(zmq.zmq_version(), zmq.has("ipc"), zmq.has("curve"))
 
 
@@ -343,33 +335,29 @@ def _cannot_bind(address: str, error: zmq.ZMQError) -> TransportError:
     )
 
 
-# --------------------------------------------------------------------------------------------------
-# What the kernel knows of one TCP connection, and its end, by the connection's descriptor.
+# -- single TCP connections ------------------------------------------------------------------------
 #
-# ZeroMQ has no way to end one connection of a socket, and says nothing of a message before all of
-# it has come. The descriptors are its own: a message tells over which it came (`ZMQ_SRCFD`), a
-# monitor which were accepted. They are borrowed here for a moment, and never closed.
+# ZeroMQ cannot close one connection of a socket, nor report a partial message. These functions
+# borrow its descriptors, known from `ZMQ_SRCFD` and monitors, and never close them.
 #
-# A descriptor may belong to something else by the time that it is asked about: whatever is no
-# connection is left alone, and so is, where a port is given, whatever does not lead there.
+# A descriptor may have been reused, so anything but a TCP connection to the given port is left
+# alone.
 
 INFO_BYTES: Final = 136
-"""Of the kernel's `struct tcp_info` (linux/tcp.h), up to the end of `tcpi_bytes_received`."""
+"""Size of `struct tcp_info` (linux/tcp.h) up to the end of `tcpi_bytes_received`."""
 
 RECEIVED: Final = slice(128, 136)
 """Where `tcpi_bytes_received` lies, a u64: bytes of the stream, each once, since Linux 4.1."""
 
 AT_ONCE: Final = struct.pack("ii", 1, 0)
-"""When its owner closes a connection, the other end hears of it, even if it only ever sends and
-waits for room: without that it could wait for a minute."""
+"""`SO_LINGER` for a reset on close. Otherwise a blocked sender could wait for a minute."""
 
 
 def cut(fd: int, port: int | None = None) -> None:
-    """Ends a connection: both sides find it closed, and ZeroMQ forgets what was half there.
+    """Shuts a connection down, which makes ZeroMQ discard its partial message.
 
     Args:
-        fd: its descriptor.
-        port: which port of ours it must have; `None`: any.
+        port: the local port that it must have; `None`: any.
     """
     with suppress(OSError), _borrowed(fd) as connection:
         local = connection.getsockname()
@@ -380,8 +368,7 @@ def cut(fd: int, port: int | None = None) -> None:
 
 
 def received_bytes(fd: int) -> int | None:
-    """Bytes that have come over a connection since it began, whether or not anybody has read them;
-    `None` where that is not known: it is no TCP connection, or the system does not count."""
+    """Bytes that a connection has received, read or not; `None` if the kernel does not count them."""
     if not hasattr(socket, "TCP_INFO"):
         return None
     with suppress(OSError), _borrowed(fd) as connection:
@@ -413,11 +400,10 @@ def _borrowed(fd: int) -> Iterator[socket.socket]:
         yield connection
 
 
-# --------------------------------------------------------------------------------------------------
-# How many files and sockets this process may have open, and whether that is enough.
+# -- the limit of descriptors ----------------------------------------------------------------------
 
 DESCRIPTORS: Final = 32
-"""Of a node without neighbors: 22, and some for the file that is written and the owner who asks."""
+"""A node without neighbors uses 22; the rest is for a file being written and control clients."""
 
 DESCRIPTORS_TO_PEER: Final = 4
 """For a connection of ours: the socket, its two mailboxes, and its monitor's."""
@@ -428,8 +414,8 @@ MACOS_DESCRIPTORS: Final = 10_240
 
 
 def has_room(connections: int, callers: int) -> bool:
-    """Whether there are descriptors for so many connections of ours, and for one of everybody who
-    may call us: if ZeroMQ cannot accept a caller, it tries without end."""
+    """Whether descriptors suffice for our connections and all callers. ZeroMQ spins if it cannot
+    accept a caller."""
     return DESCRIPTORS + DESCRIPTORS_TO_PEER * connections + callers <= descriptors()
 
 
@@ -440,7 +426,7 @@ def descriptors() -> float:
 
 
 def allow_descriptors() -> None:
-    """Lets this process open as many files and sockets as its owner may allow it."""
+    """Raises the soft limit of descriptors as far as allowed."""
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     for wanted in (most, MACOS_DESCRIPTORS) if descriptors() < MACOS_DESCRIPTORS else (most,):
         with suppress(ValueError, OSError):

@@ -4,7 +4,7 @@ Every node binds one ROUTER, where its neighbors call it, and opens one DEALER t
 (`dialer`). Where that cannot be, a circuit takes the DEALER's place (`circuits`). What is received
 comes out as events of the protocol; what is to be sent waits in a bounded queue per peer.
 
-All of a `Transport` belongs to one thread, but for `wake`.
+Only `wake` is thread-safe.
 """
 
 import contextlib
@@ -50,38 +50,33 @@ from p2pgan.protocol.messages import Credit, Hello, Message, Refuse, VectorAck, 
 from p2pgan.record.schema import LinkChanged, Way
 
 KEYS_S: Final = 0.5
-"""Between two looks at the key files; most rounds take longer."""
+"""Interval between checks of the key files; most rounds take longer."""
 
 TOO_OLD: Final = "its version of p2pgan needs an open port on both sides"
 
 LAST_WORDS_S: Final = 1.0
-"""How long the end of a caller's connection waits at most for its messages to be read."""
+"""Time to read a closed connection's last messages before its trunk ends."""
 
 ARRIVALS_AT_ONCE: Final = 1024
-"""Comings and goings of callers that are read before others have their turn: anybody can connect,
-and as fast as we read."""
+"""Monitor events read per poll, since strangers can connect as fast as we read."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControlRequest:
-    """The owner of the process asks something; `Transport.answer_control` must follow."""
+    """A request on the control socket; `Transport.answer_control` must follow."""
 
     body: bytes
 
 
 class Transport:
-    """The sockets of one node.
+    """The sockets of one node; implements `node.host.Wire`.
 
     Args:
         address: where neighbors call us, `tcp://HOST:PORT` (`*` for any port) or `ipc://PATH`.
-        neighbors: address of each neighbor.
-        clock: monotonic seconds.
-        say: takes lines for people.
-        keys: our own, and those of everybody who may call; what comes of changes in their files is
-            seen to here. `None`: nothing is encrypted, and everybody may call.
+        keys: followed as their files change; `None`: no encryption and no authentication.
         station: this node as circuits know it; `None`: there are none, and all links are direct.
     Raises:
-        OverlayError: if a neighbor's address makes no sense.
+        OverlayError: if a neighbor's address is malformed.
         TransportError: if an address cannot be bound or connected to.
     """
 
@@ -102,14 +97,13 @@ class Transport:
         self.replies_lost = 0
         """Answers to callers that were gone or did not read."""
         self.tallies = Tallies()
-        """What was sent and received."""
         self._intake = Intake()
         self._keys, self._look_s = keys, -math.inf
         self._authenticator: Authenticator | None = None
         self._dialer = Dialer(self._context, self._poller, self._intake, keys, clock, say)
         self._has_circuits = station is not None
         self._listed = dict(neighbors) if station is not None else {}
-        """Addresses that stay worth a call, whatever members say of a peer."""
+        """The overlay's addresses, which stay a fallback when members report others."""
         self._routing = Routing(station or Station("", 0), self._dialer, self.tallies, clock)
         self._switch, self._events = self._routing.switch, self._routing.events
         self._handshakes = Handshakes(self._switch, self._dialer.write, self._write)
@@ -134,7 +128,7 @@ class Transport:
         places = places_of(address, may_be_open=keys is not None)
         if places.remark:
             say(f"warning: {places.remark}")
-        if keys is not None:  # before anybody can call
+        if keys is not None:  # before the port opens
             self._authenticator = Authenticator(self._context, self._poller, keys, say)
         first, *others = places.addresses
         own = keys.own if keys else None
@@ -146,7 +140,7 @@ class Transport:
 
     @property
     def control(self) -> str:
-        """Where the user of this process asks and commands."""
+        """The address of the control socket."""
         return self._control.address
 
     @property
@@ -156,7 +150,6 @@ class Transport:
 
     @property
     def entrance(self) -> Entrance:
-        """Who may call us, and who was not let in."""
         if self._authenticator is None:
             return OPEN
         return Entrance(is_encrypted=True, turned_away=self._authenticator.turned_away)
@@ -172,7 +165,7 @@ class Transport:
         return self._has_circuits and not has_circuit and not self._handshakes.is_calling(peer)
 
     def ways(self) -> dict[str, LinkChanged]:
-        """How messages get to each peer that we are to call, and how its own get here."""
+        """The outward and inward route of each link."""
         circuits = {end.peer: end for end in self._routing.callers.values()}
         found = {}
         for peer, path in self._routing.paths.items():
@@ -197,7 +190,7 @@ class Transport:
     # -- in ----------------------------------------------------------------------------------------
 
     def poll(self, timeout_s: float) -> list[ev.Event | ControlRequest]:
-        """Waits until something happens (or `wake` is called), at most `timeout_s`; what happened.
+        """Waits for input or `wake`, at most `timeout_s`, and returns the events.
 
         Answers come before the end of the connection that brought them, and the end of connections
         before new callers, who may take the place of the one that went.
@@ -233,7 +226,7 @@ class Transport:
         return found
 
     def _wait(self, wait_s: float) -> tuple[dict[Any, int], Mapping[int, Source]]:
-        """What is ready within that time, and whoever was cut meanwhile for filling our memory."""
+        """Returns the ready sockets, and the connections cut meanwhile for flooding."""
         until_s = self._clock() + wait_s
         while True:
             left_s = max(0.0, until_s - self._clock())
@@ -322,8 +315,8 @@ class Transport:
             self._note_route(heard.descriptor, route)
 
     def _note_route(self, descriptor: int | None, route: bytes) -> None:
-        """A caller has said hello. It may be gone by now, and its descriptor another's: then the
-        answer finds that out."""
+        """Ties a route to its descriptor. If that was reused meanwhile, sending the answer reveals
+        it."""
         if descriptor is not None and descriptor in self._routes:
             self._routes[descriptor].add(route)
         else:
@@ -344,15 +337,12 @@ class Transport:
     # -- out ---------------------------------------------------------------------------------------
 
     def send(self, peer: str, message: Message) -> None:
-        """Sends over our link to a peer, behind everything that waits there; but what members say
-        of each other goes ahead of it."""
         outbox = self._outbox(peer)
         if outbox is not None:
             post(self._marked(message), outbox, self.tallies)
             self._flush(peer)
 
     def send_vector(self, order: SendVector, data: bytes, chunk_bytes: int) -> str | None:
-        """Sends a vector in chunks; the exchange id of the one whose place it took, if any."""
         outbox = self._outbox(order.peer)
         if outbox is None:
             return None
@@ -361,21 +351,18 @@ class Transport:
         return replaced
 
     def credit(self, peer: str, answer: Credit | VectorAck) -> None:
-        """A peer says that a chunk or a whole vector has come: more may be sent there."""
         outbox = self._outbox(peer)
         if outbox is not None:
             outbox.credit(answer, self._clock())
             self._flush(peer)
 
     def forget(self, peer: str) -> None:
-        """Empties what waits for a peer whose link broke, if it was not closed meanwhile."""
         if peer in self._dialer.sockets:
             self._dialer.sockets[peer].forget()
         if peer in self._routing.paths:
             self._routing.paths[peer].outbox = Outbox()
 
     def reply(self, route: bytes, message: Message) -> None:
-        """Answers a caller, if it is still there and reads."""
         self._handshakes.replying(route, message)
         frames, trunk = encode(self._marked(message)), self._handshakes.inward(route)
         if route in self._routing.callers:
@@ -405,7 +392,7 @@ class Transport:
         return message
 
     def _outbox(self, peer: str) -> Outbox | None:
-        """Of our link to a peer; `None`: it has gone, as the machine is about to hear."""
+        """The outbox of a peer's link; `None` if the link has just ended."""
         path, there = self._routing.paths.get(peer), self._dialer.sockets.get(peer)
         if path is not None and path.detour is not None:
             return path.outbox
@@ -433,12 +420,13 @@ class Transport:
     # -- whom we call ------------------------------------------------------------------------------
 
     def dial(self, peer: str, address: str) -> None:
-        """Connects to a peer, in the place of an earlier connection to it if there is one. Where
-        this process may not open so many sockets, nothing leads there; the peer can still call us.
-        One whose key is not known is called as soon as it is.
+        """Connects to a peer, replacing an earlier connection.
+
+        Without free descriptors the peer is not called, but can still call us. Without its key, the
+        call waits for the key.
 
         Raises:
-            OverlayError: if the address makes no sense.
+            OverlayError: if the address is malformed.
             TransportError: if ZeroMQ does not take it.
         """
         self.hang_up(peer)
@@ -453,8 +441,7 @@ class Transport:
         self._dialer.hang_up(peer)
 
     def _follow_keys(self) -> None:
-        """Now and then looks whether keys have changed: lets go of whoever has lost its own, and
-        calls whoever has got one."""
+        """Applies changed key files: cuts revoked peers and calls newly authorized ones."""
         if self._keys is None or self._authenticator is None or self._clock() < self._look_s:
             return
         self._look_s = self._clock() + KEYS_S
@@ -474,5 +461,4 @@ def _way(end: End | None, *, is_direct: bool) -> Way:
 
 
 def _port(address: str) -> int | None:
-    """Of a `tcp://` address; others have none."""
     return int(address.rpartition(":")[2]) if address.startswith("tcp://") else None

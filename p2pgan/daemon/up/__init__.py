@@ -1,0 +1,1 @@
+"""`p2pgan up`: several daemons on one machine under a supervisor."""

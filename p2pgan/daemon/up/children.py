@@ -1,4 +1,4 @@
-"""What runs in the processes of a supervisor: nodes, and a guard that outlives it by a little.
+"""A supervisor's child processes: the nodes, and a guard that briefly outlives it.
 
 No process may be left behind, however the supervisor ends. Three things see to that:
 
@@ -36,7 +36,7 @@ STOP_EXTRA_S: Final = 10.0
 """On top of `daemon.drain_s`: time to end a slice of training and to save, before a kill."""
 
 GUARD_EXTRA_S: Final = 2.0
-"""The guard comes after the nodes' own patience with themselves."""
+"""Delay of the guard beyond the nodes' own deadline."""
 
 PR_SET_PDEATHSIG: Final = 1
 """From `linux/prctl.h`."""
@@ -44,27 +44,26 @@ PR_SET_PDEATHSIG: Final = 1
 
 @dataclass(frozen=True, kw_only=True)
 class Post:
-    """Where a child process stands; plain data but for the pipe."""
+    """The arguments of a child process; plain data but for the pipe."""
 
     plan: NodePlan
     stderr: Path
-    """Where its words go."""
+    """The file for its output."""
     lifeline: Connection
-    """Its end of a pipe that nobody writes to: the guard sees when all nodes have let go."""
+    """An unused pipe end; the guard sees when all nodes have closed theirs."""
     code: tuple[tuple[str, str], ...] = ()
     """Key and source of the code that the supervisor's user has named."""
 
 
 def grace_s(drain_s: float) -> float:
-    """How long nodes may take to stop in good order."""
+    """Time allowed for a graceful stop."""
     return drain_s + STOP_EXTRA_S
 
 
 def run_child(post: Post) -> None:
-    """A child process: one node, its words in a file."""
+    """Runs one node, with its output redirected to a file."""
     gc.freeze()  # a collection would touch, and so copy, all pages of the imported modules
-    # Its own process group: a Ctrl-C in the terminal reaches the supervisor alone, which passes it
-    # on in good order.
+    # In its own process group, a terminal's Ctrl-C reaches only the supervisor, which forwards it.
     os.setpgid(0, 0)
     _die_with_fork_server()
     file = post.stderr.open("a", buffering=1)
@@ -98,7 +97,7 @@ def guard(lifelines: Connection, patience_s: float) -> None:
     fork_server = os.getppid()
     connection.wait([_parent_sentinel()])
     if connection.wait([lifelines], timeout=patience_s + GUARD_EXTRA_S):
-        return  # nobody is left
+        return  # all nodes have ended
     with suppress(ProcessLookupError):
         os.kill(fork_server, signal.SIGKILL)
 
@@ -110,7 +109,7 @@ def _parent_sentinel() -> int:
 
 
 def _stop_with_parent(patience_s: float) -> None:
-    """Stops this node in good order when the supervisor is gone, however it went."""
+    """Stops this node gracefully when the supervisor dies."""
     sentinel = _parent_sentinel()
 
     def wait_for_end() -> None:

@@ -1,7 +1,4 @@
-"""All processes of a supervised run: started, watched through their logs, started again, stopped.
-
-The family holds every port until the end, so that who is started again has its own.
-"""
+"""The node processes of a supervised run: starting, watching, restarting and stopping them."""
 
 import os
 import signal
@@ -37,13 +34,13 @@ from p2pgan.run.images import place_of
 from p2pgan.types import COORDINATOR
 
 WATCH_S: Final = 0.2
-"""Between two looks at the logs."""
+"""Interval between reads of the logs."""
 
 ABORT_S: Final = 3.0
-"""What a second Ctrl-C leaves the nodes."""
+"""Time to exit after a second Ctrl-C."""
 
 ERROR_LINES: Final = 200
-"""Of a failed node's stderr, the last lines are searched for its error."""
+"""Last lines of a failed node's stderr that are searched for its error."""
 
 EXIT_NO_FORK_SERVER: Final = 255
 """What `multiprocessing` reports of a process whose fork server has ended."""
@@ -51,10 +48,10 @@ EXIT_NO_FORK_SERVER: Final = 255
 
 @dataclass(frozen=True, kw_only=True)
 class Progress:
-    """How far all nodes are together."""
+    """The progress of all nodes together."""
 
     iterations: int
-    """Of all nodes; with a coordinator, of that."""
+    """The sum over all nodes, or the coordinator's count."""
     iterations_total: int
     ready: int
     """Nodes that are up."""
@@ -63,7 +60,7 @@ class Progress:
     """Mean over nodes of their latest scores."""
     ms: float | None = None
     latest: Sequence[Scores] = ()
-    """Of each node that has not failed."""
+    """The latest scores of each node that has not failed."""
     scorings: Sequence[Sequence[Scores]] = ()
     """Scores of each iteration that all living nodes have been scored at since the last report."""
     iterations_each: int = 0
@@ -74,20 +71,20 @@ class Progress:
 
 @dataclass(kw_only=True)
 class Child:
-    """One node, seen from outside."""
+    """The supervisor's view of one node."""
 
     node: str
     follower: Follower
     restarts: Restarts
     process: ForkServerProcess | None = None
-    """`None`: it is not there, and is perhaps started again."""
+    """`None` while the node is down."""
     again_at_s: float | None = None
     """When it is started again."""
     is_up: bool = False
     iterations: int = 0
     scores: Scores | None = None
     gone_s: float | None = None
-    """When it ended; `None`: it is there, perhaps since somebody has started it again by hand."""
+    """When it ended; `None` while it runs, even if it was restarted by hand."""
     first_round: tuple[int, float] | None = None
     """Iterations and time at the end of the first round since its start."""
     round_s: float = 0.0
@@ -96,7 +93,7 @@ class Child:
     """Bytes that its earlier processes have written to stderr."""
 
     def left_s(self, total: int) -> float | None:
-        """Until it has made so many iterations, at its pace since its first round."""
+        """Estimated seconds until `total` iterations, at its pace since its first round."""
         first, first_s = self.first_round or (self.iterations, 0.0)
         return time_left_s(self.iterations - first, total - first, self.round_s - first_s)
 
@@ -107,15 +104,11 @@ class Child:
 
 @dataclass(kw_only=True)
 class Family:
-    """All children, and how they are asked to stop.
+    """All node processes of a run.
 
     Args:
-        experiment: what is run.
-        directory: where; with the overlay and everybody's address.
-        run: name of the run.
-        data_dir: folder of the data sets.
-        policy: what becomes of nodes that fail.
-        resume: whether all nodes were started before, and go on.
+        directory: must hold the overlay with all addresses.
+        resume: whether the nodes continue an earlier start.
     """
 
     experiment: Experiment
@@ -135,24 +128,24 @@ class Family:
         self._begun_s = time.monotonic()
         self._kill_at_s: float | None = None
         self._wish: signal.Signals | None = None
-        """What all were asked last; whoever is started in that moment has to hear of it too."""
+        """The latest stop signal, which a node that is just starting must get too."""
         self._scores: dict[int, dict[str, Scores]] = {}
-        """By iterations and node, until they are reported."""
+        """Unreported scores by iterations and node."""
         self._reported = 0
         self._left: set[str] = set()
-        """Who was killed since the coordinator was long gone."""
+        """Workers killed for outliving their coordinator."""
         context = warm_up()
         self._lifelines, self._lifeline = context.Pipe(duplex=False)
         self._guard: ForkServerProcess | None = None
 
     @property
     def restarts(self) -> dict[str, int]:
-        """How often each node was started again, of those that were."""
+        """Restart counts of the nodes that have any."""
         return {child.node: child.restarts.count for child in self.children if child.restarts.count}
 
     @contextmanager
     def whole(self) -> Iterator[None]:
-        """Whatever happens inside, no process is left behind."""
+        """Kills all remaining processes on exit."""
         try:
             yield
         finally:
@@ -164,7 +157,7 @@ class Family:
             self._lifeline.close()
 
     def start(self, but: Collection[str] = ()) -> None:
-        """Starts a process per node, but for these, unless it is told to stop meanwhile."""
+        """Starts all nodes except those in `but`, until a stop is requested."""
         for node in whole_overlay(self.experiment).nodes:
             if self.is_interrupted:
                 break
@@ -172,7 +165,7 @@ class Family:
                 continue
             follower = Follower(self.directory.node_events(node))
             if self.resume:
-                follower.skip()  # what was, is no news
+                follower.skip()  # earlier records are not shown again
             child = Child(node=node, follower=follower, restarts=Restarts(self.policy))
             self.start_child(child, resume=self.resume)
             self.children.append(child)
@@ -210,7 +203,7 @@ class Family:
 
     def _plan(self, node: str, *, resume: bool) -> NodePlan:
         overlay_file = self.directory.overlay_json
-        # The family is drawn already, so the file is what a child has to read.
+        # The overlay is drawn already, so children read it from the file.
         config, nodes = self.experiment.config, self.experiment.nodes
         has_own = kind_of(config.dataset) == SITES  # a coordinator scores by the tests of all
         config = msgspec.structs.replace(
@@ -232,7 +225,7 @@ class Family:
         )
 
     def _daemon_config(self, node: str) -> DaemonConfig:
-        """Of a node: each has the port for questions after that of the one before."""
+        """Gives the nodes consecutive HTTP ports."""
         daemon = self.experiment.config.daemon
         if not daemon.http:
             return daemon
@@ -249,13 +242,7 @@ class Family:
     def watch(
         self, on_progress: Callable[[Progress], None], view: MergedView, say: Callable[[str], None]
     ) -> None:
-        """Returns when all processes have ended, and none is to be started again.
-
-        Args:
-            on_progress: told after every look.
-            view: takes what the logs have new.
-            say: takes lines about processes.
-        """
+        """Reports progress, records and failures until all processes have ended for good."""
         while not all(child.is_over for child in self.children):
             there = [child.process for child in self.children if child.process is not None]
             connection.wait([process.sentinel for process in there], timeout=WATCH_S)
@@ -271,7 +258,7 @@ class Family:
             on_progress(self._progress())
 
     def _look(self, view: MergedView) -> None:
-        """Takes note of what the logs have new, by time."""
+        """Reads and shows new records, in order of time."""
         new: list[Record] = []
         for child in self.children:
             for record in child.follower.poll():
@@ -285,10 +272,10 @@ class Family:
             self.ready_s = time.monotonic() - self._begun_s
 
     def _reap(self, child: Child, view: MergedView, say: Callable[[str], None]) -> None:
-        """Takes note of an ended process; a failure is shown at once."""
+        """Joins an ended process and reports a failure at once."""
         assert child.process is not None
         child.process.join()
-        self._look(view)  # its last words, before its end
+        self._look(view)  # its last records come before the report
         code = child.process.exitcode
         child.process, child.gone_s = None, time.monotonic()
         asked = self._kill_at_s is not None
@@ -301,7 +288,7 @@ class Family:
             self._fail(child, self._cause(child, code), say)
 
     def _fail(self, child: Child, cause: str, say: Callable[[str], None]) -> None:
-        """A node has failed, or could not be started: perhaps it is tried again."""
+        """Schedules a failed node's restart, or gives it up."""
         asked, now = self._kill_at_s is not None, time.monotonic()
         child.is_up, child.again_at_s = False, None
         if not asked and child.node not in self._left:
@@ -317,7 +304,7 @@ class Family:
         say(f"{node_name(child.node)} died: {cause}")
 
     def _start_again(self, say: Callable[[str], None]) -> None:
-        """Starts those whose time has come; who stops the run wants none of them."""
+        """Makes due restarts, or cancels them if the run is stopping."""
         for child in self.children:
             if child.again_at_s is None:
                 continue
@@ -333,7 +320,7 @@ class Family:
                     say(f"{node_name(child.node)} is started again")
 
     def _cause(self, child: Child, code: int | None) -> str:
-        """Why a node has failed; who was killed had no time to say it."""
+        """Why a node failed, from its exit code and stderr."""
         if child.node in self._left:
             return f"still there {self._left_after_s:g} s after its coordinator had ended: killed"
         if code is not None and code < 0:
@@ -376,12 +363,12 @@ class Family:
     # -- stopping ----------------------------------------------------------------------------------
 
     def stop(self) -> None:
-        """Asks all to stop in good order."""
+        """Asks all nodes to stop gracefully."""
         self.is_interrupted = True
         self._ask(signal.SIGTERM, grace_s(self.experiment.config.daemon.drain_s))
 
     def abort(self) -> None:
-        """Tells all to stop at once."""
+        """Tells all nodes to stop at once."""
         self.is_interrupted = self.is_aborted = True
         self._ask(signal.SIGINT, ABORT_S)
 
@@ -391,14 +378,13 @@ class Family:
             _signal(child, wish)
 
     def _kill_overdue(self) -> None:
-        """Kills who takes too long to stop."""
+        """Kills nodes that take too long to stop."""
         if self._kill_at_s is not None and time.monotonic() >= self._kill_at_s:
             for child in self.children:
                 _signal(child, signal.SIGKILL)
 
     def _kill_orphans(self) -> None:
-        """Kills workers that are still there when all that could keep one has been over for long:
-        a frozen one would never end."""
+        """Kills workers long after their coordinator has ended; a frozen one would never exit."""
         hubs = self.experiment.system.hubs
         hub = next((child for child in self.children if child.node in hubs), None)
         if hub is None or hub.again_at_s is not None or hub.gone_s is None:

@@ -1,7 +1,7 @@
-"""The process that children are forked from, with everything they need already imported.
+"""The fork server, which imports torch once (1 to 3 s) for all nodes.
 
-Light to import itself, so that the fork server can start its slow imports while this process does
-its own.
+It holds no sockets or threads, so forking it is safe. If it is killed all nodes end, and restarts
+use a new one. This module is light, so that the server's imports run beside the supervisor's.
 """
 
 import multiprocessing as mp
@@ -16,9 +16,8 @@ PRELOADED: Final = ["p2pgan.daemon.up.supervisor"]
 """Imported once for all children, which then start in a tenth of the time and share the memory."""
 
 UNHEARD: Final = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
-"""What a terminal or a service manager sends to every process of a family at once. The supervisor
-alone decides what becomes of it: the fork server ends when it and all children have ended, and its
-end is theirs."""
+"""Signals that a terminal or service manager sends to a whole group. Only the supervisor may act on
+them, since the fork server's death would kill all nodes."""
 
 
 def warm_up() -> ForkServerContext:
@@ -33,8 +32,8 @@ def warm_up() -> ForkServerContext:
 
 @contextmanager
 def _deaf_children() -> Iterator[None]:
-    """Processes inherit that a signal is blocked. The server stays so; children call `listen` when
-    they are able to, and then hear what was said to them meanwhile."""
+    """Blocks the stop signals, which the server and its children inherit. Unlike an ignored signal,
+    a blocked one waits until the child calls `listen`."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, UNHEARD)
     try:
         yield

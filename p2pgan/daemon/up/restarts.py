@@ -1,4 +1,4 @@
-"""Whether a node that has failed is started again, and when."""
+"""When a failed node is restarted."""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -7,13 +7,13 @@ from typing import Final, Literal
 from p2pgan.config.values import check_least
 
 WINDOW_S: Final = 60.0
-"""Restarts are counted over so long: what runs for a minute has not failed at once."""
+"""The window in which restarts are counted."""
 
 RESTARTS_MAX: Final = 5
-"""Of a node within `WINDOW_S`, if nobody says otherwise."""
+"""Default limit of a node's restarts within `WINDOW_S`."""
 
 BACKOFF_S: Final = 1.0
-"""Before the first restart within `WINDOW_S`; each further one waits twice as long."""
+"""Wait before the first restart within `WINDOW_S`; it doubles with each further one."""
 
 BACKOFF_MAX_S: Final = 16.0
 """With five restarts the waits are 1, 2, 4, 8 and 16 s: 31 s, so that the limit is reached."""
@@ -39,14 +39,13 @@ class Restarts:
 
     policy: RestartPolicy
     count: int = 0
-    """All of them."""
     _recent_s: deque[float] = field(default_factory=deque)
 
     def after_failure(self, now_s: float) -> float | None:
         """Takes note of a failure.
 
         Returns:
-            When the node is to be started again; `None`: not any more.
+            The time of the restart; `None`: the node stays down.
         """
         while self._recent_s and self._recent_s[0] <= now_s - WINDOW_S:
             self._recent_s.popleft()

@@ -1,7 +1,7 @@
 """N daemons on this machine: started together, watched through their logs, stopped together.
 
-The supervisor holds the ports that the nodes take, and has no part in the run: nodes find each
-other from the overlay file as they would on N machines.
+The supervisor holds each node's port until the end, so a restarted node keeps its address. It takes
+no part in the run: nodes find each other by the overlay file, as on N machines.
 """
 
 import re
@@ -38,8 +38,7 @@ from p2pgan.run.extension import extend_daemons
 from p2pgan.run.prepare import prepare, prepare_all
 from p2pgan.run.summary import begin
 
-# --------------------------------------------------------------------------------------------------
-# Ports of this machine that are held for those who will listen there.
+# -- ports -----------------------------------------------------------------------------------------
 
 
 def reserve_ports(count: int) -> tuple[list[socket.socket], list[int]]:
@@ -53,17 +52,17 @@ def reserve_ports(count: int) -> tuple[list[socket.socket], list[int]]:
 
 
 def hold_port(port: int, *, at: str) -> socket.socket:
-    """A port of 127.0.0.1 that nobody else is given as long as this socket stays open.
+    """Reserves a port of 127.0.0.1 while the returned socket is open.
 
-    The socket is bound but does not listen, and allows its address to be used again, as ZeroMQ's
-    do: on Linux a node can then bind the port, and the system hands it to nobody who asks for any.
-    macOS and BSD allow that only beside a socket that is bound to all interfaces.
+    The socket is bound with `SO_REUSEADDR` and does not listen. On Linux a node can then bind the
+    port by its number, while the system assigns it to no other socket. macOS and BSD allow that
+    only if the holder is bound to all interfaces.
 
     Args:
-        port: which; 0: any that is free.
+        port: 0 for any free one.
         at: what it is for, for errors.
     Raises:
-        TransportError: if somebody listens there, or none is free.
+        TransportError: if the port is in use, or none is free.
     """
     held = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -80,29 +79,21 @@ def hold_port(port: int, *, at: str) -> socket.socket:
     return held
 
 
-# --------------------------------------------------------------------------------------------------
-# A run that was stopped or has died, taken up again: what of it stays as it was.
+# -- starting and resuming a run -------------------------------------------------------------------
 
 _LOCAL = re.compile(r"tcp://127\.0\.0\.1:(?P<port>[0-9]{1,5})")
 
 
 def config_of(directory: RunDirectory, given: Mapping[str, Any]) -> RunConfig:
-    """The configuration of a run, with what may be otherwise when it goes on.
-
-    Args:
-        directory: of the run.
-        given: tables of what somebody wants; how nodes wait, compute and score may change.
-    Raises:
-        ConfigError: if its `run.toml` is not ours, or something else is wanted otherwise.
-    """
+    """As `resumed_config`, for a run that keeps its overlay."""
     return resumed_config(directory, given, has_its_overlay=True)
 
 
 def resumed(config: RunConfig, data_dir: Path, directory: RunDirectory) -> Experiment:
-    """What a run stands for, on the overlay that it has.
+    """Prepares a resumed run on its stored overlay.
 
     Raises:
-        P2PGanError: for whatever cannot be read or run.
+        P2PGanError: if the run cannot be read or prepared.
     """
     overlay = str(directory.overlay_json)
     return prepare(
@@ -133,13 +124,13 @@ def ports_of(directory: RunDirectory) -> dict[str, int]:
 
 @dataclass(frozen=True, kw_only=True)
 class UpOptions:
-    """How a run is supervised, which decides nothing about its numbers."""
+    """Options of supervision; none affects the results."""
 
     policy: RestartPolicy = field(default_factory=RestartPolicy)
     logs: bool = False
-    """Whether all news of all logs are told, and not warnings alone."""
+    """Whether to print all news of the logs, or only warnings."""
     resume: RunDirectory | None = None
-    """A run that all nodes go on with."""
+    """The run to resume."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -152,7 +143,7 @@ class UpOutcome:
     """Nodes that failed and stayed down, with their error lines."""
     interrupted: bool
     aborted: bool
-    """Whether somebody insisted."""
+    """Whether a second Ctrl-C cut the stop short."""
     ready_s: float | None
     """Seconds until all nodes were up."""
 
@@ -172,13 +163,11 @@ def up(
 
     Args:
         config: what to run; its overlay's own addresses are replaced by local ones.
-        data_dir: folder of the data sets.
         out: the run directory; `None`: a new one under `runs/`. Not looked at in a resumed run.
-        on_progress: told a few times a second.
-        say: takes lines for people, such as the error of a node that failed.
-        options: how it is supervised.
+        on_progress: called a few times a second.
+        say: prints messages for the user, such as a failed node's error.
     Raises:
-        P2PGanError: for whatever cannot be run, read or written. A node that fails does not raise.
+        P2PGanError: if the run cannot be prepared, read or written. A failing node does not raise.
     """
     start_s = time.monotonic()
     warm_up()
@@ -215,12 +204,11 @@ def up(
 def gathered(
     config: RunConfig, data_dir: Path, out: Path | None, options: UpOptions
 ) -> Iterator[Family]:
-    """A family with a run directory and a port for everybody; nothing of it runs afterwards.
+    """Prepares directory, ports and keys as `up` does, and yields the unstarted processes. None
+    outlives the context.
 
-    Args:
-        config, data_dir, out, options: as for `up`.
     Raises:
-        P2PGanError: for whatever cannot be run, read or written.
+        P2PGanError: if the run cannot be prepared, read or written.
     """
     held: list[socket.socket] = []
     try:
@@ -249,7 +237,7 @@ def gathered(
 
 
 def _among_neighbors(config: RunConfig) -> RunConfig:
-    """All nodes are processes of one machine, unless somebody wants their times otherwise."""
+    """Resolves the membership preset `auto` to `local`."""
     membership = config.membership
     if membership.preset != "auto":
         return config
@@ -260,7 +248,7 @@ def _among_neighbors(config: RunConfig) -> RunConfig:
 def _begun(
     config: RunConfig, data_dir: Path, out: Path | None, held: list[socket.socket]
 ) -> tuple[Experiment, RunDirectory]:
-    """A new run, with a port for everybody; the sockets that hold them are added to `held`."""
+    """Creates a run with a port for each node, and appends the holding sockets to `held`."""
     experiment = prepare_all(config, data_dir)
     check_algorithm(experiment)
     overlay = whole_overlay(experiment)
@@ -272,7 +260,7 @@ def _begun(
 
 
 def _nothing_logged(family: Family, directory: RunDirectory) -> BaseException:
-    """No node came as far as its log: too early an interrupt, or whatever the first one says."""
+    """The exception for a run in which no node got as far as its log."""
     if family.is_interrupted:
         return KeyboardInterrupt()
     told = next(iter(family.failed.values()), "no word from them")
@@ -281,8 +269,8 @@ def _nothing_logged(family: Family, directory: RunDirectory) -> BaseException:
 
 @contextmanager
 def _signals(family: Family) -> Iterator[None]:
-    """Ctrl-C, SIGTERM and a terminal that is closed stop all nodes in good order, a second Ctrl-C
-    at once. A closed terminal that is to be ignored, as under `nohup`, is."""
+    """SIGINT, SIGTERM and SIGHUP stop all nodes gracefully; a second Ctrl-C aborts them. Under
+    `nohup`, SIGHUP stays ignored."""
     before: dict[signal.Signals, Any] = {}
 
     def on_signal(number: int, frame: FrameType | None) -> None:

@@ -1,1 +1,1 @@
-"""What a node does with its networks."""
+"""Training, mixing, scoring and saving of a node's networks, for gossip, FL-GAN and MD-GAN."""

@@ -31,12 +31,7 @@ from p2pgan.types import COORDINATOR, NETS, Net
 
 
 class UpdateWork(CohortWork):
-    """Takes the coordinator's model, trains it, and packs what has become of it.
-
-    Args:
-        experiment: what is run.
-        seat: one of its workers.
-    """
+    """A worker: trains the coordinator's model and packs the update."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat, alone(experiment, seat.node))
@@ -47,7 +42,7 @@ class UpdateWork(CohortWork):
         self._write = Writer(experiment)
 
     def snapshot(self) -> Mapping[Net, bytes]:
-        """Empty: what is sent is packed."""
+        """Empty, since updates are sent by `pack`."""
         return {}
 
     def adopt(self, arrival: Arrival) -> None:
@@ -58,7 +53,7 @@ class UpdateWork(CohortWork):
             self._adopted = {net: self._own(net).clone() for net in NETS}
 
     def pack(self) -> tuple[bytes, int]:
-        """The networks or what the round has changed in them, and the size of the shard."""
+        """The networks or their deltas, and the size of the shard."""
         own = {net: self._own(net) for net in NETS}
         if self._liar is not None:
             own = {net: self._liar.sent(net, vector) for net, vector in own.items()}
@@ -68,13 +63,7 @@ class UpdateWork(CohortWork):
 
 
 class ModelWork(CoordinatorWork):
-    """The model, of which each round makes the next. Belongs to the training thread once that has
-    taken it over.
-
-    Args:
-        experiment: what is run.
-        seat: the coordinator's.
-    """
+    """The coordinator: holds the model and averages the updates into it."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
@@ -103,7 +92,7 @@ class ModelWork(CoordinatorWork):
         self._rules = {net: rule_for(experiment.config.robust, net) for net in NETS}
 
     def in_this_thread(self) -> "ModelWork":
-        """Itself, in the hands of the thread that calls this."""
+        """Hands the work over to the calling thread."""
         torch.set_num_threads(self._experiment.config.daemon.threads)
         return self
 
@@ -113,7 +102,8 @@ class ModelWork(CoordinatorWork):
     def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
         """The next model is the mean of the updates, or a step towards it.
 
-        What a worker weighs follows from its shard: as all know it, or else as it says.
+        Weights follow from the shard sizes that all nodes know, or else from those that workers
+        report.
         """
         config, size_of = self._experiment.config.fl, self._experiment.size_of
         sizes = [size_of(update.peer) or max(1, update.number) for update in updates]
@@ -130,7 +120,6 @@ class ModelWork(CoordinatorWork):
     def _merged(
         self, net: Net, vectors: Sequence[torch.Tensor], weights_K: np.ndarray
     ) -> torch.Tensor:
-        """One vector of those that came."""
         if (rule := self._rules[net]) is None:
             return mean(vectors, weights_K)
         sends_deltas = self._experiment.config.fl.send == "deltas"
@@ -141,7 +130,7 @@ class ModelWork(CoordinatorWork):
         return self._score_model({net: self._vector(net) for net in NETS}, self._iterations)
 
     def save(self, state: bytes) -> Path:
-        """Writes the model, what travels with it, and the running sum of its steps."""
+        """Writes the model, its moments and the server's velocity."""
         kept = {}
         for net, server in self._servers.items():
             kept[f"{net}.moments"] = server.model_P[self._networks[net].size :]
@@ -158,7 +147,7 @@ class ModelWork(CoordinatorWork):
 
     @property
     def _iterations(self) -> int:
-        """Of a worker that took part in every round."""
+        """The iterations of a worker that took part in every round."""
         every = self._experiment.exchange_every
         return min(self._experiment.config.iterations, self._rounds * every)
 
@@ -167,20 +156,13 @@ class ModelWork(CoordinatorWork):
         return self._servers[net].model_P[: self._networks[net].size]
 
 
-# --------------------------------------------------------------------------------------------------
-# The work of FL-GAN's two sides where updates are masked (`fl.secure`).
+# -- secure aggregation (`fl.secure`) --------------------------------------------------------------
 #
-# What they say to each other is made by `p2pgan.mixing.secure_sum`; a question's slot says which of
-# its steps it is.
+# `p2pgan.mixing.secure_sum` makes the messages; a request's slot is the number of its step.
 
 
 class Circle:
-    """What both sides know of those who take part.
-
-    Args:
-        experiment: what is run.
-        run: its name.
-    """
+    """The workers of a secure sum, numbered from 1, as both sides know them."""
 
     def __init__(self, experiment: Experiment, run: str) -> None:
         self._experiment, self._run = experiment, run
@@ -188,20 +170,19 @@ class Circle:
         self.limit = experiment.config.fl.secure_limit
 
     def terms(self, round_: int, model: bytes) -> Terms:
-        """Of the sum of a round.
+        """The terms of one round's sum.
 
         Args:
-            round_: its number.
-            model: what it begins with. Workers that were given different ones have no masks in
-                common: else a coordinator could see to it that all but one learn nothing (Pasquini
-                et al. 2022, "Eluding secure aggregation").
+            model: the round's starting model. Workers with different models share no masks;
+                otherwise a coordinator could isolate one update (Pasquini et al. 2022, "Eluding
+                secure aggregation").
         """
         most = self._experiment.round_nodes
         occasion = f"{self._run} {round_} ".encode() + blake2b(model).digest()
         return Terms(occasion=occasion, least=least_of(most), most=most)
 
     def identity(self, keys: Keys | None) -> Identity | None:
-        """By which the others know a worker, if nodes have keys."""
+        """The keys that authenticate a worker to the others, if nodes have keys."""
         if keys is None:
             return None
 
@@ -219,13 +200,13 @@ class Circle:
         return Identity(secret=keys.secret, public_of=public_of)
 
     def weights(self, places: Sequence[int]) -> dict[int, float]:
-        """What workers weigh in their mean, by place: by shards that all know, or the same."""
+        """The workers' weights by place: by commonly known shard sizes, or else equal."""
         samples = [self._experiment.size_of(self._node(place)) or 1 for place in places]
         weights_K = shares(samples, self._experiment.config.fl.weighting)
         return dict(zip(places, weights_K.tolist(), strict=True))
 
     def _node(self, place: int) -> str:
-        """Who is at a place, which others may have made up."""
+        """The worker at an untrusted place number."""
         nodes = self._experiment.nodes
         if place > len(nodes):
             raise RemoteProtocolError(
@@ -235,12 +216,7 @@ class Circle:
 
 
 class MaskedUpdateWork(UpdateWork):
-    """A worker whose update nobody sees.
-
-    Args:
-        experiment: what is run.
-        seat: one of its workers.
-    """
+    """A worker that sends only masked updates."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
@@ -252,14 +228,13 @@ class MaskedUpdateWork(UpdateWork):
         self._identity = self._circle.identity(seat.keys)
 
     def adopt(self, arrival: Arrival) -> None:
-        """Begins a round with the coordinator's model; what was said in an earlier one is over."""
+        """Starts a round with the coordinator's model, and discards earlier masks."""
         super().adopt(arrival)
         self._terms = self._circle.terms(arrival.round, arrival.data)
         self._round, self._masker = arrival.round, None
 
     def pack(self) -> tuple[bytes, int]:
-        """What others have to know of us, and the size of the shard; 0 if the networks have
-        diverged, and are not to be used."""
+        """The worker's introduction and shard size; size 0 marks diverged networks."""
         data, images = super().pack()
         self._update_P = np.frombuffer(data, dtype="<f4")
         place = self._circle.places[self._seat.node]
@@ -270,7 +245,7 @@ class MaskedUpdateWork(UpdateWork):
         return introduction, images if is_finite else 0
 
     def mask(self, relayed: Arrival) -> tuple[bytes, int]:
-        """Shares, the masked update, or what takes masks off the sum."""
+        """By step: secret shares, the masked update, or the shares that unmask the sum."""
         masker = self._masker
         if masker is None or relayed.round != self._round:
             raise RemoteProtocolError(
@@ -290,12 +265,7 @@ class MaskedUpdateWork(UpdateWork):
 
 
 class MaskedModelWork(ModelWork):
-    """A coordinator that learns the mean of the updates, and nothing else of them.
-
-    Args:
-        experiment: what is run.
-        seat: the coordinator's.
-    """
+    """A coordinator that learns the mean of the updates, and nothing else of them."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
@@ -304,7 +274,7 @@ class MaskedModelWork(ModelWork):
         self._inspect = of_updates(experiment, seat)
 
     def relay(self, answers: Sequence[Arrival]) -> Mapping[str, bytes]:
-        """The roster, the shares that are for each, or who is in the sum."""
+        """By step: the roster, each worker's shares, or the survivors."""
         said, slot = self._said(answers), answers[0].slot
         if slot == 0:
             snapshot = self.snapshot()
@@ -320,7 +290,7 @@ class MaskedModelWork(ModelWork):
     def unmask(self, updates: Sequence[Arrival], shares: Sequence[Arrival]) -> Mapping[str, float]:
         """The next model is the mean of the updates, or a step towards it.
 
-        Nobody can look at a single update, so it is their mean that has to be as large as usual.
+        Single updates are hidden, so the norm check applies to their mean.
         """
         sum_P = np.zeros(len(updates[0].data) // WORD.itemsize, WORD)
         for update in updates:

@@ -1,4 +1,4 @@
-"""A node's work on the real networks: one row of a cohort."""
+"""A peer's work on its row of a cohort, with a built-in mixer or a user's."""
 
 import math
 from collections.abc import Mapping
@@ -44,13 +44,7 @@ class Row(NamedTuple):
 
 
 class CohortWork(ScoredWork):
-    """Trains, mixes, judges, scores and saves one node. Belongs to the training thread.
-
-    Args:
-        experiment: what is run.
-        seat: one of its nodes.
-        row: that node in a cohort.
-    """
+    """Trains, mixes, judges, scores and saves one node. Belongs to the training thread."""
 
     def __init__(self, experiment: RunPlan, seat: NodePlace, row: Row) -> None:
         super().__init__(experiment, seat)
@@ -59,7 +53,7 @@ class CohortWork(ScoredWork):
         self._cohort, self._index = self.row
         self._iterations = 0
         self._round_from = 0
-        """Iterations made before the first round that is as long as all others."""
+        """The iteration from which rounds are counted."""
         self._mixers = {
             net: mixer(experiment.config.robust, net, self._own(net), partial(self._merit, net))
             for net in NETS
@@ -69,13 +63,12 @@ class CohortWork(ScoredWork):
         self._movement = movement(experiment.algorithm, config.exchange, self._networks)
         self._round = Round(experiment, self._cohort, range(self._index, self._index + 1))
         self._is_published = False
-        """Whether the generator is the one that is judged, for the last step."""
+        """Whether the scored generator has replaced the trained one, for the last step."""
         self._ledger = ledger_of(experiment, seat.node, seat.checkpoint)
         if seat.resumption is not None:
             self.restore(seat.resumption.checkpoint, seat.resumption.kept)
 
     def train(self, iterations: int) -> tuple[float, float]:
-        """So many iterations; mean losses of generator and discriminator."""
         if self.is_idle:
             self._iterations += iterations
             return math.nan, math.nan
@@ -88,7 +81,7 @@ class CohortWork(ScoredWork):
         return self._node in self._experiment.idle
 
     def begin(self, iterations: int) -> None:
-        """What has to be done before so many iterations, which lie in one round."""
+        """Prepares for iterations that lie within one round."""
         every, played = self._experiment.exchange_every, self._played
         assert played + iterations <= every, "an exchange within a call"
         if not played:
@@ -98,26 +91,25 @@ class CohortWork(ScoredWork):
 
     @property
     def _played(self) -> int:
-        """Iterations of the round at hand."""
+        """Iterations made in the current round."""
         return (self._iterations - self._round_from) % self._experiment.exchange_every
 
     def trained(self, iterations: int, losses: Losses) -> tuple[float, float]:
-        """Takes note of iterations that somebody made of all nodes together; as `train`."""
+        """Accounts for iterations made on the cohort, and returns this node's losses."""
         self._iterations += iterations
         self._round.end(self._played or self._experiment.exchange_every)
         return float(losses.g[self._index]), float(losses.d[self._index])
 
     def is_news(self) -> bool:
-        """As `NodeWork`; amid a round nobody asks what there is to send."""
+        """Always true amid a round, when nothing is sent."""
         is_amid = self._played and self._iterations < self._experiment.config.iterations
         return self._movement is None or bool(is_amid) or self._movement.is_news(self._networks)
 
     def snapshot(self) -> Mapping[Net, bytes]:
-        """Every network with what is exchanged with it, in little-endian float32 bytes, copied."""
         return {net: words(self._own(net)) for net in NETS}
 
     def images(self) -> bytes:
-        """What the node sends after a round that is over, once it has trained alone for so long."""
+        """Images are due at the end of a round, once the initial rounds alone are over."""
         design, made = self._experiment, self._iterations
         alone = min(design.rounds_alone * design.exchange_every, design.config.iterations)
         is_over = not made % design.exchange_every or made >= design.config.iterations
@@ -125,9 +117,8 @@ class CohortWork(ScoredWork):
         return self._cohort.pack(self._index, -(-made // design.exchange_every)) if is_due else b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
-        """Merges each network with the arrivals that carry it (`mixing.mixers`), or takes what came
-        in its place. Where the networks of one arrival have different shares, the lesser is told.
-        Images go into the store."""
+        """Merges, swaps or stores the arrivals. If an arrival's networks get different weights, the
+        lesser is returned."""
         given: dict[str, float] = {}
         whole = parts_of(order)
         for one in whole:
@@ -154,17 +145,16 @@ class CohortWork(ScoredWork):
                     merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 for exchange, share in zip(parts, merged, strict=True):
                     given[exchange] = float(np.minimum(share, given.get(exchange, 1.0)))
-            # Half of a difference may be more than there is of a second moment.
+            # Adding half a difference can make a second moment negative.
             without_negative_moments(own_E, self._experiment.model.networks[net])
         self._follow()
         return given
 
     def _merit(self, net: Net, vector_E: torch.Tensor) -> float:
-        """Moments do not travel where there is a gate, so that it is the network alone."""
+        """The vector is the bare network, since moments do not travel with a gating rule."""
         return self._experiment.merit(net, vector_E, self._networks, self._node)
 
     def judge(self, arrival: Arrival) -> float:
-        """The node's vote for somebody else's generator."""
         size = self._experiment.model.generator.size
         vector_P = self._vector(arrival, "G")[:size].to(self._cohort.vectors["G"])
         return self._experiment.judge(vector_P, self._node)
@@ -181,8 +171,8 @@ class CohortWork(ScoredWork):
         self._follow()
 
     def _swap(self, arrival: Arrival, *, is_back: bool) -> float:
-        """Takes a discriminator; the weight that it has. One that comes back, the other side having
-        refused it, is the node's own again, and whole."""
+        """Takes a discriminator and returns its weight. Our own, returned after a refusal, is
+        restored whole."""
         kept = 0.0 if is_back else self._experiment.config.swap.kept
         own = {net: self._own(net).clone() for net in arrival.nets} if kept else {}
         self._replace(arrival)
@@ -196,14 +186,12 @@ class CohortWork(ScoredWork):
             self._mixers[net].begin(self._own(net))
 
     def describe(self) -> bytes:
-        """Statistics of the node's test images."""
         return self._experiment.sums(self._node)
 
     def score(self) -> NodeScores:
-        """Scores of the generator as it is.
+        """Scores the current generator.
 
-        After the last iteration, if there is a last step, the generator that is judged takes the
-        place of the other, as in lockstep: nobody trains any more.
+        Before a last step the scored generator replaces the trained one, as in lockstep.
         """
         config = self._experiment.config
         if config.final != "none" and self._iterations >= config.iterations:
@@ -216,23 +204,21 @@ class CohortWork(ScoredWork):
         return replace(scores, recognition=known)
 
     def _follow(self) -> None:
-        """In the last step there is one generator."""
+        """Keeps the scored and the trained generator equal during the last step."""
         if self._is_published:
             self._scored.copy_(self._cohort.vectors["G"][self._index])
 
     def save(self, state: bytes = b"") -> Path:
-        """Writes all that the node goes on from."""
         path = self._seat.save(self.checkpoint(state), self._experiment.model)
         if self._ledger is not None:
             self._ledger.settle()
         return path
 
     def checkpoint(self, state: bytes = b"") -> Checkpoint:
-        """Both networks as they are now, the generator's running mean if there is one, and what
-        training depends on beside them; copied.
+        """A copy of the networks, the generator's running mean and the training state.
 
         Args:
-            state: the machine's, sealed; empty: nobody goes on from here.
+            state: the machine's sealed state; empty: networks only, not resumable.
         """
         vectors = self._cohort.vectors
         memory = self._cohort.remember(self._index) if state else Memory()
@@ -272,7 +258,7 @@ class CohortWork(ScoredWork):
         return self._scored.clone() if self._experiment.config.train.ema else None
 
     def restore(self, saved: Checkpoint, kept: Kept) -> None:
-        """Goes on from a checkpoint, to the bit.
+        """Restores a checkpoint bit for bit.
 
         Raises:
             CheckpointError: if it is of another kind of node.
@@ -334,7 +320,7 @@ class CohortWork(ScoredWork):
 def alone(experiment: Experiment, node: str) -> Row:
     """A cohort of one, for the thread that calls this."""
     threads = experiment.config.daemon.threads
-    # In this very thread: the setting does not reach threads that are there already.
+    # The setting does not reach other threads that exist already.
     torch.set_num_threads(threads)
     return Row(experiment.cohort([node], threads=threads), 0)
 
@@ -349,7 +335,7 @@ class MixedArrival(NamedTuple):
 
 
 def parts_of(order: do.Mix) -> list[MixedArrival]:
-    """The arrivals of a mixture with all that belongs to them, in order."""
+    """The arrivals of a `Mix` with their weights and bases, in order."""
     weights = order.weights or (1.0,) * len(order.arrivals)
     found = []
     for arrival, weight in zip(order.arrivals, weights, strict=True):
@@ -367,15 +353,10 @@ def parts_of(order: do.Mix) -> list[MixedArrival]:
 def recognition_of(
     design: RunPlan, vectors: Mapping[Net, torch.Tensor], node: str, iterations: int
 ) -> Recognition | None:
-    """What a node's discriminator knows of each class, for the log.
+    """The record of a node's discriminator on each class.
 
-    Args:
-        design: what is run.
-        vectors: both networks of the node.
-        node: whose they are.
-        iterations: that it has made.
     Returns:
-        `None` unless discriminators are to be tried; what stands in for one knows no classes.
+        `None` without `score.discriminators`, and for stand-in networks.
     """
     if not design.config.score.discriminators or not isinstance(design, Experiment):
         return None
@@ -386,14 +367,13 @@ def recognition_of(
 
 
 def without_negative_moments(vector_E: torch.Tensor, network: Network) -> None:
-    """Lifts second moments, if there are any, to 0 at least, in place.
+    """Clamps Adam's second moments, if present, to 0 or more, in place.
 
-    Adam divides by their root, and no honest peer has them below 0: one that is would make a weight
-    NaN, and the next exchange would carry that on.
+    Adam divides by their root. A negative one would make a weight NaN, and the next exchange would
+    spread it.
 
     Args:
         vector_E: `(P,)`, or `(3P,)` with moments; or a matrix of such rows.
-        network: the network that it is of.
     """
     if vector_E.shape[-1] > 2 * network.size:
         vector_E[..., 2 * network.size : 3 * network.size].clamp_(min=0)

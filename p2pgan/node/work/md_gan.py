@@ -1,7 +1,7 @@
 """The work of MD-GAN's two sides: a coordinator with the generator, workers with discriminators.
 
-Source: thesis, chapter 5, section 5.2. Steps, draws and rules are the simulator's: `gan.split`,
-`parties`, `mixing.moves`.
+Source: thesis, section 5.2. Steps, draws and rules are shared with the simulator: `gan.md_gan`,
+`run.md_gan`, `mixing.md_gan`.
 """
 
 import time
@@ -27,16 +27,11 @@ from p2pgan.run.md_gan import Parties, Payloads, numbers, words
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50
-"""Batches of real images that are drawn in one go; which ones does not depend on it."""
+"""Real batches drawn at a time; the draws do not depend on it."""
 
 
 class GeneratorWork(CoordinatorWork):
-    """The coordinator's side. Belongs to the training thread.
-
-    Args:
-        parties: the two sides of the run.
-        seat: the coordinator's.
-    """
+    """The coordinator's side. Belongs to the training thread."""
 
     def __init__(self, parties: Parties, seat: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
@@ -56,14 +51,14 @@ class GeneratorWork(CoordinatorWork):
             self._row_1E[0].copy_(_saved_row(resumption.checkpoint))
         self._source = parties.source(self._row_1E)
         self._waiting: dict[int, Batches] = {}
-        """What each discriminator has been sent."""
+        """The batches last sent to each discriminator."""
         if resumption is not None:
             self._source.player.resume(resumption.kept.steps)
             set_positions(self._source.latents.generators, resumption.kept.streams)
 
     def generate(self, slots: Sequence[int]) -> tuple[bytes, ...]:
-        """The batch to learn from and the batch to judge, for each discriminator: of k that all
-        share, or where each is served on its own, of batches of its own."""
+        """A batch to learn from and one to judge for each discriminator: out of k shared ones, or
+        its own if asynchronous."""
         with _computing(self._parties):
             if not self._asynchronous:
                 return self._shared(slots)
@@ -87,7 +82,7 @@ class GeneratorWork(CoordinatorWork):
         return [self._payloads.batch(images, labels_B) for images, labels_B in pairs]
 
     def learn(self, feedback: Sequence[do.Feedback]) -> Sequence[int]:
-        """One step along the mean of what makes sense; none, if nothing does."""
+        """Steps along the mean of the valid feedback, if there is any."""
         said, refused = {}, []
         with _computing(self._parties):
             for one in feedback:
@@ -130,7 +125,7 @@ class GeneratorWork(CoordinatorWork):
 
     @property
     def _iterations(self) -> int:
-        """Global ones: each takes a step, or one for each discriminator that is served alone."""
+        """Global iterations: one step each, or one per discriminator if asynchronous."""
         per_iteration = self._parties.discriminators if self._asynchronous else 1
         return self._source.player.steps // per_iteration
 
@@ -142,12 +137,7 @@ class GeneratorWork(CoordinatorWork):
 
 
 class CriticWork(NodeWork):
-    """A worker's side. Belongs to the training thread.
-
-    Args:
-        parties: the two sides of the run.
-        seat: one of its workers.
-    """
+    """A worker's side. Belongs to the training thread."""
 
     def __init__(self, parties: Parties, seat: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
@@ -172,7 +162,7 @@ class CriticWork(NodeWork):
         self._hold(slot, self._parties.discriminator_row(slot), 0)
 
     def take(self, arrival: Arrival) -> None:
-        """Adam goes on if its moments have come along, and starts again if not."""
+        """Adam continues if its moments came along, and restarts otherwise."""
         row = self._parties.discriminator_row(arrival.slot)
         values = numbers(arrival.data).to(row)
         row[0, : len(values)] = values
@@ -210,12 +200,12 @@ class CriticWork(NodeWork):
         return sent, self._critics.player.steps
 
     def _said(self, net: Net, truth: torch.Tensor) -> torch.Tensor:
-        """What is sent for the generator to learn from, or of a discriminator that moves."""
+        """The feedback or discriminator as sent: forged, if the worker is hostile."""
         return truth if self._liar is None else self._liar.sent(net, truth)
 
     def save(self, state: bytes) -> Path | None:
-        """Writes the discriminator, unless it has gone to another worker: the machine knows. What
-        an earlier start of this worker has saved is then nobody's."""
+        """Writes the discriminator. An empty state means that it has moved on, so stale checkpoints
+        are removed."""
         if self._ledger is not None:
             self._ledger.settle()
         if not state:
@@ -244,7 +234,7 @@ class CriticWork(NodeWork):
 
 @contextmanager
 def _computing(parties: Parties) -> Iterator[None]:
-    """As a cohort trains: nothing is recorded, and a GPU's products are as precise as asked for."""
+    """The modes in which a cohort trains: no autograd, and the configured precision."""
     with products_in(parties.config.engine.precision), torch.inference_mode():
         yield
 

@@ -14,7 +14,7 @@ from p2pgan.types import NETS, Net
 
 
 class OwnMixer:
-    """Carries out `OwnMix` for one node of a run."""
+    """Runs a user's mixer for one node, and keeps its memory."""
 
     def __init__(self, design: RunPlan, node: str) -> None:
         self._design, self._node = design, node
@@ -39,7 +39,7 @@ class OwnMixer:
         return exchange.mix(at, own_E, arrivals, self._memory[net])
 
     def memory(self) -> dict[str, Tensor]:
-        """Copies of what it remembers, by their names in a checkpoint."""
+        """Copies of the mixer's memory, by their names in a checkpoint."""
         return {
             f"{net}.memory.{name}": kept.detach().clone(memory_format=torch.contiguous_format)
             for net, memory in self._memory.items()
@@ -47,7 +47,7 @@ class OwnMixer:
         }
 
     def recall(self, net: Net, saved: Mapping[str, Tensor], device: torch.device) -> None:
-        """Goes on from the tensors of a checkpoint."""
+        """Restores the memory from a checkpoint."""
         prefix = f"{net}.memory."
         self._memory[net] = {
             name.removeprefix(prefix): kept.to(device, copy=True)

@@ -1,4 +1,4 @@
-"""The frame that goes ahead of everything that a circuit carries.
+"""An envelope is the first frame of every message on a circuit.
 
 caller                relay (if any)               callee
 Open            ->                        ->
@@ -25,7 +25,7 @@ Short = Annotated[bytes, msgspec.Meta(max_length=PUBLIC_KEY_BYTES)]
 
 
 class Open(msgspec.Struct, frozen=True, array_like=True, tag=0):
-    """A call."""
+    """Requests a circuit."""
 
     circuit: CircuitId
     caller: Name
@@ -35,7 +35,7 @@ class Open(msgspec.Struct, frozen=True, array_like=True, tag=0):
 
 
 class Accept(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The callee is there."""
+    """The callee's acceptance."""
 
     circuit: CircuitId
     public: Short = b""
@@ -67,7 +67,7 @@ def is_envelope(frame: bytes | memoryview) -> bool:
 
 
 def encode(envelope: Envelope) -> bytes:
-    """Its frame: the mark, msgpack, a checksum."""
+    """The envelope's frame: mark, msgpack, checksum."""
     return sealed(MARK + msgspec.msgpack.encode(envelope))
 
 
@@ -75,7 +75,7 @@ def decode(frame: bytes | memoryview) -> Envelope:
     """The envelope in a frame.
 
     Raises:
-        RemoteProtocolError: if there is none, whatever the bytes are.
+        RemoteProtocolError: if the frame is no valid envelope.
     """
     body = bytes(frame[:MAX_HEADER_BYTES][:-CHECKSUM_BYTES])
     try:

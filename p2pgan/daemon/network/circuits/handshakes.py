@@ -1,4 +1,4 @@
-"""Which connections are trunks, read from the handshakes that pass over them.
+"""`Handshakes` finds the trunks among a node's connections.
 
 The machine decides who is a member. A connection becomes a trunk with its `Welcome`, if both sides
 have said that they know circuits, and ceases to be one with a refusal or with its end.
@@ -27,8 +27,7 @@ class Handshakes:
     """Adds trunks to a switch, and removes them.
 
     Args:
-        switch: of this node.
-        to_peer: offers a message to our connection to a peer; whether it was taken.
+        to_peer: writes to our connection to a peer; returns whether the socket took the message.
         to_caller: the same for the connection of a route.
     """
 
@@ -53,15 +52,15 @@ class Handshakes:
         return caller.trunk if caller and key_owner in (None, caller.peer) else None
 
     def caller(self, peer: str) -> Caller | None:
-        """The connection of a peer that was welcomed, while it stands."""
+        """A peer's welcomed connection, if it is open."""
         return self._callers[self._welcomed[peer]] if peer in self._welcomed else None
 
     def is_calling(self, peer: str) -> bool:
-        """Whether a connection stands that has said hello in that name, welcome or not."""
+        """Whether an open connection has said hello in that name, welcomed or not."""
         return any(caller.peer == peer for caller in self._callers.values())
 
     def answered(self, peer: str, message: Message) -> None:
-        """Something has come back over our own connection."""
+        """Notes an answer on our own connection."""
         if _dismisses(message):
             self.lost(peer)
         if isinstance(message, Welcome) and not message.circuits:

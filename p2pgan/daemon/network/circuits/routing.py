@@ -1,4 +1,4 @@
-"""Which way the link to each peer takes, and the events that a machine sees of it.
+"""Chooses the route of the link to each peer, and turns circuits into a machine's events.
 
     direct    our own connection
     reverse   the peer's connection, once ours has not come about within `REVERSE_AFTER_S`
@@ -20,26 +20,25 @@ from p2pgan.node.sending import Frames, Outbox, Tallies
 from p2pgan.protocol import events as ev
 
 HURRY_AFTER_S: Final = 0.5
-"""A peer that has called us is up: our call of it, if it has not got through by then, is renewed.
-"""
+"""A peer that has called us is up, so a pending call to it is renewed after this time."""
 
 REVERSE_AFTER_S: Final = 2.0
 """Time for a call of ours to a peer that is up: a lookup, TCP and ZeroMQ's handshake."""
 
 RELAY_AFTER_S: Final = 2.0
-"""Until the first search for a relay, after the link's end or a new trunk."""
+"""Delay of the first search for a relay, after a link ends or a trunk appears."""
 
 SEARCH_S: Final = 6.0
-"""Between two searches; a sixth of it as long as either is that recent."""
+"""Interval between searches; a sixth of it shortly after a link ends or a trunk appears."""
 
 RELAYS_ASKED: Final = 16
-"""In one search; the next search goes on with other members."""
+"""Relays asked per search; the next search continues with other members."""
 
 CALLS_AT_ONCE: Final = 16
 """Relays that are asked at one look, for all peers together; each call makes a key pair."""
 
 LOOK_S: Final = 0.25
-"""Between two looks at links that lack a way."""
+"""Interval between checks of links without a route."""
 
 RELAY_PROBLEMS: Final[Mapping[str, str]] = {
     "no_relay": "`{}` does not relay (`daemon.relays=0`)",
@@ -74,7 +73,7 @@ class Path:
     """How our messages get to one peer."""
 
     down_s: float
-    """Since when no connection of ours leads there."""
+    """When our direct connection was lost."""
     search_s: float
     """When a relay is asked next."""
     is_connected: bool = False
@@ -84,9 +83,8 @@ class Path:
     hurried_for: Trunk | None = None
     circuit: End | None = None
     outbox: Outbox = field(default_factory=Outbox)
-    """Of the circuit."""
     asked: int = 0
-    """Relays so far."""
+    """Number of relays asked so far."""
     problem: str = ""
     """Why the latest relay that reaches the peer was of no use."""
 
@@ -97,14 +95,7 @@ class Path:
 
 
 class Routing:
-    """Finds a way to every peer that we are to call.
-
-    Args:
-        station: this node.
-        calls: our own connections.
-        tallies: count what circuits bring.
-        clock: monotonic seconds.
-    """
+    """Finds a route to every peer that this node calls."""
 
     def __init__(
         self, station: Station, calls: Calls, tallies: Tallies, clock: Callable[[], float]
@@ -116,19 +107,19 @@ class Routing:
         self.callers: dict[bytes, End] = {}
         """Circuits that others have opened to us, by route."""
         self.events: list[ev.Event] = []
-        """For the machine, in order; whoever takes them empties it."""
+        """Pending events for the machine; the transport empties the list."""
         self._waiting: set[str] = set()
-        """Peers for whose circuits something waits."""
+        """Peers with unsent data for their circuits."""
         self._look_s = -math.inf
         self._is_searching = False
 
     def want(self, peer: str) -> None:
-        """A peer is called from now on."""
+        """Starts routing to a peer."""
         now = self._clock()
         self.paths[peer] = Path(down_s=now, search_s=now + RELAY_AFTER_S)
 
     def give_up(self, peer: str) -> None:
-        """A peer is called no more, and nothing more is told of our link to it."""
+        """Stops routing to a peer and discards its pending events."""
         path = self.paths.pop(peer, None)
         if path is not None and path.circuit is not None:
             self.switch.close(path.circuit)
@@ -158,7 +149,7 @@ class Routing:
         self._waiting.discard(peer)
 
     def attend(self) -> float:
-        """Looks for ways, and sends what waits; when to do so again, a second from now at most if
+        """Searches routes and sends queued data. Returns when to call again: within a second if
         there are circuits."""
         if not self.switch.trunks:
             return math.inf
@@ -212,7 +203,6 @@ class Routing:
     # -- what the switch tells ---------------------------------------------------------------------
 
     def opened(self, end: End) -> None:
-        """As in `Ends`."""
         if not end.is_caller:
             self.callers[end.route] = end
             if end.peer in self.paths:  # it is up, and there is a way
@@ -227,7 +217,6 @@ class Routing:
         self.events.append(ev.LinkUp(peer=end.peer))
 
     def arrived(self, end: End, frames: Frames) -> None:
-        """As in `Ends`."""
         if end.is_caller:
             self.events.append(answered(end.peer, frames, self._tallies))
         else:
@@ -237,7 +226,6 @@ class Routing:
             self.switch.close(end)
 
     def closed(self, end: End, code: str) -> None:
-        """As in `Ends`."""
         self.callers.pop(end.route, None)
         path = self.paths.get(end.peer)
         if path is None or path.circuit is not end:

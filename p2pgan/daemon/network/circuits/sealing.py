@@ -1,4 +1,4 @@
-"""Encryption from one end of a relayed circuit to the other.
+"""The frames of a circuit: envelopes, and end-to-end encryption across a relay.
 
 The ends agree on a secret as Noise's KK pattern does: by X25519 between every pair of their
 long-lived keys and of keys made for this circuit. BLAKE2b turns it, with both names and the fresh
@@ -43,7 +43,7 @@ class Seal:
         self._sent, self._received = count(), count()
 
     def wrap(self, frames: Sequence[bytes | memoryview]) -> Frames:
-        """A message as the relay sees it."""
+        """Encrypts a message."""
         wrapped: Frames = []
         for frame in frames:
             nonce = _nonce(next(self._sent), len(frames))
@@ -52,7 +52,7 @@ class Seal:
         return wrapped
 
     def unwrap(self, frames: Sequence[bytes | memoryview]) -> Frames:
-        """A message as it was sent.
+        """Decrypts a message.
 
         Raises:
             RemoteProtocolError: if it is not the other end's next one.
@@ -76,7 +76,7 @@ def fresh_pair() -> KeyPair:
 
 
 def agree(call: Open, fresh: KeyPair, theirs: bytes, identities: Identities | None) -> Seal:
-    """The seal of one end.
+    """Derives the seal of one end.
 
     Args:
         call: what has opened the circuit.
@@ -84,7 +84,7 @@ def agree(call: Open, fresh: KeyPair, theirs: bytes, identities: Identities | No
         theirs: the other end's public key for it.
         identities: `None`: nodes have no keys.
     Raises:
-        RemoteProtocolError: if a key is none.
+        RemoteProtocolError: if a public key is invalid.
     """
     is_caller = call.public == fresh.public
     shared = [fresh.agree(theirs)]

@@ -1,4 +1,4 @@
-"""Circuits on trunks: ours, those that end here, and those that we relay.
+"""Trunks and the circuits on them: those that start here, end here or are relayed.
 
 A circuit delivers every message once and in order, or it ends, and both ends hear of that. Senders
 of vectors wait for credit from the far end, so a relay holds one window of a circuit at most; the
@@ -30,19 +30,19 @@ from p2pgan.node.sending import Frames
 from p2pgan.protocol.frames import MAX_FRAMES
 
 OWN_BYTES: Final = 8 << 20
-"""While so much waits for a trunk, our own vectors stay in their outboxes."""
+"""Backlog of a trunk above which our own vectors stay in their outboxes."""
 
 TRUNK_BYTES: Final = 32 << 20
-"""May wait for one trunk; a circuit that brings more ends."""
+"""Largest backlog of a trunk; a circuit that exceeds it is closed."""
 
 RELAYED_BYTES: Final = 128 << 20
-"""While so much waits for all trunks together, a relayed circuit that would add to it ends."""
+"""Largest backlog of all trunks; a relayed circuit that would add to it is closed."""
 
 MESSAGE_BYTES: Final = 256
-"""What a message that waits is taken to cost beside its frames."""
+"""Assumed overhead of a queued message."""
 
 CIRCUITS_MAX: Final = 4096
-"""On one trunk: two for each worker of the largest run, and as many that are about to end."""
+"""Circuits per trunk: two for each worker of the largest run, and as many that are closing."""
 
 HANDSHAKES_MAX: Final = 16
 """Relayed calls that are taken from one trunk in a second; each costs milliseconds."""
@@ -62,7 +62,7 @@ ACCEPT_S: Final = 10.0
 """How long a call waits for its answer."""
 
 RETRY_S: Final = 0.01
-"""Until a trunk that was full is offered more; a ROUTER does not tell which caller has room."""
+"""Retry interval for a full trunk; a ROUTER does not signal which caller has room."""
 
 Code = Literal["closed", "unreachable", "no_relay", "full", "unknown_key", "tampered", "silent"]
 """Why a circuit ends. On the wire it is plain text: a newer peer may have more reasons."""
@@ -119,7 +119,7 @@ class Hop:
 
 
 class Ends(Protocol):
-    """Told of the circuits that begin or end at this node."""
+    """Callbacks for the circuits that start or end at this node."""
 
     def opened(self, end: End) -> None:
         """Messages may be sent from now on."""
@@ -135,11 +135,7 @@ class Switch:
     """All trunks of a node, and their circuits.
 
     Args:
-        node: our id.
-        keys: `None`: nodes have none.
         relays: how many circuits of others we carry at most.
-        ends: told of our own.
-        clock: monotonic seconds.
     """
 
     def __init__(
@@ -156,17 +152,16 @@ class Switch:
         self.relayed = 0
         """Circuits of others that we carry now."""
         self.relayed_bytes = 0
-        """Of all that we have passed on."""
 
     def add(self, peer: str, write: Callable[[Frames], bool]) -> Trunk:
-        """A connection carries circuits from now on."""
+        """Makes a connection a trunk."""
         self.added_s = self._clock()
         trunk = Trunk(peer, write, self.added_s)
         self.trunks.setdefault(peer, []).append(trunk)
         return trunk
 
     def remove(self, trunk: Trunk) -> None:
-        """A connection carries none any more."""
+        """Removes a trunk and ends its circuits."""
         self.trunks[trunk.peer].remove(trunk)
         if not self.trunks[trunk.peer]:
             del self.trunks[trunk.peer]
@@ -229,7 +224,7 @@ class Switch:
             self._take(leg, envelope, carried)
 
     def _called(self, trunk: Trunk, call: Open) -> Code | None:
-        """Accepts a call, or passes it on; else why not."""
+        """Accepts or relays a call, or returns the reason to refuse it."""
         now = self._clock()
         if call.circuit in trunk.legs or len(trunk.legs) >= CIRCUITS_MAX:
             return "full"
@@ -311,7 +306,7 @@ class Switch:
     # -- trunks ------------------------------------------------------------------------------------
 
     def put(self, trunk: Trunk, frames: Frames, room: int = TRUNK_BYTES) -> bool:
-        """Sends a message behind all that waits; `False`: more than `room` bytes do."""
+        """Sends or queues a message; returns `False` if the backlog has reached `room` bytes."""
         if not trunk.queue and trunk.write(frames):
             return True
         if trunk.queued_bytes >= room:
@@ -322,7 +317,7 @@ class Switch:
         return True
 
     def flush(self) -> float:
-        """Sends what waits; when to do so again."""
+        """Sends queued messages and returns when to call again."""
         for trunk in list(self._full):
             while trunk.queue and trunk.write(trunk.queue[0]):
                 trunk.queued_bytes -= _cost(trunk.queue.popleft())
@@ -345,7 +340,7 @@ class Switch:
         return [(trunk, circuit, leg) for trunk in trunks for circuit, leg in trunk.legs.items()]
 
     def _say(self, trunk: Trunk, envelope: Envelope) -> None:
-        """There is room for it beyond that for data, so that a circuit that overflows is told."""
+        """Sends an envelope with extra room, so that an overflowing circuit can still be closed."""
         self.put(trunk, [encode(envelope)], TRUNK_BYTES + OWN_BYTES)
 
     def _close(self, trunk: Trunk, circuit: bytes, code: Code) -> None:
