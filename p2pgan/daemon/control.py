@@ -26,12 +26,15 @@ GAPS_TOLD: Final = 20
 
 
 class StatusRequest(msgspec.Struct, frozen=True, tag="status"):
+    """Asks for the node's state and counters."""
 
 
 class PeersRequest(msgspec.Struct, frozen=True, tag="peers"):
+    """Asks for the state of each link."""
 
 
 class ScoresRequest(msgspec.Struct, frozen=True, tag="scores"):
+    """Asks for the latest scores."""
 
     now: bool = False
     """Whether to score the generator again."""
@@ -58,7 +61,6 @@ Request = StatusRequest | PeersRequest | ScoresRequest | Wish
 
 
 class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
-
     node: str
     run: str
     pid: int
@@ -106,7 +108,6 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
 
 
 class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
-
     peer: str
     state: str
     is_encrypted: bool
@@ -128,7 +129,6 @@ class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PeersAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="peers"):
-
     node: str
     peers: list[PeerRow]
 

@@ -140,7 +140,7 @@ def _gauges(health: Health) -> Iterator[Metric]:
         ("iterations_wanted", "Iterations of the whole run.", told.iterations_total),
         ("uptime_seconds", "Since the loop began.", health.uptime_s),
         ("degraded", "1: the training shows no sign of life.", told.is_degraded),
-        ("paused", "1: somebody wants it to train no more for now.", told.is_paused),
+        ("paused", "1: the training is paused.", told.is_paused),
         (
             "encrypted",
             "1: all connections are encrypted, and callers known by their keys.",

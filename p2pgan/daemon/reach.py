@@ -36,7 +36,7 @@ class Reach:
         self.gaps: list[Gap] = []
 
     def look(self, links: Mapping[str, LinkChanged], now: float) -> list[LinkChanged]:
-        """Updates `gaps` from the links to all expected neighbors, and returns the changes to log."""
+        """Updates `gaps` from the links to expected neighbors, and returns the changes to log."""
         for peer in self._since_s.keys() - links.keys():
             del self._since_s[peer]
         self.gaps, news = [], []

@@ -37,7 +37,7 @@ class Wire(Protocol):
     """Carries a node's messages: a daemon's `Transport`, or a simulated network."""
 
     @property
-    def tallies(self) -> Tallies:
+    def tallies(self) -> Tallies: ...
 
     def send(self, peer: str, message: Message) -> None:
         """Queues a message on our link to a peer. Membership messages jump the queue."""
@@ -119,7 +119,7 @@ class Voice(Protocol):
 class Machinery(Protocol):
     """A `Machine`, or a wrapper that observes one."""
 
-    def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
+    def handle(self, event: ev.Event, now: float) -> list[do.Instruction]: ...
 
 
 def carry(event: ev.Event, network: Wire) -> None:

@@ -144,7 +144,7 @@ def _stride(design: RunPlan, net: Net) -> float:
 
 
 def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
-    """The check of peers and both sides of FL-GAN. A network has one usual norm for all purposes."""
+    """The check of peers and FL-GAN. A network has one usual norm for all purposes."""
     own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
     parts = {
         net: network_parts(

@@ -129,7 +129,7 @@ class Authenticator:
     # -- who is in ---------------------------------------------------------------------------------
 
     def caller(self, frame: zmq.Frame) -> str | None:
-        """The sender of a message. If its key was revoked, cuts the connection and returns `None`."""
+        """A message's sender. If its key was revoked, cuts the connection and returns `None`."""
         key, descriptor = str(frame.get("User-Id")), frame.get(zmq.SRCFD)
         assert isinstance(descriptor, int)
         node = self._keys.node_of(key)

@@ -368,7 +368,7 @@ def cut(fd: int, port: int | None = None) -> None:
 
 
 def received_bytes(fd: int) -> int | None:
-    """Bytes that a connection has received, read or not; `None` if the kernel does not count them."""
+    """Bytes received on a connection, read or not; `None` if the kernel does not count them."""
     if not hasattr(socket, "TCP_INFO"):
         return None
     with suppress(OSError), _borrowed(fd) as connection:

@@ -222,7 +222,7 @@ class MaskedUpdateWork(UpdateWork):
         super().__init__(experiment, seat)
         self._circle = Circle(experiment, seat.run)
         self._terms = self._circle.terms(0, b"")
-        self._round = 0
+        self._masked_round = 0
         self._update_P = np.empty(0, np.float32)
         self._masker: Masker | None = None
         self._identity = self._circle.identity(seat.keys)
@@ -231,7 +231,7 @@ class MaskedUpdateWork(UpdateWork):
         """Starts a round with the coordinator's model, and discards earlier masks."""
         super().adopt(arrival)
         self._terms = self._circle.terms(arrival.round, arrival.data)
-        self._round, self._masker = arrival.round, None
+        self._masked_round, self._masker = arrival.round, None
 
     def pack(self) -> tuple[bytes, int]:
         """The worker's introduction and shard size; size 0 marks diverged networks."""
@@ -247,7 +247,7 @@ class MaskedUpdateWork(UpdateWork):
     def mask(self, relayed: Arrival) -> tuple[bytes, int]:
         """By step: secret shares, the masked update, or the shares that unmask the sum."""
         masker = self._masker
-        if masker is None or relayed.round != self._round:
+        if masker is None or relayed.round != self._masked_round:
             raise RemoteProtocolError(
                 expected="a question about this round", got="another", at="masks of a round"
             )
