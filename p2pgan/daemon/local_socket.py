@@ -1,7 +1,7 @@
 """Only its owner can reach a control socket.
 
-The socket can stop the node, so it lies in a private folder: `p2pgan` under `$XDG_RUNTIME_DIR`, or
-else under the temporary folder. A folder of another user is never used.
+The socket can stop the node, so it lies in a private folder: `p2pgan` under `$XDG_RUNTIME_DIR`,
+or else under the temporary folder. A folder of another user is never used.
 """
 
 import os

@@ -1,79 +1,82 @@
-"""Frames that came become events; what cannot be read is no message, and is not counted."""
+"""Networks on their way from one node to another, without anybody in between."""
+
+from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+import torch
 
-from p2pgan.node.receiving import answered, is_finite, received
-from p2pgan.node.sending import Tallies
-from p2pgan.protocol import events as ev
-from p2pgan.protocol.frames import encode
-from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Leave, LeaveAck
+from p2pgan.config.exchange import CodecConfig, ExchangeConfig
+from p2pgan.config.robust import AttackConfig
+from p2pgan.config.run import RunConfig
+from p2pgan.config.training import TrainConfig
+from p2pgan.node.attacker import speaker
+from p2pgan.node.receiving import NORM, NOT_FINITE, Writer, of_networks, part
+from p2pgan.protocol import instructions as do
+from p2pgan.protocol.frames import Arrival
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.md_gan import words
+from p2pgan.run.prepare import prepare
+from p2pgan.types import NETS, Net
+from tests.node.seats import seat_of
+
+FORMATS = ["float32", "bfloat16", "int8"]
 
 
-def chunk(payload: bytes) -> Chunk:
-    return Chunk(
-        clock=1,
-        exchange="a.x.1",
-        nets=("G",),
-        round=1,
-        begin=0,
-        end=len(payload),
-        total_bytes=len(payload),
-        digest=bytes(DIGEST_BYTES),
+def experiment_of(format_: Any = "int8", **settings: Any) -> Experiment:
+    config = RunConfig(nodes=3, device="cpu", codec=CodecConfig(format=format_), **settings)
+    return prepare(config, Path("no-data-needed"))
+
+
+def sent(experiment: Experiment, nets: tuple[Net, ...] = NETS, factor: float = 1.0) -> Arrival:
+    """What every node begins with, times a factor, as another gets it."""
+    rows, write = experiment.initial_rows(1), Writer(experiment)
+    data = b"".join(write(net, words(factor * rows[net][0])) for net in nets)
+    return Arrival(peer="1", exchange="e", nets=nets, round=1, data=data)
+
+
+@pytest.mark.parametrize("format_", FORMATS)
+@pytest.mark.parametrize("beta1", [0.0, 0.5])
+def test_each_network_is_found_in_what_came(format_: str, beta1: float) -> None:
+    experiment = experiment_of(
+        format_, exchange=ExchangeConfig(moments="travel"), train=TrainConfig(beta1=beta1)
     )
+    groups: tuple[tuple[Net, ...], ...] = (NETS, ("D",))
+    for nets in groups:
+        arrival = sent(experiment, nets)
+        assert len(arrival.data) == sum(experiment.codecs[net].bytes for net in nets)
+        for net in nets:
+            own_E = experiment.initial_rows(1)[net][0]
+            torch.testing.assert_close(part(experiment, arrival, net), own_E, rtol=0.01, atol=0.01)
 
 
-def test_what_a_caller_says_is_received_and_counted() -> None:
-    tallies = Tallies()
-    payload = np.ones(3, dtype="<f4").tobytes()
-    event = received(b"route", encode(chunk(payload), payload), tallies)
-    assert event == ev.Received(
-        route=b"route", message=chunk(payload), payload=payload, finite=True
-    )
-    sent, came = tallies.take()
-    assert sent == {}
-    assert (came["mix"].messages, came["mix"].payload_bytes) == (1, 12)
+@pytest.mark.parametrize("norm", [0.0, 10.0])
+def test_what_is_not_finite_is_refused_whoever_looks_at_norms(norm: float) -> None:
+    experiment = experiment_of("int8")
+    inspect = of_networks(experiment, seat_of("0", Path()))
+    assert inspect(sent(experiment), 1) == ""
+    assert inspect(sent(experiment, factor=1000.0), 1) == NORM
+    assert inspect(sent(experiment, factor=np.inf), 1) == NOT_FINITE
 
 
-def test_what_comes_back_is_an_answer_and_counted() -> None:
-    tallies = Tallies()
-    assert answered("b", encode(LeaveAck(clock=2)), tallies) == ev.Answered(
-        peer="b", message=LeaveAck(clock=2)
-    )
-    assert tallies.take()[1]["leave_ack"].messages == 1
+def test_a_hostile_member_writes_as_all_do() -> None:
+    experiment = experiment_of(attack=AttackConfig(kind="sign-flip", members=("2",), nets="D"))
+    voice = speaker(experiment, "2")
+    assert voice is not None
+    honest = sent(experiment)
+    order = do.SendVector(peer="0", exchange="e", nets=NETS, round=1, clock=1)
+    told = Arrival(peer="2", exchange="e", nets=NETS, round=1, data=voice.tell(order, honest.data))
+    for net, sign in (("G", 1), ("D", -1)):
+        came_E = part(experiment, told, net)  # type: ignore[arg-type]
+        assert torch.equal(came_E, sign * part(experiment, honest, net))  # type: ignore[arg-type]
 
 
-@given(st.lists(st.binary(max_size=60), max_size=3))
-def test_garbage_is_malformed_and_not_counted(frames: list[bytes]) -> None:
-    tallies = Tallies()
-    assert received(b"route", frames, tallies) == ev.Malformed(route=b"route")
-    assert answered("b", frames, tallies) == ev.Malformed(peer="b")
-    assert tallies.take() == ({}, {})
-
-
-def test_a_message_with_a_payload_too_many_is_malformed() -> None:
-    frames = [*encode(Leave(clock=1)), b"payload"]
-    assert received(b"r", frames, Tallies()) == ev.Malformed(route=b"r")
-
-
-@pytest.mark.parametrize("value", [np.nan, np.inf, -np.inf])
-@pytest.mark.parametrize("place", [0, 4])
-def test_a_number_that_is_none_is_noticed(value: float, place: int) -> None:
-    numbers = np.zeros(5, dtype="<f4")
-    assert is_finite(numbers.tobytes())
-    assert is_finite(memoryview(numbers.tobytes()))
-    numbers[place] = value
-    assert not is_finite(numbers.tobytes())
-    payload = numbers.tobytes()
-    event = received(b"r", encode(chunk(payload), payload), Tallies())
-    assert isinstance(event, ev.Received)
-    assert not event.finite
-
-
-@given(st.binary(max_size=40))
-def test_bytes_behind_the_last_whole_number_say_nothing(data: bytes) -> None:
-    whole = data[: len(data) // 4 * 4]
-    expected = all(np.isfinite(np.frombuffer(whole, dtype="<f4")))
-    assert is_finite(data) == expected
+def test_peers_with_other_formats_refuse_each_other() -> None:
+    """And so do those of whom one leaves out moments that the other needs."""
+    travels = ExchangeConfig(moments="travel")
+    known = {experiment_of(format_).architecture for format_ in FORMATS}
+    for beta1 in (0.0, 0.5):
+        settings = {"exchange": travels, "train": TrainConfig(beta1=beta1)}
+        known.add(experiment_of("float32", **settings).architecture)
+    assert len(known) == 5

@@ -21,11 +21,11 @@ class ScoredWork(NodeWork):
 
     def __init__(self, experiment: RunPlan, seat: NodePlace) -> None:
         self._experiment, self._seat = experiment, seat
-        self._shared: SharedReference | None = None
+        self._reference: SharedReference | None = None
         """Statistics of all nodes' test images, once they are known."""
 
     def learn_of(self, totals: Sequence[do.Total]) -> None:
-        self._shared = self._experiment.everybody((len(one.nodes), one.data) for one in totals)
+        self._reference = self._experiment.everybody((len(one.nodes), one.data) for one in totals)
 
     def _score(
         self, networks: Checkpoint, epsilon: float | None, *, has_tests: bool = True
@@ -34,7 +34,7 @@ class ScoredWork(NodeWork):
 
         A node without test images of its own is scored against the shared statistics alone.
         """
-        plan, seat, shared = self._experiment, self._seat, self._shared
+        plan, seat, shared = self._experiment, self._seat, self._reference
         saved = seat.save_samples(plan, networks.generator, networks.iterations)
         if not has_tests and shared is None:
             return NodeScores(samples=0, saved=saved)

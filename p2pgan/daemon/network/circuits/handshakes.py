@@ -1,7 +1,7 @@
 """`Handshakes` finds the trunks among a node's connections.
 
-The machine decides who is a member. A connection becomes a trunk with its `Welcome`, if both sides
-have said that they know circuits, and ceases to be one with a refusal or with its end.
+The machine decides who is a member. A connection becomes a trunk with its `Welcome`, if both
+sides have said that they know circuits, and ceases to be one with a refusal or with its end.
 """
 
 from collections.abc import Callable
