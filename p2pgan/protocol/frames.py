@@ -15,7 +15,6 @@ from p2pgan.errors import LocalProtocolError, RemoteProtocolError
 from p2pgan.protocol.messages import (
     MAX_CHUNK_BYTES,
     NET_WORD_BYTES,
-    OPAQUE,
     Chunk,
     Message,
     Nets,
@@ -249,101 +248,3 @@ def split(data: bytes, order: Order, *, chunk_bytes: int) -> Iterator[tuple[Chun
     splitter = Splitter(data, order)
     while splitter.left:
         yield splitter.cut(chunk_bytes)
-
-
-class Assembler:
-    """Joins the chunks of one vector from one peer.
-
-    Invariants: no more than `total_bytes` bytes are held; chunks came in order without a gap; all
-    chunks agree on everything but their place, clock and whether they ask.
-    """
-
-    __slots__ = ("_first", "_hash", "_is_finite", "_parts", "held_bytes", "peer")
-
-    def __init__(
-        self, peer: str, first: Chunk, *, expected_bytes: int, digest: Digest | None = None
-    ) -> None:
-        """Starts with the first chunk's header (its bytes come through `add` like all others).
-
-        Args:
-            peer: its sender.
-            first: that header.
-            expected_bytes: size of the whole vector.
-            digest: computes the vector's, before any byte; `None`: a `new_digest`.
-        Raises:
-            VectorError: if the vector cannot have the size that our own layout needs.
-        """
-        self.peer = peer
-        self._first, self._parts = first, list[bytes | memoryview]()
-        self._hash = digest or new_digest()
-        self._is_finite = True
-        self.held_bytes = 0
-        """Bytes in memory so far."""
-        if first.total_bytes != expected_bytes:
-            raise self._error("size", f"a vector of {expected_bytes} bytes", f"{first.total_bytes}")
-
-    @property
-    def exchange(self) -> str:
-        """Id of the vector in the making."""
-        return self._first.exchange
-
-    @property
-    def head(self) -> Chunk:
-        """What the first chunk said of the vector."""
-        return self._first
-
-    def add(self, chunk: Chunk, payload: bytes | memoryview, *, finite: bool) -> Arrival | None:
-        """Takes the next chunk; the whole vector once it is complete, else `None`.
-
-        Args:
-            chunk: header of the chunk.
-            payload: its bytes, which nobody changes any more.
-            finite: whether they are finite numbers (found out by the shell, which has numpy).
-        Raises:
-            VectorError: if the chunk does not continue the vector, or completes a wrong one.
-        """
-        self._check(chunk, len(payload))
-        self._parts.append(payload)
-        self._hash.update(payload)
-        self._is_finite &= finite
-        self.held_bytes += len(payload)
-        return self._complete() if chunk.is_last else None
-
-    def _check(self, chunk: Chunk, size: int) -> None:
-        first = self._first
-        # Everything that a chunk says of its vector; what it says of itself may differ.
-        place = {"begin": first.begin, "end": first.end}
-        if first != msgspec.structs.replace(chunk, clock=first.clock, asks=first.asks, **place):
-            raise self._error("changed", "the header of the first chunk", "another")
-        if chunk.begin != self.held_bytes:
-            raise self._error("order", f"byte {self.held_bytes}", f"{chunk.begin}")
-        is_whole = 0 < size == chunk.end - chunk.begin and size % NET_WORD_BYTES == 0
-        if not is_whole or chunk.end > first.total_bytes:
-            raise self._error("size", "whole float32 numbers within the vector", f"{size} bytes")
-
-    def _complete(self) -> Arrival:
-        first = self._first
-        if self._hash.digest() != first.digest:
-            raise self._error("digest", "the declared digest", "another")
-        if (
-            not self._is_finite and first.purpose not in OPAQUE
-        ):  # after the digest: it is its sender's, and not the line's
-            raise self._error("not_finite", "finite numbers", "NaN or infinity")
-        return Arrival(
-            peer=self.peer,
-            exchange=first.exchange,
-            nets=first.nets,
-            round=first.round,
-            data=b"".join(self._parts),
-            purpose=first.purpose,
-            origin=first.origin,
-            slot=first.slot,
-            number=first.number,
-            weight=first.weight,
-            answers=first.answers,
-            trail=first.trail,
-        )
-
-    def _error(self, reason: str, expected: str, got: str) -> VectorError:
-        at = f"peer `{self.peer}`, exchange `{self.exchange}`"
-        return VectorError(reason, expected=expected, got=got, at=at)

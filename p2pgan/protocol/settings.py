@@ -8,7 +8,7 @@ from typing import Final, Literal, Protocol
 import msgspec
 
 from p2pgan.errors import LocalProtocolError
-from p2pgan.protocol.frames import Arrival, Digest, VectorError, new_digest
+from p2pgan.protocol.frames import Arrival, Digest, new_digest
 from p2pgan.protocol.links.links import Identity, Link
 from p2pgan.protocol.messages import (
     MAX_VECTOR_BYTES,
@@ -19,7 +19,8 @@ from p2pgan.protocol.messages import (
     Nets,
     Purpose,
 )
-from p2pgan.types import LEAST_WEIGHT, NETS, Net
+from p2pgan.protocol.vectors.gate import Expected, check_header
+from p2pgan.types import NETS, Net
 
 # --------------------------------------------------------------------------------------------------
 # How fast members find out who is there, against how much they say to do so.
@@ -411,30 +412,29 @@ class Settings(NodeSettings):
         return sum(self.net_bytes[net] for net in nets) if nets else self.images_bytes
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """The size of the vector that a chunk begins, if we expect such networks from there.
+        """Checks a header against what a peer expects. Returns the size of the vector."""
+        purpose, common = chunk.purpose, self.common
+        groups = self.groups_for(purpose)
+        size = self.bytes_of(chunk.nets) if chunk.nets in groups else 0
+        expected = Expected(
+            purpose,
+            groups,
+            common.bytes if common and purpose == "sums" else size,
+            origins=self._origins(link, chunk),
+            has_weight=self.is_weighted(purpose),
+            is_answer=None if purpose == "swap" else purpose == "answer",
+        )
+        return check_header(link.peer, chunk, expected)
 
-        Raises:
-            VectorError: `nets`, `origin`, `weight` or `answers`.
-        """
-        at = f"peer `{link.peer}`"
-        if chunk.nets not in self.groups_for(chunk.purpose):
-            raise VectorError("nets", expected="a group of ours", got=f"{chunk.nets}", at=at)
-        known: Collection[str] = {""}
-        if chunk.purpose == "judge":
-            known = {link.peer}
-        elif chunk.purpose == "adopt":
-            known = self.last_step.around if self.last_step else ()
-        elif chunk.purpose == "swap":  # its sender cannot know all starts of all nodes
-            known = {chunk.origin} - {""}
-        if chunk.origin not in known:
-            raise VectorError("origin", expected="a node of the run", got="another", at=at)
-        least = LEAST_WEIGHT if self.is_weighted(chunk.purpose) else 0.0
-        if chunk.weight < least or (chunk.weight and not least):
-            raise VectorError("weight", expected="one of the run's kind", got="another", at=at)
-        if chunk.purpose != "swap" and bool(chunk.answers) != (chunk.purpose == "answer"):
-            raise VectorError("answers", expected="what it answers", got="another", at=at)
-        is_sum = chunk.purpose == "sums" and self.common is not None
-        return self.common.bytes if is_sum and self.common else self.bytes_of(chunk.nets)
+    def _origins(self, link: Link, chunk: Chunk) -> Collection[str]:
+        match chunk.purpose:
+            case "judge":
+                return (link.peer,)
+            case "adopt":
+                return self.last_step.around if self.last_step else ()
+            case "swap":  # any origin: no node knows all boots of all nodes
+                return {chunk.origin} - {""}
+        return ("",)
 
     def is_weighted(self, purpose: Purpose) -> bool:
         """Whether vectors for that purpose carry a weight."""

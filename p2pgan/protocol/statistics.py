@@ -2,74 +2,18 @@
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
-from typing import Final, Literal
+from typing import Literal
 
 import msgspec
 
 from p2pgan.protocol.events import ScoringDone
 from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.vectors.gate import ACCIDENTS as ACCIDENTS
+from p2pgan.protocol.vectors.gate import FAULTS as FAULTS
+from p2pgan.protocol.vectors.gate import MEANINGS as MEANINGS
+from p2pgan.protocol.vectors.gate import OTHER as OTHER
+from p2pgan.protocol.vectors.gate import reason_of as reason_of
 from p2pgan.record.schema import Scores
-
-# --------------------------------------------------------------------------------------------------
-# Vectors counted, and why some were of no use: a closed set of reasons, in the order of the gate.
-#
-# What a log says may be longer, since peers put it in their own words; whatever is counted by
-# reason has one of these, so that nobody can make up new ones.
-
-FAULTS: Final[Mapping[str, str]] = {
-    "nets": "it carries other networks than agreed on, or is for something that is not done here",
-    "origin": "it says that somebody has trained it who may not have",
-    "weight": "it has a weight where none travels, or none where one must",
-    "answers": "it answers nothing, where it must, or something, where it must not",
-    "round": "it is for a round that the run does not have",
-    "slot": "it is for a discriminator that is not there",
-    "unasked": "it answers what nobody has asked",
-    "exchange": "its id is none of its sender, or of a former boot",
-    "repeated": "it has come before, or is too old to tell",
-    "size": "it has not the exact size of what is expected, or a part has not the size it says",
-    "changed": "its parts contradict each other",
-    "order": "a part is missing, or comes twice",
-    "digest": "its bytes are not those that were announced",
-    "not_finite": "it has a NaN or an infinity",
-    "norm": "a part of it is many times as large as usual",
-    "positions": "feedback names places that an image does not have",
-}
-"""What no honest peer sends, over a connection that loses and changes nothing; from `size` to
-`not_finite`, a bad line or a training that has diverged will do."""
-
-ACCIDENTS: Final[Mapping[str, str]] = {
-    "overtaken": "a later vector of its sender has come before",
-    "incomplete": "its rest has not come",
-    "busy": "another is being dealt with",
-    "late": "nobody waits for it any more",
-    "not_asked": "a gift for somebody who has networks by now",
-    "finished": "its receiver mixes no more",
-    "stale": "a discriminator of an earlier round than the expected one",
-    "void": "a model of a former boot of the coordinator",
-    "superseded": "a newer one of its sender has taken its place",
-    "not better": "a pair that came has lost against the one at hand",
-    "judged before": "a pair that has its vote already",
-    "unanswered": "its answer could not be sent, or was refused",
-    "not_welcomed": "it came over a connection that was not welcomed",
-    "detached": "the overlay has not joined its sender and its receiver for a while",
-    "peer_lost": "the connection broke before its receiver had decided",
-    "unacknowledged": "its receiver has decided nothing for too long",
-    "restarted": "its receiver was started anew before it had decided",
-    "no_sum": "its round has no sum that can be used, and is played again",
-    "unanswerable": "a question about masks that must not be answered",
-}
-"""What happens to honest peers."""
-
-MEANINGS: Final[Mapping[str, str]] = {**FAULTS, **ACCIDENTS}
-"""What every reason means, for people."""
-
-OTHER: Final = "other"
-"""Stands for every reason that is not listed: of a node that stops, or of a peer's own making."""
-
-
-def reason_of(told: str) -> str:
-    """The reason that stands for what a log or a peer says."""
-    return told if told in FAULTS or told in ACCIDENTS else OTHER
 
 
 @dataclass(slots=True, kw_only=True)

@@ -8,9 +8,10 @@ import xxhash
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.protocol.frames import Assembler, VectorError, digest_of, split
+from p2pgan.protocol.frames import VectorError, digest_of, split
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Chunk
+from p2pgan.protocol.vectors.gate import Assembler
 
 DATA = bytes(range(200))
 

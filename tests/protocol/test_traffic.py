@@ -33,7 +33,7 @@ def test_every_error_about_a_vector_has_a_reason_of_the_set() -> None:
         for path in FOLDER.rglob("*.py")
         for call in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
         if isinstance(call, ast.Call)
-        and ast.unparse(call.func) in ("VectorError", "self._error")
+        and ast.unparse(call.func) in ("VectorError", "_refusal")
         and isinstance(call.args[0], ast.Constant)
     }
     assert len(found) > 10

@@ -26,7 +26,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.roster import Register
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings
-from p2pgan.protocol.frames import Arrival, VectorError
+from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Chunk, Done, Member
@@ -36,15 +36,13 @@ from p2pgan.protocol.saves import decoded
 from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.timers import Deadline
 from p2pgan.protocol.vectors.exchanges import Outgoing
+from p2pgan.protocol.vectors.gate import UNASKED
 from p2pgan.protocol.vectors.receipts import OVERTAKEN, REPEATED
 from p2pgan.record import schema
 
 ANSWER_TIMER: Final = "answer"
 SILENCE_TIMER: Final = "silence"
 ALONE_TIMER: Final = "alone"
-
-UNASKED: Final = "unasked"
-"""Why a vector is dropped that nobody has asked for."""
 
 MAX_OPEN: Final = 8
 """Questions to one worker without an answer; one that is late for so many rounds has lost them."""
@@ -326,16 +324,10 @@ class CoordinatorMachine(Machine):
             self._is_watching = True
             self._core.emit(do.SetTimer(name=SILENCE_TIMER, at_s=min(ends_s)))
 
-    def _check_asked(self, link: Link, chunk: Chunk) -> None:
-        """Whether a vector answers a question.
-
-        Raises:
-            VectorError: it does not.
-        """
-        key, debtor = (chunk.round, chunk.slot), self._debtors[link.peer]
-        if key not in debtor.open and key not in debtor.asked:
-            at = f"peer `{link.peer}`"
-            raise VectorError(UNASKED, expected="an answer", got="another vector", at=at)
+    def _questions_to(self, link: Link) -> set[Key]:
+        """The requests that a worker may still answer."""
+        debtor = self._debtors[link.peer]
+        return {*debtor.open, *debtor.asked}
 
     def _answered_by(self, arrival: Arrival) -> bool:
         """Takes note of an answer; whether it is in time."""

@@ -19,11 +19,12 @@ from p2pgan.protocol.coordinator.settings import (
     WorkerSettings,
 )
 from p2pgan.protocol.coordinator.worker import WorkerMachine
-from p2pgan.protocol.frames import Arrival, VectorError
+from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.messages import Chunk, Nets
 from p2pgan.protocol.phases import FEDERATED_COORDINATOR, FEDERATED_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Parcel
+from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.record import schema
 
 
@@ -53,14 +54,10 @@ class FederatedCoordinator(CoordinatorMachine):
         return self._system.model_bytes
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Updates that were asked for."""
-        at = f"peer `{link.peer}`"
-        if chunk.purpose != "update" or chunk.nets != MODEL_NETS:
-            raise VectorError("nets", expected="an update", got=f"{chunk.purpose}", at=at)
-        if chunk.origin:
-            raise VectorError("origin", expected="none", got="one", at=at)
-        self._check_asked(link, chunk)
-        return self._system.model_bytes
+        """Admits updates that were requested."""
+        size = self._system.model_bytes
+        expected = Expected("update", [MODEL_NETS], size, questions=self._questions_to(link))
+        return check_header(link.peer, chunk, expected)
 
     def _ready(self) -> list[str]:
         return [w for w in self._connected() if w not in self._silent]
@@ -231,16 +228,11 @@ class FederatedWorker(WorkerMachine):
         return self._system.model_bytes
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Models from the coordinator, for rounds of the run."""
-        at = f"peer `{link.peer}`"
-        is_model = chunk.purpose == "model" and chunk.nets == MODEL_NETS
-        if not is_model or not self._is_coordinator(link):
-            raise VectorError("nets", expected="a model", got=f"{chunk.purpose}", at=at)
-        if chunk.origin:
-            raise VectorError("origin", expected="none", got="one", at=at)
-        if self._iterations_of(chunk.round) < 1:
-            raise VectorError("round", expected="one of the run", got=f"{chunk.round}", at=at)
-        return self._system.model_bytes
+        """Admits models from the coordinator, for rounds of the run."""
+        groups = [MODEL_NETS] if self._is_coordinator(link) else []
+        rounds = range(1, self._settings.rounds + 1)
+        expected = Expected("model", groups, self._system.model_bytes, rounds=rounds)
+        return check_header(link.peer, chunk, expected)
 
     def _iterations_of(self, round_: int) -> int:
         """Iterations of a round, from 1; the last may be shorter."""

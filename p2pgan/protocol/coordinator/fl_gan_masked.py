@@ -21,11 +21,12 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.coordinator import Key
 from p2pgan.protocol.coordinator.fl_gan import FederatedCoordinator, FederatedWorker
 from p2pgan.protocol.coordinator.settings import MODEL_NETS, CoordinatorSettings, WorkerSettings
-from p2pgan.protocol.frames import Arrival, VectorError
+from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.messages import Chunk, Nets
 from p2pgan.protocol.phases import MASKED_COORDINATOR, MASKED_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
+from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.record import schema
 
 UPDATE_SLOT: Final = 2
@@ -54,18 +55,13 @@ class MaskedCoordinator(FederatedCoordinator):
         super().__init__(settings)
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """What was asked for: keys, shares and masked updates."""
-        is_update = chunk.slot == UPDATE_SLOT
-        wanted = ("masked", MODEL_NETS) if is_update else ("shares", ())
-        if (chunk.purpose, chunk.nets) != wanted or chunk.origin:
-            at = f"peer `{link.peer}`"
-            raise VectorError("nets", expected=f"`{wanted[0]}`", got=f"{chunk.purpose}", at=at)
-        self._check_asked(link, chunk)
-        return self._system.model_bytes if is_update else self._said_bytes(chunk)
-
-    def _said_bytes(self, chunk: Chunk) -> int:
-        """How long it is depends on how many take part, which the work checks."""
-        return min(chunk.total_bytes, self._system.masks_bytes)
+        """Admits the keys, shares and masked updates that were requested."""
+        if chunk.slot == UPDATE_SLOT:
+            expected = Expected("masked", [MODEL_NETS], self._system.model_bytes)
+        else:  # the exact size depends on the number of workers, and the work checks it
+            expected = Expected("shares", [()], min(chunk.total_bytes, self._system.masks_bytes))
+        expected = expected._replace(is_answer=None, questions=self._questions_to(link))
+        return check_header(link.peer, chunk, expected)
 
     @property
     def _question(self) -> Key:
@@ -194,13 +190,11 @@ class MaskedWorker(FederatedWorker):
         """The one at hand, without its data; at first the model."""
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Models and questions from the coordinator."""
-        if chunk.purpose != "relay":
+        """Admits models and questions from the coordinator."""
+        if chunk.purpose != "relay" or not self._is_coordinator(link):
             return super().admit(link, chunk)
-        if chunk.nets or chunk.origin or not self._is_coordinator(link):
-            at = f"peer `{link.peer}`"
-            raise VectorError("nets", expected="a model", got=f"{chunk.purpose}", at=at)
-        return min(chunk.total_bytes, self._system.masks_bytes)
+        expected = Expected("relay", [()], min(chunk.total_bytes, self._system.masks_bytes))
+        return check_header(link.peer, chunk, expected)
 
     def _unwanted(self, arrival: Arrival) -> str:
         """Questions of a round that is over, or while there is something else to do."""

@@ -23,20 +23,18 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.coordinator import ANSWER_TIMER, CoordinatorMachine, State
 from p2pgan.protocol.coordinator.md_gan_placement import Errand, Placement
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings, Places, Placing, Split
-from p2pgan.protocol.frames import Arrival, VectorError
+from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.links import Link, Outward
 from p2pgan.protocol.messages import Chunk, Holding, Message
 from p2pgan.protocol.phases import SPLIT_COORDINATOR, Cause, Phase
 from p2pgan.protocol.timers import Deadline
 from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
+from p2pgan.protocol.vectors.gate import WRONG_SLOT, Expected, check_header
 
 ERRAND_TIMER: Final = "errand"
 
 COPIES_MAX: Final = 2
 """After so many copies that were refused or did not come, a worker gets a new discriminator."""
-
-WRONG_SLOT: Final = "slot"
-"""Why a worker refuses batches for a discriminator that it does not hold."""
 
 
 class SplitCoordinator(CoordinatorMachine):
@@ -71,14 +69,10 @@ class SplitCoordinator(CoordinatorMachine):
         raise AssertionError(f"MD-GAN's coordinator does not send {nets}")
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Feedback that was asked for."""
-        at = f"peer `{link.peer}`"
-        if chunk.purpose != "feedback" or chunk.nets:
-            raise VectorError("nets", expected="feedback", got=f"{chunk.purpose}", at=at)
-        if chunk.origin:
-            raise VectorError("origin", expected="none", got="one", at=at)
-        self._check_asked(link, chunk)
-        return self._system.feedback_bytes
+        """Admits feedback that was requested."""
+        size = self._system.feedback_bytes
+        expected = Expected("feedback", [()], size, questions=self._questions_to(link))
+        return check_header(link.peer, chunk, expected)
 
     # -- workers and places ------------------------------------------------------------------------
 

@@ -21,7 +21,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.roster import Roster
 from p2pgan.protocol.coordinator.settings import MOVE_NETS, Split, WorkerSettings
 from p2pgan.protocol.coordinator.worker import WorkerMachine
-from p2pgan.protocol.frames import Arrival, VectorError
+from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.messages import (
     Assign,
@@ -36,6 +36,7 @@ from p2pgan.protocol.messages import (
 )
 from p2pgan.protocol.phases import SPLIT_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
+from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.protocol.vectors.receipts import REPEATED
 from p2pgan.record import schema
 
@@ -97,21 +98,14 @@ class SplitWorker(WorkerMachine):
         raise AssertionError(f"MD-GAN's workers do not send {nets} as they are")
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """Batches from the coordinator, discriminators from others."""
-        at = f"peer `{link.peer}`"
-        if chunk.origin:
-            raise VectorError("origin", expected="none", got="one", at=at)
+        """Admits batches from the coordinator, and discriminators from other workers."""
         if self._is_coordinator(link):
-            if chunk.purpose != "batches" or chunk.nets:
-                raise VectorError("nets", expected="batches", got=f"{chunk.purpose}", at=at)
-            if self._held is None or chunk.slot != self._held:
-                raise VectorError("slot", expected=f"{self._held}", got=f"{chunk.slot}", at=at)
-            return self._system.batches_bytes
-        if chunk.purpose != "move" or chunk.nets != MOVE_NETS:
-            raise VectorError("nets", expected="a discriminator", got=f"{chunk.purpose}", at=at)
-        if chunk.slot >= self._system.most_slots:
-            raise VectorError("slot", expected="one of the run", got=f"{chunk.slot}", at=at)
-        return self._system.bytes_of_move(chunk.slot)
+            held = () if self._held is None else (self._held,)
+            expected = Expected("batches", [()], self._system.batches_bytes, slots=held)
+        else:
+            size, slots = self._system.bytes_of_move(chunk.slot), range(self._system.most_slots)
+            expected = Expected("move", [MOVE_NETS], size, slots=slots)
+        return check_header(link.peer, chunk, expected)
 
     def _take(self, arrival: Arrival, link: Link) -> None:
         if arrival.purpose == "move":

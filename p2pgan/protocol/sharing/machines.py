@@ -12,7 +12,7 @@ import msgspec
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.frames import Arrival, VectorError
+from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.machine import Machine
@@ -22,6 +22,7 @@ from p2pgan.protocol.saves import decoded
 from p2pgan.protocol.settings import NodeSettings
 from p2pgan.protocol.sharing.common_sum import SUM_TIMER, CommonSum, Known
 from p2pgan.protocol.vectors.exchanges import Outgoing
+from p2pgan.protocol.vectors.gate import Expected, check_header
 
 
 class Remembered(msgspec.Struct, frozen=True, kw_only=True):
@@ -176,9 +177,7 @@ class SharingInStar(Sharing):
         if chunk.purpose != "sums" or common is None:
             size: int = super().admit(link, chunk)  # type: ignore[misc]
             return size
-        if chunk.nets:
-            raise VectorError("nets", expected="none", got=f"{chunk.nets}", at=f"`{link.peer}`")
-        return common.bytes
+        return check_header(link.peer, chunk, Expected("sums", [()], common.bytes))
 
     def _go_on(self) -> None:
         """One piece of work at a time: it begins with what it is asked for when this is over."""

@@ -5,17 +5,18 @@ acknowledgment (its receiver has recorded it), or a `vector_dropped` with a reas
 """
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Final, Protocol, TypedDict
 
 from p2pgan.protocol.core import Core
-from p2pgan.protocol.frames import Arrival, Assembler, VectorError
+from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.instructions import Reply, SendVector
 from p2pgan.protocol.links.links import Link
 from p2pgan.protocol.messages import Chunk, Nets, Purpose, VectorAck
 from p2pgan.protocol.statistics import Traffic
 from p2pgan.protocol.structs import Value
-from p2pgan.protocol.vectors.receipts import Decisions, Latest, Met, Window
+from p2pgan.protocol.vectors.gate import DETACHED, INCOMPLETE, LASTING, Assembler, Look, VectorGate
+from p2pgan.protocol.vectors.receipts import Decisions, Latest, Met, Window, id_counter, id_prefix
 from p2pgan.record import schema
 from p2pgan.types import Net
 
@@ -25,10 +26,6 @@ sender; else the answer is the next message."""
 
 UNTOLD: Final[frozenset[Purpose]] = frozenset({"sums"})
 """What is answered for, and not recorded: it has its end with its receiver."""
-
-LASTING: Final[frozenset[Purpose]] = frozenset({"mass", "swap"})
-"""What outlives the connection that it was sent over: it is sent again until its receiver has
-decided, and whoever gets it again says again what it has said before."""
 
 KEPT: Final[frozenset[Purpose]] = LASTING | {"pair", "answer"}
 """What its sender needs again."""
@@ -44,12 +41,6 @@ of us, and may have accepted it when it still did."""
 
 MAX_UNACKNOWLEDGED: Final = 1024
 """Vectors to one peer without an answer; an honest one that is slow has a hundred on its way."""
-
-INCOMPLETE: Final = "incomplete"
-"""Why a vector is dropped that others follow, or whose connection is gone, before it is whole."""
-
-DETACHED: Final = "detached"
-"""Why a vector is not taken from a member that has been no neighbor for a while."""
 
 
 class Outgoing(Value, frozen=True, kw_only=True):
@@ -98,21 +89,15 @@ class Gate(Protocol):
         """Size of our own networks, as they are sent."""
 
 
-Look = Callable[[Arrival], str]
-"""Looks at a vector that came whole: why it is not taken; empty: it is."""
-
-
 class Exchanges:
-    """All vectors between us and our neighbors.
+    """The accounts of all vectors between this node and its neighbors.
 
-    Invariants: ids of what we sent are ours and were never used before; what comes in has the size
-    that was agreed on; at most one vector waits per sender, group and purpose, and one
-    comes in per sender and group; what comes in comes over a route that stands.
+    Invariants: the ids of sent vectors are ours and unique; at most one vector waits per sender,
+    group and purpose; those of `VectorGate`.
     """
 
-    __slots__ = ("_assemblers", "_begun", "_coming", "_core", "_counter", "_decisions", "_gate",
-                 "_inspect", "_prefix", "_quiet", "_rejected", "_unanswered", "_unwanted",
-                 "_windows", "inbox", "outstanding", "traffic")  # fmt: skip
+    __slots__ = ("_begun", "_bytes_of", "_core", "_counter", "_gate", "_prefix", "_quiet",
+                 "_unanswered", "_unwanted", "inbox", "outstanding", "traffic")  # fmt: skip
 
     def __init__(
         self,
@@ -129,9 +114,10 @@ class Exchanges:
             unwanted: why one that makes sense is not taken now.
             inspect: why one makes no sense, by its numbers; that is a fault.
         """
-        self._core, self._gate, self._unwanted, self._inspect = core, gate, unwanted, inspect
+        self._core, self._bytes_of, self._unwanted = core, gate.bytes_of, unwanted
+        self._gate = VectorGate(gate.admit, inspect, core.settings.new_digest)
         self._counter = 0
-        self._prefix = _prefix(core.us.node, core.us.boot)
+        self._prefix = id_prefix(core.us.node, core.us.boot)
         self.outstanding: dict[str, Outgoing] = {}
         self._unanswered: dict[str, dict[str, Outgoing]] = {p: {} for p in core.settings.neighbors}
         """Those that do not last, by peer, the oldest first."""
@@ -139,23 +125,14 @@ class Exchanges:
         self.traffic: dict[str, Traffic] = {peer: Traffic() for peer in core.settings.neighbors}
         self._quiet: dict[str, Outgoing] = {}
         """The latest to each peer of what is not acknowledged."""
-        self._assemblers: dict[tuple[bytes, Nets], Assembler] = {}
-        self._windows: dict[str, Window] = {}
-        """What has come of each sender."""
-        self._rejected: dict[str, str] = {}
-        """Exchange of each sender whose further chunks are ignored, an earlier one being wrong."""
         self._begun: list[str] = []
         """Vectors sent since the last validation."""
-        self._coming: list[tuple[bytes, Nets]] = []
-        """Where chunks have come since then."""
-        self._decisions = Decisions()
-        """About what is sent again."""
 
     def recall(self, sent: int, met: Mapping[str, Met], decided: Mapping[str, Latest]) -> None:
         """Goes on where an earlier start of the node stood."""
         self._counter = sent
-        self._windows = {peer: Window.of(of_peer) for peer, of_peer in met.items()}
-        self._decisions = Decisions(dict(decided))
+        self._gate.windows = {peer: Window.of(of_peer) for peer, of_peer in met.items()}
+        self._gate.decisions = Decisions(dict(decided))
 
     @property
     def life(self) -> str:
@@ -170,19 +147,19 @@ class Exchanges:
     @property
     def met(self) -> dict[str, Met]:
         """Which vectors of each sender have come."""
-        return {peer: window.met for peer, window in self._windows.items()}
+        return {peer: window.met for peer, window in self._gate.windows.items()}
 
     @property
     def decided(self) -> dict[str, Latest]:
         """What was said about those that their senders repeat."""
-        return self._decisions.latest
+        return self._gate.decisions.latest
 
     def send(self, peer: str, nets: Nets, *, round: int, parcel: Parcel = OWN) -> str:
         """Sends our own networks to a ready peer, to be mixed, or whatever the parcel says; the
         exchange id."""
         self._counter += 1
         exchange = f"{self._prefix}{self._counter}"
-        size = len(parcel.data) or self._gate.bytes_of(nets)
+        size = len(parcel.data) or self._bytes_of(nets)
         out = Outgoing(
             peer=peer,
             exchange=exchange,
@@ -322,132 +299,58 @@ class Exchanges:
     def refuse(self, link: Link, arrival: Arrival, reason: str) -> None:
         """An arrival is of no use, or not now; its sender is told."""
         self._drop(arrival, reason)
-        self._decide(link, arrival.exchange, arrival.purpose, reason)
-        if link.route is not None:
-            self._ack(link.route, arrival.exchange, reason)
+        self._answer(link, arrival, reason)
 
     def prune(self, routes: dict[bytes, str]) -> None:
-        """Gives up what was coming in over connections that no longer stand."""
-        for key in [key for key in self._assemblers if key[0] not in routes]:
-            self._give_up(key)
+        """Drops unfinished vectors whose connections are gone."""
+        for vector in self._gate.pop_orphans(routes):
+            self._drop_unfinished(vector)
 
     def close(self) -> None:
-        """Accounts for everything that is still on the way."""
-        for key in list(self._assemblers):
-            self._give_up(key)
+        """Drops every vector that is still in flight."""
+        self.prune({})
         self.discard(self.take(), "finished")
         for out in list(self.outstanding.values()):
             self._drop(self._end(out.peer, out.exchange), "unacknowledged")
 
     def cut_off(self, link: Link, chunk: Chunk) -> bool:
-        """Gives up the vector that is coming in, if a chunk begins a later one before it is whole,
-        or one that is sent again: its rest is lost. Its sender is told, for good.
+        """Drops the unfinished vector that a chunk interrupts, and tells the sender.
 
         Returns:
-            Whether it did, which is a fault: else a peer could fill our log with one small chunk a
-            line.
+            Whether there was one. That is a fault, or each small chunk could add a line to our log.
         """
-        assert link.route is not None, "chunks come over routes that stand"
-        key = (link.route, chunk.nets)
-        former = self._assemblers.get(key)
-        if former is None or former.exchange == chunk.exchange:
-            return False
-        if not self._comes_again(link, former, chunk) and not self._is_later(link, chunk):
-            return False
-        self._give_up(key)
-        self._decide(link, former.exchange, former.head.purpose, INCOMPLETE)
-        self._ack(link.route, former.exchange, INCOMPLETE)
-        return True
-
-    def _is_later(self, link: Link, chunk: Chunk) -> bool:
-        """Whether a chunk is of a vector that was sent after all that have begun to come."""
-        window = self._window(link)
-        counter = _counter(chunk.exchange, window.prefix)
-        return counter is not None and counter > window.latest
-
-    def _window(self, link: Link) -> Window:
-        """What has come of that sender's boot."""
-        prefix = _prefix(link.peer, link.boot or "")
-        window = self._windows.get(link.peer)
-        if window is None or window.prefix != prefix:
-            window = self._windows[link.peer] = Window(prefix)
-        return window
-
-    def _is_rest(self, link: Link, key: tuple[bytes, Nets], chunk: Chunk) -> bool:
-        """Whether a chunk goes on with a vector that was not taken."""
-        if self._rejected.get(link.peer) == chunk.exchange:
-            return True
-        window, assembler = self._window(link), self._assemblers.get(key)
-        if not chunk.begin or (assembler is not None and assembler.exchange == chunk.exchange):
-            return False
-        counter = _counter(chunk.exchange, window.prefix)
-        return chunk.purpose not in LASTING and counter is not None and window.has(counter)
+        former = self._gate.pop_interrupted(link, chunk)
+        if former is not None:
+            self._drop_unfinished(former)
+            self._answer(link, former.head, INCOMPLETE)
+        return former is not None
 
     def chunk(
         self, link: Link, chunk: Chunk, payload: bytes | memoryview, *, finite: bool
     ) -> Arrival | None:
-        """Takes a piece of a vector from a welcomed caller; the vector if it is now complete.
+        """Passes a chunk through the gate. Returns the vector once it is complete and wanted.
 
         Raises:
-            VectorError: the vector cannot be taken. It is recorded, its sender told, and its
-                further chunks will be ignored; the caller of this function counts the fault, which
-                it is none to be `overtaken` or `detached`.
+            VectorError: after the refusal is logged and answered. The machine counts the fault.
         """
-        assert link.route is not None, "chunks come over routes that stand"
-        if chunk.purpose in LASTING and self._is_decided(link, link.route, chunk):
+        assert link.route is not None, "a chunk came without a route"
+        if (decided := self._gate.decision(link, chunk)) is not None:
+            if chunk.is_last:
+                self._ack(link.route, chunk.exchange, decided)
             return None
-        key = (link.route, chunk.nets)
-        if self._is_rest(link, key, chunk):
-            return None
-        self._coming.append(key)
+        finite = finite or not self._core.settings.is_plain
         try:
-            assembler = self._assembler(key, link, chunk)
-            finite = finite or not self._core.settings.is_plain
-            arrival = assembler.add(chunk, payload, finite=finite)
-            if arrival is not None and (reason := self._inspect(arrival)):
-                at = f"peer `{link.peer}`"
-                raise VectorError(reason, expected="usual numbers", got="others", at=at)
+            arrival = self._gate.add(link, chunk, payload, finite=finite, now=self._core.now)
         except VectorError as error:
-            former = self._assemblers.get(key)
-            if former is not None and former.exchange == chunk.exchange:
-                del self._assemblers[key]
-            self._reject(link, link.route, chunk, error.reason)
+            self._reject(link, chunk, error.reason)
             raise
         if arrival is None:
             return None
-        del self._assemblers[key]
         if reason := self._unwanted(arrival):
             self.refuse(link, arrival, reason)
             return None
-        self._accept(link, link.route, arrival)
+        self._accept(link, arrival)
         return arrival
-
-    def _is_decided(self, link: Link, route: bytes, chunk: Chunk) -> bool:
-        """Whether a piece is of a vector that was decided about; if so, its sender is told again
-        when all of it has come."""
-        reason = self._decision(link, chunk)
-        if reason is not None and chunk.is_last:
-            self._ack(route, chunk.exchange, reason)
-        return reason is not None
-
-    def _decision(self, link: Link, chunk: Chunk) -> str | None:
-        """What was said about a chunk's vector, as `Decisions.of`."""
-        prefix = _prefix(link.peer, link.boot or "")
-        counter = _counter(chunk.exchange, prefix)
-        return None if counter is None else self._decisions.of(link.peer, prefix, counter)
-
-    def _comes_again(self, link: Link, former: Assembler, chunk: Chunk) -> bool:
-        """Whether a chunk begins what is sent until it is decided about, with another coming in
-        that is not: of those that last, a sender has one on its way."""
-        may_last = chunk.purpose in LASTING and former.head.purpose not in LASTING
-        return may_last and not chunk.begin and self._decision(link, chunk) is None
-
-    def _decide(self, link: Link, exchange: str, purpose: Purpose, reason: str) -> None:
-        """Remembers what was said about a vector that may come again."""
-        prefix = _prefix(link.peer, link.boot or "")
-        counter = _counter(exchange, prefix)
-        if purpose in LASTING and counter is not None:
-            self._decisions.decide(link.peer, prefix, counter, reason)
 
     def unwelcome(self, route: bytes, chunk: Chunk) -> None:
         """Tells a caller that was not welcomed (or no longer is) that its vector is lost."""
@@ -462,68 +365,30 @@ class Exchanges:
             self._drop(older, "superseded")
         self.inbox[key] = arrival
 
-    def _assembler(self, key: tuple[bytes, Nets], link: Link, chunk: Chunk) -> Assembler:
-        """The vector that the chunk continues, or a new one."""
-        assembler = self._assemblers.get(key)
-        if assembler is not None and assembler.exchange == chunk.exchange:
-            if chunk.purpose not in LASTING or chunk.begin or not assembler.held_bytes:
-                return assembler
-            self._give_up(key)  # it is sent again, its rest having vanished on the way
-            assembler = None
-        expected_bytes = self._check_new(link, chunk)
-        if assembler is not None:
-            raise VectorError(
-                "order",
-                expected=f"the rest of `{assembler.exchange}`",
-                got=f"byte {chunk.begin} of `{chunk.exchange}`",
-                at=f"peer `{link.peer}`",
-            )
-        digest = self._core.settings.new_digest()
-        assembler = Assembler(link.peer, chunk, expected_bytes=expected_bytes, digest=digest)
-        self._assemblers[key] = assembler
-        return assembler
-
-    def _check_new(self, link: Link, chunk: Chunk) -> int:
-        """The size that the vector must have."""
-        at = f"peer `{link.peer}`"
-        expected_bytes = self._gate.admit(link, chunk)
-        window = self._window(link)
-        counter = _counter(chunk.exchange, window.prefix)
-        if counter is None:
-            raise VectorError("exchange", expected=f"`{window.prefix}N`", got="another id", at=at)
-        reason = window.meet(counter)
-        if reason and chunk.purpose not in LASTING:
-            expected = f"more than {window.latest}"
-            raise VectorError(reason, expected=expected, got=f"{counter}", at=at)
-        if not link.is_heeded(self._core.now):
-            raise VectorError(DETACHED, expected="a neighbor", got="another member", at=at)
-        return expected_bytes
-
-    def _accept(self, link: Link, route: bytes, arrival: Arrival) -> None:
-        traffic = self.traffic[arrival.peer]
+    def _accept(self, link: Link, arrival: Arrival) -> None:
+        traffic, size = self.traffic[link.peer], len(arrival.data)
         traffic.received += 1
-        traffic.received_bytes += len(arrival.data)
-        if arrival.purpose in QUIET:
-            return
-        self._log(schema.VectorReceived(**_about(arrival.peer, arrival), bytes=len(arrival.data)))
-        self._decide(link, arrival.exchange, arrival.purpose, "")
-        self._ack(route, arrival.exchange, "")
+        traffic.received_bytes += size
+        if arrival.purpose not in QUIET:
+            self._log(schema.VectorReceived(**_about(link.peer, arrival), bytes=size))
+            self._answer(link, arrival, "")
 
-    def _reject(self, link: Link, route: bytes, chunk: Chunk, reason: str) -> None:
-        self._rejected[link.peer] = chunk.exchange
+    def _reject(self, link: Link, chunk: Chunk, reason: str) -> None:
         self.traffic[link.peer].drop(reason)
-        if reason != DETACHED:  # no fault, so nothing would end it: it could fill our log
+        if reason != DETACHED:  # not a fault, so nothing would stop it from filling the log
             self._core.log(_dropped(link.peer, chunk, chunk.total_bytes, reason))
-        self._decide(link, chunk.exchange, chunk.purpose, reason)
-        self._ack(route, chunk.exchange, reason)
+        self._answer(link, chunk, reason)
 
-    def _give_up(self, key: tuple[bytes, Nets]) -> None:
-        assembler = self._assemblers.pop(key)
-        if assembler.head.purpose in LASTING:
-            return  # its sender accounts for it, and sends it again unless it is told not to
-        self.traffic[assembler.peer].drop(INCOMPLETE)
-        head = assembler.head
-        self._core.log(_dropped(assembler.peer, head, head.total_bytes, INCOMPLETE))
+    def _drop_unfinished(self, vector: Assembler) -> None:
+        if vector.head.purpose not in LASTING:  # else the sender accounts for it
+            self.traffic[vector.peer].drop(INCOMPLETE)
+            self._core.log(_dropped(vector.peer, vector.head, vector.head.total_bytes, INCOMPLETE))
+
+    def _answer(self, link: Link, vector: Chunk | Arrival, reason: str) -> None:
+        """Tells the sender our final decision; an empty reason accepts the vector."""
+        self._gate.decide(link, vector, reason)
+        if link.route is not None:
+            self._ack(link.route, vector.exchange, reason)
 
     def _ack(self, route: bytes, exchange: str, reason: str) -> None:
         clock = self._core.tick()
@@ -542,18 +407,15 @@ class Exchanges:
     def held_bytes(self) -> int:
         """Bytes of vectors in memory, whole and unfinished."""
         waiting = sum(len(arrival.data) for arrival in self.inbox.values())
-        return waiting + sum(assembler.held_bytes for assembler in self._assemblers.values())
+        return waiting + self._gate.held_bytes()
 
     def validate(self, routes: dict[bytes, str]) -> None:
         """Asserts the invariants of the class, for what has changed since the last time."""
         for exchange in self._begun:
             if exchange in self.outstanding:
                 self._validate_sent(exchange)
-        for key in self._coming:
-            if key in self._assemblers:
-                self._validate_coming(key, routes)
         self._begun.clear()
-        self._coming.clear()
+        self._gate.validate(routes)
 
     def validate_all(self, routes: dict[bytes, str]) -> None:
         """Asserts them for every vector."""
@@ -565,32 +427,15 @@ class Exchanges:
         for (peer, nets, purpose), arrival in self.inbox.items():
             filed = (arrival.peer, arrival.nets, arrival.purpose)
             assert (peer, nets, purpose) == filed, "an arrival is filed wrongly"
-        for key in self._assemblers:
-            self._validate_coming(key, routes)
+        self._gate.validate(routes, everything=True)
 
     def _validate_sent(self, exchange: str) -> None:
-        out, counter = self.outstanding[exchange], _counter(exchange, self._prefix)
+        out, counter = self.outstanding[exchange], id_counter(exchange, self._prefix)
         assert exchange == out.exchange, "an outgoing vector is filed under another id"
         filed = None if out.purpose in LASTING else out
         assert self._unanswered[out.peer].get(exchange) is filed, "or under another peer"
         assert counter is not None, f"`{exchange}` is not an id of ours"
         assert 0 < counter <= self._counter, f"`{exchange}` was never sent"
-
-    def _validate_coming(self, key: tuple[bytes, Nets], routes: dict[bytes, str]) -> None:
-        assembler = self._assemblers[key]
-        assert routes.get(key[0]) == assembler.peer, "chunks come in without a route"
-        assert assembler.held_bytes <= assembler.head.total_bytes, "more bytes than announced"
-
-
-def _prefix(node: str, boot: str) -> str:
-    return f"{node}.{boot[:8]}."
-
-
-def _counter(exchange: str, prefix: str) -> int | None:
-    """The number at the end of an id that begins with `prefix`; `None` for any other id."""
-    digits = exchange.removeprefix(prefix)
-    well_formed = exchange.startswith(prefix) and digits.isascii() and digits.isdigit()
-    return int(digits) if well_formed and len(digits) < 20 else None
 
 
 class _About(TypedDict):

@@ -21,6 +21,18 @@ REPEATED: Final = "repeated"
 """Why a vector is dropped that has come before, or may have."""
 
 
+def id_prefix(node: str, boot: str | None) -> str:
+    """What the exchange ids of one boot of a node begin with."""
+    return f"{node}.{(boot or '')[:8]}."
+
+
+def id_counter(exchange: str, prefix: str) -> int | None:
+    """The number at the end of an id that begins with `prefix`; `None` for any other id."""
+    digits = exchange.removeprefix(prefix)
+    well_formed = exchange.startswith(prefix) and digits.isascii() and digits.isdigit()
+    return int(digits) if well_formed and len(digits) < 20 else None
+
+
 class Met(msgspec.Struct, frozen=True, kw_only=True):
     """A window, as it is kept."""
 

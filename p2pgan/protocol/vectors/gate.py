@@ -1,0 +1,372 @@
+"""The gate: every check of an arriving vector, in order, and the reasons for dropping one.
+
+1. Sender: only a welcomed caller has a `Link` and gets here (`links.check_hello`).
+2. Header: `frames.decode` checks checksum and bounds, `check_header` the fields against what the
+   node's role expects.
+3. Freshness: `check_new`, and `check_neighbor` for an edge that the overlay has lost.
+4. Size: `check_size` before a byte is kept, `check_continues` for each chunk.
+5. Digest: `check_digest`.
+6. Numbers: `check_finite`, then `check_norms`.
+
+`VectorGate.add` runs them. A failed check raises `VectorError`; `Exchanges` logs the reason and
+tells the sender. The score gate, the seventh check, is a rule of mixing (`mixing.robust`).
+"""
+
+from collections.abc import Callable, Container, Mapping
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from p2pgan.protocol.frames import Arrival, Digest, VectorError, new_digest
+from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.messages import NET_WORD_BYTES, OPAQUE, Chunk, Nets, Purpose
+from p2pgan.protocol.vectors.receipts import Decisions, Window, id_counter, id_prefix
+from p2pgan.types import LEAST_WEIGHT
+
+FAULTS: Final[Mapping[str, str]] = {
+    "nets": "it carries other networks than agreed on, or is for something that is not done here",
+    "origin": "it says that somebody has trained it who may not have",
+    "weight": "it has a weight where none travels, or none where one must",
+    "answers": "it answers nothing, where it must, or something, where it must not",
+    "round": "it is for a round that the run does not have",
+    "slot": "it is for a discriminator that is not there",
+    "unasked": "it answers what nobody has asked",
+    "exchange": "its id is none of its sender, or of a former boot",
+    "repeated": "it has come before, or is too old to tell",
+    "size": "it has not the exact size of what is expected, or a part has not the size it says",
+    "changed": "its parts contradict each other",
+    "order": "a part is missing, or comes twice",
+    "digest": "its bytes are not those that were announced",
+    "not_finite": "it has a NaN or an infinity",
+    "norm": "a part of it is many times as large as usual",
+    "positions": "feedback names places that an image does not have",
+}
+"""What no honest peer sends, over a connection that loses and changes nothing; from `size` to
+`not_finite`, a bad line or a training that has diverged will do."""
+
+ACCIDENTS: Final[Mapping[str, str]] = {
+    "overtaken": "a later vector of its sender has come before",
+    "incomplete": "its rest has not come",
+    "busy": "another is being dealt with",
+    "late": "nobody waits for it any more",
+    "not_asked": "a gift for somebody who has networks by now",
+    "finished": "its receiver mixes no more",
+    "stale": "a discriminator of an earlier round than the expected one",
+    "void": "a model of a former boot of the coordinator",
+    "superseded": "a newer one of its sender has taken its place",
+    "not better": "a pair that came has lost against the one at hand",
+    "judged before": "a pair that has its vote already",
+    "unanswered": "its answer could not be sent, or was refused",
+    "not_welcomed": "it came over a connection that was not welcomed",
+    "detached": "the overlay has not joined its sender and its receiver for a while",
+    "peer_lost": "the connection broke before its receiver had decided",
+    "unacknowledged": "its receiver has decided nothing for too long",
+    "restarted": "its receiver was started anew before it had decided",
+    "no_sum": "its round has no sum that can be used, and is played again",
+    "unanswerable": "a question about masks that must not be answered",
+}
+"""What happens to honest peers."""
+
+MEANINGS: Final[Mapping[str, str]] = {**FAULTS, **ACCIDENTS}
+"""What every reason means, for people."""
+
+OTHER: Final = "other"
+"""Stands for every reason that is not listed: of a node that stops, or of a peer's own making."""
+
+UNASKED: Final = "unasked"
+WRONG_SLOT: Final = "slot"
+INCOMPLETE: Final = "incomplete"
+DETACHED: Final = "detached"
+
+LASTING: Final[frozenset[Purpose]] = frozenset({"mass", "swap"})
+"""Vectors that are sent again, also over a new connection, until the receiver has decided. A
+repetition gets the same answer as the original."""
+
+Look = Callable[[Arrival], str]
+"""Returns the reason to refuse a complete vector, or an empty string."""
+
+
+def reason_of(told: str) -> str:
+    """The reason that stands for what a log or a peer says."""
+    return told if told in FAULTS or told in ACCIDENTS else OTHER
+
+
+class Expected(NamedTuple):
+    """What a role expects of a vector's header. `None` allows any value."""
+
+    purpose: Purpose
+    groups: Container[Nets]
+    """The networks that it may carry; empty: no such vector is taken."""
+    total_bytes: int
+    origins: Container[str] = ("",)
+    has_weight: bool = False
+    is_answer: bool | None = False
+    """Whether it names a vector that it answers."""
+    rounds: Container[int] | None = None
+    slots: Container[int] | None = None
+    questions: Container[tuple[int, int]] | None = None
+    """Round and slot of each request to the sender."""
+
+
+def check_header(peer: str, chunk: Chunk, expected: Expected) -> int:
+    """The header is as the role expects it. Returns the size that the vector must have."""
+    if chunk.purpose != expected.purpose or chunk.nets not in expected.groups:
+        raise _refusal("nets", peer, chunk)
+    if chunk.origin not in expected.origins:
+        raise _refusal("origin", peer, chunk)
+    if chunk.weight < LEAST_WEIGHT if expected.has_weight else chunk.weight:
+        raise _refusal("weight", peer, chunk)
+    if expected.is_answer not in (None, bool(chunk.answers)):
+        raise _refusal("answers", peer, chunk)
+    if expected.rounds is not None and chunk.round not in expected.rounds:
+        raise _refusal("round", peer, chunk)
+    if expected.slots is not None and chunk.slot not in expected.slots:
+        raise _refusal(WRONG_SLOT, peer, chunk)
+    if expected.questions is not None and (chunk.round, chunk.slot) not in expected.questions:
+        raise _refusal(UNASKED, peer, chunk)
+    return expected.total_bytes
+
+
+def check_new(peer: str, chunk: Chunk, window: Window) -> None:
+    """The id is of the sender's present boot, and is its latest. Marks the id as seen."""
+    counter = id_counter(chunk.exchange, window.prefix)
+    if counter is None:
+        raise _refusal("exchange", peer, chunk)
+    reason = window.meet(counter)
+    if reason and chunk.purpose not in LASTING:
+        raise _refusal(reason, peer, chunk)
+
+
+def check_neighbor(link: Link, chunk: Chunk, now: float) -> None:
+    """The sender is a neighbor in the overlay, or was one a short time ago."""
+    if not link.is_heeded(now):
+        raise _refusal(DETACHED, link.peer, chunk)
+
+
+def check_size(peer: str, chunk: Chunk, expected_bytes: int) -> None:
+    """The announced size is exactly that of our own layout."""
+    if chunk.total_bytes != expected_bytes:
+        raise _refusal("size", peer, chunk)
+
+
+def check_continues(vector: "Assembler", chunk: Chunk, payload_bytes: int) -> None:
+    """The chunk repeats the first header, follows without a gap, and holds whole words."""
+    head = vector.head
+    if head != replace(chunk, clock=head.clock, asks=head.asks, begin=head.begin, end=head.end):
+        raise _refusal("changed", vector.peer, head)
+    if chunk.begin != vector.held_bytes:
+        raise _refusal("order", vector.peer, head)
+    is_whole = 0 < payload_bytes == chunk.end - chunk.begin and not payload_bytes % NET_WORD_BYTES
+    if not is_whole or chunk.end > head.total_bytes:
+        raise _refusal("size", vector.peer, head)
+
+
+def check_digest(peer: str, head: Chunk, digest: bytes) -> None:
+    """The bytes are those that were sent."""
+    if digest != head.digest:
+        raise _refusal("digest", peer, head)
+
+
+def check_finite(peer: str, head: Chunk, *, is_finite: bool) -> None:
+    """There is no NaN or infinity. After the digest, so the sender is at fault, not the line."""
+    if not is_finite and head.purpose not in OPAQUE:
+        raise _refusal("not_finite", peer, head)
+
+
+def check_norms(arrival: Arrival, inspect: Look) -> None:
+    """No tensor is far larger than usual. The shell measures, as machines do no arithmetic."""
+    if reason := inspect(arrival):
+        raise _refusal(reason, arrival.peer, arrival)
+
+
+def _refusal(reason: str, peer: str, vector: Chunk | Arrival) -> VectorError:
+    got = f"one that does not: {MEANINGS.get(reason, reason)}"
+    at = f"peer `{peer}`, exchange `{vector.exchange}`"
+    return VectorError(reason, expected="a vector that passes the gate", got=got, at=at)
+
+
+class Assembler:
+    """Joins the chunks of one vector, and checks size, digest and finiteness.
+
+    Args:
+        first: the first header; its bytes come through `add` like all others.
+        digest: a fresh hasher; `None`: `new_digest()`.
+
+    Raises:
+        VectorError: here and in `add`, if a check fails.
+    """
+
+    __slots__ = ("_hash", "_is_finite", "_parts", "head", "held_bytes", "peer")
+
+    def __init__(
+        self, peer: str, first: Chunk, *, expected_bytes: int, digest: Digest | None = None
+    ) -> None:
+        check_size(peer, first, expected_bytes)
+        self.peer, self.head = peer, first
+        self.held_bytes = 0
+        self._parts: list[bytes | memoryview] = []
+        self._hash = digest or new_digest()
+        self._is_finite = True
+
+    @property
+    def exchange(self) -> str:
+        return self.head.exchange
+
+    def add(self, chunk: Chunk, payload: bytes | memoryview, *, finite: bool) -> Arrival | None:
+        """Takes the next chunk without copying it. Returns the vector once it is complete."""
+        check_continues(self, chunk, len(payload))
+        self._parts.append(payload)
+        self._hash.update(payload)
+        self._is_finite &= finite
+        self.held_bytes += len(payload)
+        if not chunk.is_last:
+            return None
+        check_digest(self.peer, chunk, self._hash.digest())
+        check_finite(self.peer, chunk, is_finite=self._is_finite)
+        return Arrival(
+            peer=self.peer,
+            exchange=chunk.exchange,
+            nets=chunk.nets,
+            round=chunk.round,
+            data=b"".join(self._parts),
+            purpose=chunk.purpose,
+            origin=chunk.origin,
+            slot=chunk.slot,
+            number=chunk.number,
+            weight=chunk.weight,
+            answers=chunk.answers,
+            trail=chunk.trail,
+        )
+
+
+class VectorGate:
+    """Runs the checks, and holds their state: ids seen, decisions, and unfinished vectors.
+
+    Invariants: at most one vector is unfinished per route and group of networks; its route is
+    open; it holds no more bytes than announced.
+
+    Args:
+        admit: `check_header` with the expectations of the node's role.
+        inspect: measures for `check_norms`.
+    """
+
+    __slots__ = ("_admit", "_inspect", "_new_digest", "_rejected", "_touched", "_unfinished",
+                 "decisions", "windows")  # fmt: skip
+
+    def __init__(
+        self, admit: Callable[[Link, Chunk], int], inspect: Look, new_digest: Callable[[], Digest]
+    ) -> None:
+        self._admit, self._inspect, self._new_digest = admit, inspect, new_digest
+        self.windows: dict[str, Window] = {}
+        self.decisions = Decisions()
+        self._unfinished: dict[tuple[bytes, Nets], Assembler] = {}
+        self._rejected: dict[str, str] = {}
+        """By sender, the id of the latest refused vector; its other chunks are ignored."""
+        self._touched: list[tuple[bytes, Nets]] = []
+        """Keys of `_unfinished` that got a chunk since the last validation."""
+
+    def add(
+        self, link: Link, chunk: Chunk, payload: bytes | memoryview, *, finite: bool, now: float
+    ) -> Arrival | None:
+        """Takes a chunk. Returns the vector once it is complete and has passed all checks.
+
+        Raises:
+            VectorError: if a check fails. The rest of that vector is then ignored.
+        """
+        key, vector = _key(link, chunk), self._continued_by(link, chunk)
+        if self._rejected.get(link.peer) == chunk.exchange:
+            return None
+        if vector is None and self._is_leftover(link, chunk):
+            return None
+        if vector is not None and vector.head.purpose in LASTING and not chunk.begin:
+            del self._unfinished[key]  # its rest was lost, and it is sent again
+            vector = None
+        self._touched.append(key)
+        try:
+            if vector is None:
+                vector = self._unfinished[key] = self._begin(link, chunk, now)
+            arrival = vector.add(chunk, payload, finite=finite)
+            if arrival is not None:
+                check_norms(arrival, self._inspect)
+                del self._unfinished[key]
+        except VectorError:
+            self._rejected[link.peer] = chunk.exchange
+            if vector is not None:
+                del self._unfinished[key]
+            raise
+        return arrival
+
+    def _begin(self, link: Link, chunk: Chunk, now: float) -> Assembler:
+        size = self._admit(link, chunk)
+        check_new(link.peer, chunk, self._window(link))
+        check_neighbor(link, chunk, now)
+        if _key(link, chunk) in self._unfinished:
+            raise _refusal("order", link.peer, chunk)
+        return Assembler(link.peer, chunk, expected_bytes=size, digest=self._new_digest())
+
+    def _continued_by(self, link: Link, chunk: Chunk) -> Assembler | None:
+        vector = self._unfinished.get(_key(link, chunk))
+        return vector if vector is not None and vector.exchange == chunk.exchange else None
+
+    def _is_leftover(self, link: Link, chunk: Chunk) -> bool:
+        """Whether a chunk is a later part of a vector that is already settled."""
+        window = self._window(link)
+        if not chunk.begin or chunk.purpose in LASTING:
+            return False
+        counter = id_counter(chunk.exchange, window.prefix)
+        return counter is not None and window.has(counter)
+
+    def _window(self, link: Link) -> Window:
+        prefix = id_prefix(link.peer, link.boot)
+        window = self.windows.get(link.peer)
+        if window is None or window.prefix != prefix:
+            window = self.windows[link.peer] = Window(prefix)
+        return window
+
+    def decision(self, link: Link, chunk: Chunk) -> str | None:
+        """The earlier answer to a `LASTING` vector, as `Decisions.of`."""
+        if chunk.purpose not in LASTING:
+            return None
+        prefix = id_prefix(link.peer, link.boot)
+        counter = id_counter(chunk.exchange, prefix)
+        return None if counter is None else self.decisions.of(link.peer, prefix, counter)
+
+    def decide(self, link: Link, vector: Chunk | Arrival, reason: str) -> None:
+        """Remembers the answer to a `LASTING` vector; an empty reason accepts it."""
+        if vector.purpose in LASTING:
+            prefix = id_prefix(link.peer, link.boot)
+            if (counter := id_counter(vector.exchange, prefix)) is not None:
+                self.decisions.decide(link.peer, prefix, counter, reason)
+
+    def pop_interrupted(self, link: Link, chunk: Chunk) -> Assembler | None:
+        """Removes the unfinished vector that a chunk of a later or a resent one interrupts."""
+        key = _key(link, chunk)
+        former = self._unfinished.get(key)
+        if former is None or former.exchange == chunk.exchange:
+            return None
+        # A sender has at most one `LASTING` vector in flight.
+        may_be_resent = chunk.purpose in LASTING and former.head.purpose not in LASTING
+        is_resent = may_be_resent and not chunk.begin and self.decision(link, chunk) is None
+        window = self._window(link)
+        is_later = (id_counter(chunk.exchange, window.prefix) or 0) > window.latest
+        return self._unfinished.pop(key) if is_resent or is_later else None
+
+    def pop_orphans(self, routes: Container[bytes]) -> list[Assembler]:
+        """Removes the unfinished vectors of all routes but these."""
+        return [self._unfinished.pop(key) for key in [*self._unfinished] if key[0] not in routes]
+
+    def held_bytes(self) -> int:
+        return sum(vector.held_bytes for vector in self._unfinished.values())
+
+    def validate(self, routes: Mapping[bytes, str], *, everything: bool = False) -> None:
+        """Asserts the invariants, by default only for vectors that have grown."""
+        for key in self._unfinished if everything else self._touched:
+            if (vector := self._unfinished.get(key)) is not None:
+                assert routes.get(key[0]) == vector.peer, "chunks come in without a route"
+                assert vector.held_bytes <= vector.head.total_bytes, "more bytes than announced"
+        self._touched.clear()
+
+
+def _key(link: Link, chunk: Chunk) -> tuple[bytes, Nets]:
+    assert link.route is not None, "a chunk came without a route"
+    return link.route, chunk.nets
