@@ -1,7 +1,6 @@
-"""Plays a tape (`node.tape`): feeds a machine what another one was told, and compares the answers.
+"""Replays a tape: rebuilds the machine, feeds it the events, and compares the instructions.
 
-The machine is made by the same code as a daemon's, from what the tape says of it. Only what that
-asked of the world is answered from the tape.
+The daemon's own code builds the machine. Only the results of its callbacks come from the tape.
 """
 
 from collections import deque
@@ -58,11 +57,11 @@ STORY_EVENTS: Final = 12
 """Events that are shown before the one that differs."""
 
 SHOWN_CHARACTERS: Final = 200
-"""Of an event or an instruction."""
+"""The length at which an event or instruction is cut in an error."""
 
 
 class Played(NamedTuple):
-    """A tape whose machine gives the same instructions once more."""
+    """The result of a successful replay."""
 
     path: Path
     node: str
@@ -79,7 +78,6 @@ class Played(NamedTuple):
         return f"node {self.node}: {told} in {self.lasted_s:.1f} s ({self.path.name}){early}"
 
     def to_dict(self) -> dict[str, Any]:
-        """As JSON has it."""
         return {**self._asdict(), "path": str(self.path)}
 
 
@@ -151,11 +149,11 @@ def read(path: Path) -> Iterator[Part]:
 
 
 class _QuestionError(Exception):
-    """The machine asks for what the one on the tape did not ask for."""
+    """The machine calls a callback that the tape does not have at this point."""
 
 
 class _Player:
-    """A machine and what it has done so far."""
+    """A replay in progress."""
 
     def __init__(self, path: Path, birth: Birth) -> None:
         if birth.version != VERSION:
@@ -212,7 +210,7 @@ class _Player:
         return given, ""
 
     def _answer(self, name: str, find_out: Callable[[], Any]) -> Any:
-        """What the tape says, without looking."""
+        """The recorded result of a callback."""
         del find_out
         if not self._asked or self._asked[0][0] != name:
             raise _QuestionError(f"the machine asks for `{name}`, which it did not")
@@ -258,18 +256,13 @@ def _extends(new: Any, old: Any) -> bool:
 
 
 def _hint(made_by: Mapping[str, str]) -> str:
-    """Who knows another reason than a mistake of ours."""
+    """Names the versions that differ from the recording, which may explain a mismatch."""
     unlike = [f"{name} {told}" for name, told in made_by.items() if versions().get(name) != told]
     return f"it was written with {', '.join(unlike)}" if unlike else ""
 
 
 def machine(birth: Birth, ask: Ask) -> Machine:
-    """The machine of a tape, as it was when it was born.
-
-    Args:
-        birth: the first part.
-        ask: answers what no event tells the machine.
-    """
+    """Rebuilds a tape's machine in its initial state, with its callbacks routed through `ask`."""
     overlay = _overlay(birth.overlay)
     experiment = _experiment(birth, overlay)
     seat = NodePlace(
@@ -283,7 +276,7 @@ def machine(birth: Birth, ask: Ask) -> Machine:
 
 
 def _experiment(birth: Birth, overlay: Overlay) -> Experiment:
-    """What was run, without its images, which no machine knows."""
+    """The experiment without its images, which machines never see."""
     config = msgspec.convert(as_replayed(birth.config), RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(birth.data, pair.image_shape).dataset
@@ -298,7 +291,7 @@ def _experiment(birth: Birth, overlay: Overlay) -> Experiment:
 
 
 def _resumption(birth: Birth, experiment: Experiment) -> Resumption | None:
-    """What the machine went on from; its networks matter to nobody here."""
+    """The saved state that the machine resumed from, with placeholder networks."""
     if birth.sealed is None:
         return None
     nothing = Checkpoint(
@@ -332,14 +325,14 @@ def _overlay(text: str) -> Overlay:
 
 
 def line_of(step: Step) -> str:
-    """An event and what came of it, in a line."""
+    """A step as one line of text."""
     answers = "; ".join(map(in_short, step.answers)) or step.error
     told = f"  {step.now:12.6f} s  {in_short(step.event)}"
     return f"{told} -> {answers}" if answers else told
 
 
 def in_short(value: Plain | None) -> str:
-    """An event or an instruction as people read it, without what is empty."""
+    """An event or instruction as text, without empty fields."""
     if value is None:
         return "no further instruction"
     name, *fields = value

@@ -1,13 +1,12 @@
-"""What the machine of a daemon was told and what it answered, in a file that plays it again.
+"""Records the inputs and outputs of a daemon's machine, for `node.replay`.
 
-A tape begins with what decides the machine's answers: who it is, the configuration with its seed,
-the overlay, the members that it knew. Then comes a step for each event: when it came, what it was,
-what the machine asked of others meanwhile (a look at the numbers of a vector, whose digest it
-computes, whether a key is known), and all instructions. Numbers of networks and images are not
-kept, and neither are keys. `node.replay` reads it.
+A tape begins with all that determines the machine: identity, settings, overlay and known members.
+Then each step holds an event, its time, the results of the machine's callbacks (digests, checks of
+numbers and keys), and the instructions. Networks and images are stored as their sizes, since no
+machine reads them; secret keys are not stored.
 
-Nobody waits for the disk: a thread writes. If that cannot follow, or when the tape is full, it ends
-there, since a tape with a gap says nothing.
+A thread writes the file. If it falls behind or the tape is full, the tape ends: one with a gap
+could not be replayed.
 """
 
 import itertools
@@ -38,15 +37,8 @@ from p2pgan.protocol.structs import Value
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.summary import versions
 
-# --------------------------------------------------------------------------------------------------
-# What a machine is told and what it answers, as plain values that msgpack knows, and back.
-#
-# An event or instruction becomes a list: its name, and its fields in order. Numbers of networks
-# and images are left out: where a field holds such bytes (those that no `repr` shows), their size
-# stands. No machine looks at them.
-
 Plain = Sequence[Any]
-"""A name and the fields."""
+"""An event or instruction as a list: its class name, then its fields in order."""
 
 _STRUCTS: Final[Mapping[str, type[Value]]] = {
     name: kind
@@ -61,12 +53,11 @@ EVENTS: Final[Mapping[str, type[ev.Event]]] = {
 }
 
 ROUNDING: Final = 1e-9
-"""Two numbers are the same that differ by so much of themselves: another machine's library may
-compute the spectral gap of an overlay with other last digits."""
+"""The tolerance for floats: the last digits of a spectral gap depend on the library."""
 
 
 def plain(value: Any) -> Any:
-    """An event, an instruction, or anything in them."""
+    """An event or instruction as values for msgpack, with sizes in place of its payload."""
     if isinstance(value, Value):
         fields = msgspec.structs.asdict(value).items()
         values = (_sizes(part) if name == value.PAYLOAD else plain(part) for name, part in fields)
@@ -79,11 +70,10 @@ def plain(value: Any) -> Any:
 
 
 def event_of(told: Plain) -> ev.Event:
-    """The event that became these values, with zeros for all that was left out. Fields that
-    a later version has added at its end have their defaults.
+    """The inverse of `plain`, with zeros as payload. Missing last fields get their defaults.
 
     Raises:
-        ValueError: if it is none of this version.
+        ValueError: if this version has no such event.
     """
     name, *values = told
     kind = EVENTS.get(name)
@@ -104,12 +94,12 @@ def _fields_of(event: str) -> Sequence[msgspec.structs.FieldInfo]:
 
 
 def names_of(name: str) -> Sequence[str]:
-    """The fields of an event or instruction; none of one that this version does not know."""
+    """The field names of an event or instruction; empty for an unknown one."""
     return _STRUCTS.get(name, Value).__struct_fields__
 
 
 def is_same(one: Any, other: Any) -> bool:
-    """Whether two plain values are equal, but for the last digits of their numbers."""
+    """Whether two plain values are equal within `ROUNDING`."""
     if isinstance(one, float) and isinstance(other, float):
         both_nan = math.isnan(one) and math.isnan(other)
         return both_nan or math.isclose(one, other, rel_tol=ROUNDING, abs_tol=ROUNDING)
@@ -143,27 +133,27 @@ def _zeros(value: Any) -> Any:
 
 
 VERSION: Final = 1
-"""Of the file; a reader refuses any other."""
+"""The version of the file format; a reader refuses any other."""
 
 LENGTH_BYTES: Final = 4
-"""Before each part of a tape stands its length, big-endian."""
+"""The big-endian length prefix of each part."""
 
 WRITE_S: Final = 0.2
-"""What is told is written so often; the last moments before a process is killed are lost."""
+"""The write interval, and so the most that a killed process loses."""
 
 WAITING_MAX_BYTES: Final = 33_554_432
-"""May wait in memory for a disk that hangs."""
+"""The buffer for a stalled disk."""
 
 CLOSE_S: Final = 2.0
 """How long an ending node waits for its disk."""
 
 T = TypeVar("T")
 Ask = Callable[[str, Callable[[], Any]], Any]
-"""Answers what a machine asks of others, by a name; or has the answer found out."""
+"""Intercepts a named callback of a machine: runs and records it, or returns a recorded result."""
 
 
 class Known(msgspec.Struct, frozen=True, kw_only=True):
-    """Whom a node knew of when it started (`node.around.Company`)."""
+    """A node's `KnownMembers` at its start."""
 
     base: str
     """As node-link JSON."""
@@ -176,7 +166,7 @@ class Known(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
-    """The first part of a tape: what decides the answers of a machine."""
+    """The first part of a tape, from which its machine can be rebuilt."""
 
     version: int = VERSION
     made_by: dict[str, str]
@@ -191,16 +181,14 @@ class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="bir
     """As node-link JSON; with a coordinator, that is one of its nodes."""
     known: Known | None
     sealed: bytes | None
-    """What the machine goes on from (`node.kept.Sealed`); `None`: it begins."""
+    """The saved state that the machine resumed from, if any."""
     gives_sums: bool | None = None
-    """Whether the node adds statistics of its test images to those of others; `None`: nobody does.
-    """
+    """Whether the node contributes to the common sum; `None` if the run has none."""
 
     @classmethod
     def of(
         cls, experiment: Experiment, overlay: Overlay, seat: NodePlace, company: KnownMembers | None
     ) -> "Birth":
-        """That of a node; as `node.roles.told`."""
         text = nodelink.render(overlay).decode()
         known = None
         if company is not None:
@@ -228,17 +216,17 @@ class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="bir
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="step"):
-    """An event, and what the machine made of it."""
+    """One call of `Machine.handle`."""
 
     now: float
     """Seconds on the node's own clock."""
     event: Plain
     asked: list[tuple[str, Any]]
-    """What it asked meanwhile, by name, and the answers."""
+    """Name and result of each callback."""
     answers: list[Plain]
     """Its instructions, in order."""
     error: str = ""
-    """What it raised in their place."""
+    """The exception, if the machine raised one."""
 
 
 class End(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="end"):
@@ -251,7 +239,7 @@ Part = Birth | Step | End
 
 
 def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
-    """The settings of a machine that asks through somebody what no event tells it."""
+    """The settings with every callback that a replay cannot repeat routed through `ask`."""
 
     def inspect(arrival: Arrival, round: int) -> str:
         reason: str = ask("inspect", lambda: settings.inspect(arrival, round))
@@ -284,7 +272,7 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
 
 
 class _Digest:
-    """A digest that somebody else may know."""
+    """A hasher whose result goes through `ask`."""
 
     def __init__(self, digest: Digest, ask: Ask) -> None:
         self._digest, self._ask = digest, ask
@@ -298,7 +286,7 @@ class _Digest:
 
 
 class _Masks:
-    """Masks that somebody else may have made. Of masked sums only the size is asked for."""
+    """Masks whose results go through `ask`; of masked sums, only the size."""
 
     def __init__(self, masks: Masks, ask: Ask) -> None:
         self._masks, self._ask = masks, ask
@@ -336,13 +324,11 @@ class _Masks:
 
 
 class Tape:
-    """Writes down what one machine is told and what it answers, from its birth on. It is entered
-    when the machine is about to be told the first thing, and left after the last.
+    """Records one machine. Enter it before the first event, and leave it after the last.
 
     Args:
-        folder: the node's.
         birth: makes the first part.
-        most_bytes: size at which it ends; 0: nothing is written, and nobody listens.
+        most_bytes: the size limit; 0 turns recording off.
     """
 
     def __init__(self, folder: Path, birth: Callable[[], Birth], most_bytes: int) -> None:
@@ -363,15 +349,15 @@ class Tape:
 
     @property
     def problem(self) -> str:
-        """Why it has ended before the node; empty: it has not."""
+        """Why the tape ended early, or an empty string."""
         return "" if self._spool is None else self._spool.problem
 
     def settings(self, settings: NodeSettings) -> NodeSettings:
-        """Those of the machine, so that what it asks is heard."""
+        """Wraps a machine's settings, to record its callbacks."""
         return listening(settings, self._ask) if self._most_bytes else settings
 
     def through(self, machine: Machinery) -> Machinery:
-        """The machine, so that all that it is told and answers is heard."""
+        """Wraps a machine, to record its events and instructions."""
         self._machine = machine
         return self if self._most_bytes else machine
 
@@ -402,17 +388,12 @@ class Tape:
 
 
 def told_of(error: Exception) -> str:
-    """What a machine raised, in a line."""
+    """An exception as `Step.error` holds it."""
     return f"{type(error).__name__}: {error}"
 
 
 class Spool:
-    """Parts on their way to a file; nobody who adds one waits for the disk.
-
-    Args:
-        path: a new file; its folder is made if it is missing.
-        most_bytes: as for `Tape`.
-    """
+    """Writes parts to a new file in a thread, up to `most_bytes`."""
 
     def __init__(self, path: Path, most_bytes: int) -> None:
         self._path, self._left_bytes = path, most_bytes
@@ -421,7 +402,7 @@ class Spool:
         self._waiting = bytearray()
         self._is_closing = threading.Event()
         self.problem = ""
-        """Why nothing more is taken; empty: it is."""
+        """Why it takes no more parts, or an empty string."""
         self._thread = threading.Thread(target=self._write, name="tape", daemon=True)
         self._thread.start()
 
@@ -465,13 +446,13 @@ class Spool:
 
 
 def tapes_of(folder: Path) -> list[Path]:
-    """The tapes of a node, one for each time that it was started, in this order."""
+    """A node's tapes, one per boot, oldest first."""
     found = itertools.takewhile(Path.is_file, _names(folder))
     return list(found)
 
 
 def next_tape(folder: Path) -> Path:
-    """Where a node that starts now writes its own."""
+    """The path for the tape of a new boot."""
     return next(path for path in _names(folder) if not path.exists())
 
 

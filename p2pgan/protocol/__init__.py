@@ -1,6 +1,7 @@
-"""What a node says and decides: messages, wire format and the peer machine, without any I/O.
+"""The protocol as state machines without I/O.
 
-Bytes are split and joined by `wire` and `chunks`; `peer.PeerMachine` takes events (`events`) and
-returns instructions (`instructions`) that a shell carries out. Nothing here opens a socket, reads a
-clock, starts a thread or draws a number: time is an argument, draws are functions handed in.
+A `machine.Machine` takes `events` and returns `instructions`, which a shell (the daemon or the
+simulator) carries out. `gossip/` and `coordinator/` hold the roles, `links/`, `membership/` and
+`vectors/` the parts that they share, `messages` and `frames` the wire format. Time is an argument,
+and random draws are functions in the `settings`.
 """

@@ -1,4 +1,4 @@
-"""The machine of a node, by what the node is told."""
+"""Builds the machine that a node's settings describe."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What all parts of a machine share: who we are, the Lamport clock, instructions in the making."""
+"""The state that all parts of a machine share."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ from p2pgan.record.schema import Body
 
 
 class Core:
-    """Settings, clock and the instructions of the event at hand."""
+    """Settings, time, the Lamport clock, and the instructions for the current event."""
 
     __slots__ = ("_instructions", "clock", "now", "settings", "view")
 
@@ -18,29 +18,27 @@ class Core:
         self.clock = 0
         self.now = 0.0
         self.view: View | None = None
-        """The overlay of the members that are there; `None`: they do not watch each other."""
+        """The overlay of the live members; `None` without membership."""
         self._instructions: list[Instruction] = []
 
     @property
     def us(self) -> Identity:
-        """Who we are."""
         return self.settings.identity
 
     def tick(self) -> int:
-        """The clock of the message or record that is about to be written."""
+        """Advances the clock for a new message or record, and returns it."""
         self.clock += 1
         return self.clock
 
     def observe(self, clock: int) -> None:
-        """Follows a message's clock, by `MAX_CLOCK_JUMP` at most.
+        """Advances the clock past a message's, by at most `MAX_CLOCK_JUMP`.
 
-        A clock that is further ahead is no fault: its sender may be an honest peer that was pushed
-        by somebody else.
+        A clock further ahead is not a fault: a hostile node may have pushed an honest sender's
+        clock.
         """
         self.clock = max(self.clock, min(clock, self.clock + MAX_CLOCK_JUMP)) + 1
 
     def emit(self, instruction: Instruction) -> None:
-        """Adds an instruction to those of this event."""
         self._instructions.append(instruction)
 
     def log(self, body: Body) -> None:
@@ -52,6 +50,6 @@ class Core:
         self.emit(Record(kind=kind, fields=fields, clock=self.tick()))
 
     def take(self) -> list[Instruction]:
-        """The instructions of this event; the next one begins with none."""
+        """Returns and clears the instructions for the current event."""
         taken, self._instructions = self._instructions, []
         return taken

@@ -1,6 +1,7 @@
-"""What can happen to a peer machine: time, messages, finished work, a wish to stop.
+"""The inputs of a machine: messages, timers, finished work and the operator's requests.
 
-Everything that happened carries plain data; the machine never asks the world for more.
+Tapes store an event by its class name and the order of its fields. Rename none, and add fields only
+at the end, with a default.
 """
 
 from typing import Final
@@ -10,15 +11,15 @@ from p2pgan.protocol.structs import Value
 
 
 class Event(Value, frozen=True):
-    """Base of all events, for type annotations."""
+    """Base of all events."""
 
 
 class FromNetwork(Event, frozen=True):
-    """Base of what connections bring."""
+    """Base of the events of connections."""
 
 
 class WorkDone(Event, frozen=True):
-    """Base of what ends a piece of work."""
+    """Base of the results of work instructions."""
 
 
 class Started(Event, frozen=True, kw_only=True):
@@ -30,20 +31,19 @@ class Started(Event, frozen=True, kw_only=True):
 
 
 class LinkUp(FromNetwork, frozen=True, kw_only=True):
-    """Our connection to `peer` is there (and says nothing of who answers at its address)."""
+    """Our connection to `peer` is open; the handshake has yet to confirm the peer."""
 
     peer: str
 
 
 class LinkDown(FromNetwork, frozen=True, kw_only=True):
-    """Our connection to `peer` broke; whatever was queued for it is lost."""
+    """Our connection to `peer` broke, and its queue is lost."""
 
     peer: str
 
 
 class Received(FromNetwork, frozen=True, kw_only=True):
-    """Somebody who called us said something. `route` stands for their connection, not for who
-    they are."""
+    """A message came over an incoming connection. `route` names the connection, not the node."""
 
     PAYLOAD = "payload"
 
@@ -53,19 +53,18 @@ class Received(FromNetwork, frozen=True, kw_only=True):
     finite: bool = True
     """Whether the payload, read as float32, has neither NaN nor infinity."""
     caller: str | None = None
-    """Whose key that connection has; `None`: nodes have no keys."""
+    """The node that owns the connection's key; `None` in a run without keys."""
 
 
 class Answered(FromNetwork, frozen=True, kw_only=True):
-    """Whoever listens at the address of `peer` said something over the connection we made. Nothing
-    comes over a connection after its `LinkDown`."""
+    """A message came back over our connection to `peer`. Never follows its `LinkDown`."""
 
     peer: str
     message: Message
 
 
 class Malformed(FromNetwork, frozen=True, kw_only=True):
-    """Bytes came that are no message: from a caller (`route`) or over our own link (`peer`)."""
+    """Undecodable bytes came from a caller (`route`) or over our own connection (`peer`)."""
 
     route: bytes | None = None
     peer: str | None = None
@@ -74,8 +73,7 @@ class Malformed(FromNetwork, frozen=True, kw_only=True):
 
 
 class Flooded(FromNetwork, frozen=True, kw_only=True):
-    """A connection was cut that brought more than can be read: one of ours (`peer`) or a caller's,
-    who may have said something (`route`)."""
+    """A connection was cut for sending too much: ours (`peer`) or a caller's (`route`)."""
 
     peer: str | None = None
     route: bytes | None = None
@@ -84,14 +82,14 @@ class Flooded(FromNetwork, frozen=True, kw_only=True):
 
 
 class VectorReplaced(Event, frozen=True, kw_only=True):
-    """A newer vector to `peer` took the place of one that still waited to be sent."""
+    """A newer vector to `peer` replaced this one in the send queue."""
 
     peer: str
     exchange: str
 
 
 class TimerFired(Event, frozen=True, kw_only=True):
-    """The timer of that name is over."""
+    """The time of a `SetTimer` has come."""
 
     name: str
 
@@ -100,11 +98,10 @@ class TrainingDone(WorkDone, frozen=True, kw_only=True):
     """`Train` is done, or was cut short by `StopTraining`."""
 
     iterations: int
-    """Iterations really made."""
+    """The number completed."""
     loss_g: float | None = None
     loss_d: float | None = None
     train_s: float | None = None
-    """Seconds that they took."""
     is_news: bool = True
     """Whether the networks have moved far enough to be sent again."""
 
@@ -120,7 +117,7 @@ class JudgingDone(WorkDone, frozen=True, kw_only=True):
     """`Judge` is done."""
 
     score: float
-    """Less is better; infinity for networks that have diverged."""
+    """Lower is better; infinity for diverged networks."""
 
 
 class AdoptingDone(WorkDone, frozen=True, kw_only=True):
@@ -133,7 +130,7 @@ class Described(WorkDone, frozen=True, kw_only=True):
     PAYLOAD = "sums"
 
     sums: bytes
-    """Of the features of our test images."""
+    """Sums over the features of our test images."""
 
 
 class Packed(WorkDone, frozen=True, kw_only=True):
@@ -143,10 +140,10 @@ class Packed(WorkDone, frozen=True, kw_only=True):
 
     data: bytes
     number: int = 0
-    """Adam's steps so far of a discriminator; images that an update rests on, 0 if it is not to be
-    used; values that were clipped where an update was masked."""
+    """For a discriminator, its Adam steps. For an update, its number of images (0: unusable). For a
+    masked update, the number of clipped values."""
     objection: str = ""
-    """Why a worker says nothing more about masks in this round."""
+    """Why the worker refuses further questions about masks in this round."""
 
 
 class AveragingDone(WorkDone, frozen=True, kw_only=True):
@@ -162,11 +159,11 @@ class Relayed(WorkDone, frozen=True, kw_only=True):
     PAYLOAD = "parcels"
 
     parcels: tuple[tuple[str, bytes], ...]
-    """Workers, in the run's order, and what each has to be sent."""
+    """The payload for each worker, in the run's order."""
 
 
 class SumFailed(WorkDone, frozen=True, kw_only=True):
-    """`Relay` or `Unmask` is done, and no sum will come of the round."""
+    """`Relay` or `Unmask` found that the round has no usable sum."""
 
     reason: str
 
@@ -185,7 +182,7 @@ class LearningDone(WorkDone, frozen=True, kw_only=True):
     """`Learn` is done."""
 
     refused: tuple[int, ...] = ()
-    """Slots whose feedback made no sense (positions out of range), and was left out."""
+    """Slots whose feedback had positions out of range, and was skipped."""
 
 
 class DiscriminatorReady(WorkDone, frozen=True, kw_only=True):
@@ -198,9 +195,9 @@ class CriticismDone(WorkDone, frozen=True, kw_only=True):
     PAYLOAD = "data"
 
     data: bytes
-    """The feedback, as it is to be sent."""
+    """The encoded feedback."""
     loss_g: float
-    """Of the batch that was judged."""
+    """The generator's loss on the judged batch."""
     loss_d: float
     """Mean over the `L` steps."""
     train_s: float
@@ -227,47 +224,47 @@ class SavingDone(WorkDone, frozen=True, kw_only=True):
 
 
 class SavingFailed(WorkDone, frozen=True, kw_only=True):
-    """`Save` could not write: the disk is full, say. What was saved before is still there."""
+    """`Save` could not write. The previous checkpoint is intact."""
 
     text: str
 
 
 class WorkFailed(Event, frozen=True, kw_only=True):
-    """Some work raised; there is no way to go on."""
+    """A job raised an exception, and the node cannot continue."""
 
     text: str
 
 
 class StopRequested(Event, frozen=True, kw_only=True):
-    """Somebody wants this node to stop in good order."""
+    """The operator asks for a graceful stop."""
 
     reason: str = "stopped"
 
 
 class Abort(Event, frozen=True, kw_only=True):
-    """Stop now: save nothing, wait for nobody."""
+    """Stop at once, without saving or waiting."""
 
     reason: str = "aborted"
 
 
 class PauseRequested(Event, frozen=True, kw_only=True):
-    """Somebody wants this node to train no more for now, and to go on answering."""
+    """The operator pauses training; the node keeps answering."""
 
 
 class ResumeRequested(Event, frozen=True, kw_only=True):
-    """Somebody wants this node to go on training."""
+    """The operator ends a pause."""
 
 
 class CheckpointRequested(Event, frozen=True, kw_only=True):
-    """Somebody wants this node to save soon, and to go on."""
+    """The operator asks for a checkpoint."""
 
 
 class ScoresRequested(Event, frozen=True, kw_only=True):
-    """Somebody wants this node to score its generator soon, and to go on."""
+    """The operator asks for scores."""
 
 
 class WorkStalled(Event, frozen=True, kw_only=True):
-    """Whoever does the work shows no sign of life, or shows one again."""
+    """The training thread has stopped responding, or responds again."""
 
     is_stalled: bool
 
@@ -275,23 +272,21 @@ class WorkStalled(Event, frozen=True, kw_only=True):
 _HEARD: Final = (Received, Answered)
 
 Kinds = tuple[type[Event], type[Message] | None]
-"""What an event is, and the message that it brings: all that is told of it later, without a peer's
-text or a vector's bytes."""
+"""The classes of an event and its message: a trace entry without a peer's text or bytes."""
 
 
 def kinds(event: Event) -> Kinds:
-    """What an event is."""
     return type(event), type(event.message) if isinstance(event, _HEARD) else None
 
 
 def in_short(kinds: Kinds) -> str:
-    """The same in a few words."""
+    """A trace entry as text, such as `Received(Chunk)`."""
     event, message = kinds
     return event.__name__ if message is None else f"{event.__name__}({message.__name__})"
 
 
 def joined(first: TrainingDone, second: TrainingDone) -> TrainingDone:
-    """Two parts of a round as one: mean losses over both, and the time of both."""
+    """Merges two parts of an interrupted round: mean losses and total time."""
     iterations = first.iterations + second.iterations
     if not first.iterations or not second.iterations:
         return first if first.iterations else second

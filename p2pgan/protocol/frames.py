@@ -1,7 +1,9 @@
-"""Message <-> list of frames: a msgpack header with its checksum and, for a chunk, its bytes.
+"""The wire format: messages as frames, and vectors as chunks.
 
-Sizes and the checksum are checked before anything is decoded, and decoding goes into the closed
-union of `messages`, never into free-form objects.
+A message is a msgpack header with a checksum; a chunk has its bytes in a second frame. Sizes and
+checksum are checked first, and decoding yields only the closed union of `messages`.
+
+Chunks of a few hundred KiB let heartbeats through on slow links. `vectors.gate` joins them.
 """
 
 import zlib
@@ -29,7 +31,7 @@ MAX_FRAMES: Final = 2
 """Header and payload."""
 
 MAX_FRAME_BYTES: Final = 1_048_576
-"""What the transport lets through at all: a chunk and generous room for its header."""
+"""The transport's limit: a chunk and generous room for its header."""
 
 CHECKSUM_BYTES: Final = 4
 """CRC-32 of the header, behind it, big-endian. TCP's own sum of 16 bits lets one broken message in
@@ -57,16 +59,16 @@ def encode(message: Message, payload: bytes | memoryview = b"") -> list[bytes | 
 
 
 def sealed(body: bytes | bytearray) -> bytes:
-    """A header: msgpack and its checksum."""
+    """Appends the checksum to an encoded header."""
     return bytes(body) + zlib.crc32(body).to_bytes(CHECKSUM_BYTES)
 
 
 def decode(frames: Sequence[bytes | memoryview]) -> tuple[Message, bytes | memoryview]:
-    """The message in `frames`, and its payload (empty but for a `Chunk`).
+    """The message in `frames`, and its payload, which only a `Chunk` has.
 
     Raises:
-        RemoteProtocolError: for anything else than one well-formed message; nothing else is raised
-            whatever the bytes are. The error names the frame, and never shows its bytes.
+        RemoteProtocolError: for any input but one well-formed message. The error names the frame,
+            and never shows its bytes.
     """
     if not 1 <= len(frames) <= MAX_FRAMES:
         raise _remote("one or two frames", f"{len(frames)}", "message")
@@ -100,20 +102,11 @@ def _remote(expected: str, got: str, at: str) -> RemoteProtocolError:
 
 
 def _local(expected: str, got: str) -> LocalProtocolError:
-    return LocalProtocolError(expected=expected, got=got, at="wire.encode")
-
-
-# --------------------------------------------------------------------------------------------------
-# A vector's bytes <-> chunk messages.
-#
-# Frames of a few hundred KiB keep heartbeats alive on slow links and memory bounded: a receiver
-# holds at most one unfinished vector per sender and group of networks, of a size that it knows
-# beforehand.
+    return LocalProtocolError(expected=expected, got=got, at="frames.encode")
 
 
 class VectorError(RemoteProtocolError):
-    """A vector that cannot be taken; `reason` is the word that goes to the log and to its sender,
-    one of `p2pgan.protocol.statistics`."""
+    """The gate refuses a vector. `reason` is a key of `vectors.gate.MEANINGS`."""
 
     def __init__(self, reason: str, *, expected: str, got: str, at: str) -> None:
         self.reason = reason
@@ -121,7 +114,7 @@ class VectorError(RemoteProtocolError):
 
 
 class Arrival(Value, frozen=True, kw_only=True):
-    """A whole vector from a peer, checked."""
+    """A complete vector that has passed the gate. Its header fields are those of `Chunk`."""
 
     PAYLOAD = "data"
 
@@ -134,27 +127,25 @@ class Arrival(Value, frozen=True, kw_only=True):
     they are `masked`."""
     purpose: Purpose = "mix"
     origin: str = ""
-    """Who has trained them; empty where they are to be mixed."""
     slot: int = 0
     number: int = 0
     weight: float = 0.0
     answers: str = ""
     trail: tuple[int, ...] = ()
-    """As in `Chunk`."""
 
 
 class Digest(Protocol):
-    """Computes the digest of a vector that comes bit by bit."""
+    """An incremental hasher."""
 
     def update(self, data: bytes | memoryview) -> None:
         """Takes the next bytes."""
 
     def digest(self) -> bytes:
-        """Of all so far."""
+        """The digest of the bytes so far."""
 
 
 def new_digest() -> Digest:
-    """XXH3-128, before any byte."""
+    """A fresh XXH3-128 hasher."""
     return xxhash.xxh3_128()
 
 
@@ -164,7 +155,7 @@ def digest_of(data: bytes | memoryview) -> bytes:
 
 
 class Order(Protocol):
-    """What is to be said of a vector; `SendVector` says it."""
+    """The header fields of a vector to be sent; `SendVector` has them."""
 
     @property
     def exchange(self) -> str: ...
@@ -191,12 +182,7 @@ class Order(Protocol):
 
 
 class Splitter:
-    """Cuts a vector into chunk messages, each as large as whoever sends it wants it by then.
-
-    Args:
-        data: float32 bytes of the whole vector, not empty.
-        order: what the chunks say of it.
-    """
+    """Cuts a non-empty vector into chunks, each of a size that the sender chooses."""
 
     __slots__ = ("_data", "_digest", "_order", "_sent")
 
@@ -207,15 +193,15 @@ class Splitter:
 
     @property
     def left(self) -> int:
-        """Bytes that no chunk has yet."""
+        """Bytes not yet cut."""
         return len(self._data) - self._sent
 
     def cut(self, chunk_bytes: int, *, asks: bool = False) -> tuple[Chunk, memoryview]:
-        """The next chunk, and its payload, which is a view into the data.
+        """The next chunk and its payload, a view into the data.
 
         Args:
-            chunk_bytes: its size, if so much is left; rounded down to whole float32 numbers.
-            asks: whether it wants an answer.
+            chunk_bytes: its maximum size; rounded down to whole words.
+            asks: whether it requests a `Credit`.
         """
         assert self.left, "the vector is sent"
         self._digest = self._digest or digest_of(self._data)
@@ -244,7 +230,7 @@ class Splitter:
 
 
 def split(data: bytes, order: Order, *, chunk_bytes: int) -> Iterator[tuple[Chunk, memoryview]]:
-    """All chunks of a vector with their payloads, of one size; as `Splitter`."""
+    """Cuts a whole vector into chunks of one size."""
     splitter = Splitter(data, order)
     while splitter.left:
         yield splitter.cut(chunk_bytes)

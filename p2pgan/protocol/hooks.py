@@ -1,4 +1,4 @@
-"""What a machine may do of its own at the moments of every life."""
+"""The optional hooks of a machine."""
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import Arrival
@@ -10,26 +10,26 @@ from p2pgan.protocol.vectors.exchanges import Outgoing
 
 
 class Hooks:
-    """Moments at which a machine may have something to do of its own; by default it has not."""
+    """The methods that a role may override; by default they do nothing."""
 
     __slots__ = ()
 
     def _go_on(self) -> None:
-        """Something came from the network, or changed there."""
+        """Called after every network event."""
 
     def _let_go(self) -> None:
-        """The node leaves: accounts for the vectors that it has in hand."""
+        """The node is leaving: drops the vectors that the role holds."""
 
     def _hear(self, link: Link, message: Message) -> bool:
-        """A caller says something of its own kind; `False` if it cannot."""
+        """Handles a message specific to the role; `False` if it is unexpected."""
         del link, message
         return False
 
     def _called(self, link: Link) -> None:
-        """A peer said hello, and was welcomed."""
+        """We have welcomed a peer."""
 
     def _welcomed(self, link: Link) -> None:
-        """A peer takes our vectors."""
+        """A peer has welcomed us, and now takes our vectors."""
 
     def _left(self, link: Link) -> None:
         """A peer is about to stop."""
@@ -38,10 +38,10 @@ class Hooks:
         """Our connection to a peer broke."""
 
     def _spoiled(self, link: Link, reason: str) -> None:
-        """A vector could not be taken."""
+        """The gate refused a peer's vector."""
 
     def _unwanted(self, arrival: Arrival) -> str:
-        """Why a vector that came whole is not taken now; empty: it is."""
+        """The reason to refuse a valid vector for now, or an empty string."""
         del arrival
         return ""
 
@@ -52,38 +52,35 @@ class Hooks:
         """A vector of ours was refused."""
 
     def _objection(self, wish: ev.Event) -> str:
-        """Why a wish that a running node could grant cannot be; empty: it can."""
+        """Why the role cannot grant an operator's request, or an empty string."""
         del wish
         return "only a node of a run without a coordinator can do that"
 
     def _grant(self, wish: ev.Event) -> None:
-        """Does what somebody wishes, now or as soon as can be."""
+        """Grants an operator's request as soon as possible."""
 
     def _saved(self) -> None:
         """The last `Save` is done; the node is about to leave."""
 
     def _kept(self) -> None:
-        """A `Save` amid the run is done, or has failed; the node goes on."""
+        """A checkpoint during the run was written, or has failed."""
 
     def _save_soon(self) -> None:
-        """Somebody wants a checkpoint, before the next one would be due."""
+        """A checkpoint is requested ahead of schedule."""
 
     def _state(self) -> bytes:
-        """What goes into a checkpoint beside the networks."""
+        """The role's state for a checkpoint."""
         return b""
 
     def _held_bytes(self) -> int:
-        """Bytes of vectors in hand."""
         return 0
 
     def _is_paused(self) -> bool:
-        """Whether somebody wants it to train no more for now."""
         return False
 
     def totals(self) -> tuple[Total, ...]:
-        """Statistics of everybody's test images, as far as they are known."""
+        """The shared statistics of test images known so far."""
         return ()
 
     def _scores(self) -> ScoreStatistics | None:
-        """The latest ones, if there are any."""
         return None

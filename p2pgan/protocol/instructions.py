@@ -1,6 +1,6 @@
-"""What a peer machine asks of its shell; finished work comes back as an event.
+"""The outputs of a machine. The shell carries them out in order, and reports work as events.
 
-Instructions are carried out in the order given.
+Tapes store an instruction by its class name and the order of its fields.
 """
 
 from collections.abc import Mapping
@@ -17,7 +17,7 @@ from p2pgan.record.schema import KINDS, Body, kind_of
 
 
 class Instruction(Value, frozen=True):
-    """Base of all instructions, for type annotations."""
+    """Base of all instructions."""
 
 
 class Send(Instruction, frozen=True, kw_only=True):
@@ -35,8 +35,7 @@ class Reply(Instruction, frozen=True, kw_only=True):
 
 
 class SendVector(Instruction, frozen=True, kw_only=True):
-    """Send our own networks to `peer` in chunks, as they are now (before any later `Mix`), or those
-    that somebody else has trained."""
+    """Send a vector to `peer` in chunks. Its header fields are those of `Chunk`."""
 
     PAYLOAD = "data"
 
@@ -47,34 +46,32 @@ class SendVector(Instruction, frozen=True, kw_only=True):
     clock: int
     purpose: Purpose = "mix"
     origin: str = ""
-    """Who has trained them; empty where they are to be mixed."""
     slot: int = 0
     number: int = 0
     weight: float = 0.0
     answers: str = ""
     trail: tuple[int, ...] = ()
-    """As in `Chunk`."""
     data: bytes = b""
-    """The bytes to send; empty: our own networks."""
+    """The bytes to send; empty: our own networks as they are now, before any later `Mix`."""
     keep: bool = False
-    """Whether the vector is needed again, until `Forget`."""
+    """Whether the shell keeps the vector until `Forget`."""
 
 
 class Resend(Instruction, frozen=True, kw_only=True):
-    """Send a vector that was kept once more, as it was; it may have come, or not."""
+    """Send a kept vector again, unchanged."""
 
     exchange: str
     clock: int
 
 
 class Forget(Instruction, frozen=True, kw_only=True):
-    """A vector that was kept is needed no more, but by instructions before this one."""
+    """Release a kept vector, once earlier instructions have used it."""
 
     exchange: str
 
 
 class Train(Instruction, frozen=True, kw_only=True):
-    """Train for so many iterations, then tell `TrainingDone`."""
+    """Train, then report `TrainingDone`."""
 
     iterations: int
 
@@ -93,15 +90,15 @@ class Mix(Instruction, frozen=True, kw_only=True):
     PAYLOAD = "kept"
 
     arrivals: tuple[Arrival, ...]
-    """One without data is a vector of ours that came back: it is among those that are kept."""
+    """An arrival without data is a refused vector of ours; its bytes are in `kept`."""
     own: float = 1.0
     """Weight of our own networks."""
     weights: tuple[float, ...] = ()
-    """Of the arrivals, in their order, on the same scale as our own; empty: 1 each."""
+    """One per arrival, on the scale of `own`; empty: 1 each."""
     bases: Mapping[str, str] = msgspec.field(default_factory=dict)
     """By exchange id of an arrival: id of the vector of ours that is its base."""
     kept: Mapping[str, bytes] = msgspec.field(default_factory=dict)
-    """By exchange id, the vectors of ours that are needed. The shell puts them in."""
+    """The `needed` vectors by exchange id, filled in by the shell."""
 
     @property
     def came(self) -> tuple[Arrival, ...]:
@@ -110,23 +107,23 @@ class Mix(Instruction, frozen=True, kw_only=True):
 
     @property
     def needed(self) -> frozenset[str]:
-        """Exchange ids of the vectors of ours that it takes."""
+        """Exchange ids of the kept vectors that this mix uses."""
         returned = {arrival.exchange for arrival in self.arrivals if not arrival.data}
         return frozenset(returned.union(self.bases.values()))
 
     def with_kept(self, kept: Mapping[str, bytes]) -> "Mix":
-        """The same with what it needs out of all that is kept."""
+        """A copy with the `needed` vectors filled in."""
         return replace(self, kept={exchange: kept[exchange] for exchange in self.needed})
 
 
 class OwnMix(Mix, frozen=True, kw_only=True):
-    """The same by a user's mixer. A weight in `MixingDone` is NaN where it made no mean."""
+    """A `Mix` by a user's mixer. Weights in `MixingDone` are NaN unless it computes a mean."""
 
     round: int
     ready: tuple[str, ...]
     """Neighbors that can be reached."""
     overlay: Mapping[str, tuple[str, ...]] | None
-    """The neighbors of every node; `None`: as last told, or as the run began."""
+    """The neighbors of every node; `None`: unchanged."""
 
 
 class Judge(Instruction, frozen=True, kw_only=True):
@@ -163,11 +160,10 @@ class Mask(Instruction, frozen=True, kw_only=True):
 
 
 class Relay(Instruction, frozen=True, kw_only=True):
-    """FL-GAN's coordinator with masks: make what each worker has to know of these answers, then
-    tell `Relayed`, or `SumFailed`."""
+    """FL-GAN's coordinator with masks: turn the answers to one question into a payload for each
+    worker, then tell `Relayed` or `SumFailed`."""
 
     answers: tuple[Arrival, ...]
-    """All to the same question."""
 
 
 class Unmask(Instruction, frozen=True, kw_only=True):
@@ -175,9 +171,8 @@ class Unmask(Instruction, frozen=True, kw_only=True):
     `AveragingDone`, or `SumFailed`."""
 
     updates: tuple[Arrival, ...]
-    """Masked."""
     shares: tuple[Arrival, ...]
-    """What takes the masks off their sum."""
+    """The key shares that unmask the sum of `updates`."""
 
 
 class Generate(Instruction, frozen=True, kw_only=True):
@@ -191,7 +186,7 @@ class Generate(Instruction, frozen=True, kw_only=True):
 
 
 class Feedback(Value, frozen=True, kw_only=True):
-    """What one discriminator says of the batch that it was sent to judge."""
+    """One discriminator's gradients for a generated batch."""
 
     PAYLOAD = "data"
 
@@ -204,7 +199,7 @@ class Learn(Instruction, frozen=True, kw_only=True):
     """MD-GAN's coordinator: one step of the generator, then tell `LearningDone`."""
 
     iteration: int
-    """Of the batches that the feedback is about."""
+    """The iteration in which the batches were generated."""
     feedback: tuple[Feedback, ...]
     """In order of slots, at least one; the gradient is their mean."""
 
@@ -243,14 +238,14 @@ class Score(Instruction, frozen=True, kw_only=True):
     """Score the generator, then tell `ScoringDone`."""
 
     totals: tuple[Total, ...] = ()
-    """Of others' images and ours, no node in two of them; empty: they are not known."""
+    """Shared statistics of disjoint sets of nodes; empty if none are known."""
 
 
 class Save(Instruction, frozen=True, kw_only=True):
     """Save the networks, then tell `SavingDone`."""
 
     state: bytes = b""
-    """What the machine needs to go on from there; empty: nobody goes on."""
+    """The machine's state; empty if the role does not resume."""
 
 
 class SetTimer(Instruction, frozen=True, kw_only=True):
@@ -267,14 +262,14 @@ class CancelTimer(Instruction, frozen=True, kw_only=True):
 
 
 class Dial(Instruction, frozen=True, kw_only=True):
-    """Connect to a peer, or to where it is now; what waits for it is given up."""
+    """Connect to a peer, replacing any earlier connection and its queue."""
 
     peer: str
     address: str
 
 
 class HangUp(Instruction, frozen=True, kw_only=True):
-    """Close our connection to a peer, once what waits for it is sent; its end is told to nobody."""
+    """Close our connection to a peer once its queue is sent. No `LinkDown` follows."""
 
     peer: str
 

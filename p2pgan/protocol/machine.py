@@ -1,14 +1,13 @@
-"""What all machines share: how they are fed, how they meet their peers, and how they leave.
+"""The base of all roles: dispatch of events, checkpoints, handshakes and shutdown.
 
-Theory of operation. A machine is the only place that decides. It is fed events one at a time and
-returns instructions; work that takes time comes back as an event. A subclass says what its node
-does between the start and the end. Whatever that is, it ends in the same way: it saves and leaves,
-which is to tell every peer, and to stay until each has said that nothing is on the way any more and
-has acknowledged what it was sent, or until the drain timer fires.
+A machine makes all of a node's decisions. It takes one event at a time and returns instructions;
+the result of slow work comes back as an event. A role overrides the abstract methods and `Hooks`.
 
-A save amid the run that fails is told and borne; the next one may succeed. A node that was started
-again may be taken for its former self by peers that have not noticed its end; it knocks again until
-they must have.
+Every role ends alike. It saves, sends `Leave` to its peers, and drains: it waits until they have
+acknowledged the leave and all its vectors, or until the drain timer fires.
+
+A failed checkpoint during the run is logged and tolerated. After a restart, peers may still see the
+previous boot as the owner of the id, so the node keeps greeting them for `RETURN_S`.
 """
 
 from abc import ABC, abstractmethod
@@ -56,11 +55,10 @@ DRAIN_TIMER: Final = "drain"
 SAVE_TIMER: Final = "save"
 
 RETURN_S: Final = 20.0
-"""Time within which peers must have noticed that our former self has gone; heartbeats end after
-15 s."""
+"""Time in which peers notice the end of our previous boot; heartbeats time out after 15 s."""
 
 STORY_EVENTS: Final = 16
-"""Events that an error of our own shell is told with."""
+"""The number of recent events that a `LocalProtocolError` lists."""
 
 
 class Machine(Hooks, ABC):
@@ -75,7 +73,6 @@ class Machine(Hooks, ABC):
     """
 
     TRANSITIONS: ClassVar[Mapping[Phase, Mapping[Cause, Phase]]]
-    """The table of its life."""
 
     __slots__ = ("_attachment", "_awaiting", "_common", "_core", "_exchanges", "_failure", "_hint",
                  "_is_degraded", "_iterations", "_lonely_rounds", "_malformed", "_neighborhood",
@@ -101,24 +98,24 @@ class Machine(Hooks, ABC):
         self._failure = ""
         self._hint = ""
         self._tries = 0
-        """To save at the end."""
+        """Failed attempts at the final save."""
         self._malformed = 0
         self._is_degraded = False
-        """Whether the work shows no sign of life."""
+        """Whether the training thread has stalled."""
         self._lonely_rounds = 0
         self._seen_clock = 0
         self._started_s = 0.0
         self._story: deque[tuple[float, Phase, ev.Kinds]] = deque(maxlen=STORY_EVENTS)
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
-        """Takes one event; what the shell has to do about it, in order.
+        """Takes one event, and returns the instructions for the shell.
 
         Args:
-            event: what happened.
-            now: seconds on a clock that never goes back; timers are set on the same clock.
+            now: seconds on the monotonic clock that timers use.
+
         Raises:
-            LocalProtocolError: the shell told of something that cannot have happened, such as a
-                `TrainingDone` without a `Train`. Nothing that a peer sends raises.
+            LocalProtocolError: for an impossible event, such as a `TrainingDone` without a `Train`.
+                No input from a peer raises.
         """
         self._core.now = now
         self._story.append((now, self.phase, ev.kinds(event)))
@@ -129,7 +126,7 @@ class Machine(Hooks, ABC):
                 if self.phase is not Phase.CLOSED:
                     self._on_network(event)
             case _:
-                self._on_wish(event)
+                self._on_control(event)
         self._follow()
         self.validate()
         return self._core.take()
@@ -138,27 +135,27 @@ class Machine(Hooks, ABC):
 
     @abstractmethod
     def _gather(self) -> None:
-        """The node is up."""
+        """The node has started: waits for its peers."""
 
     @abstractmethod
     def _halt(self) -> None:
-        """Somebody wants it to stop: saves, unless work is at hand, which ends first."""
+        """A stop is requested: saves as soon as the current work ends."""
 
     @abstractmethod
     def _work_done(self, event: ev.Event) -> None:
-        """Some work other than the last `Save` is done."""
+        """Handles the result of any work but `Save`."""
 
     @abstractmethod
     def _timer(self, name: str) -> None:
-        """A timer of its own has fired."""
+        """Handles a timer of the role."""
 
     @abstractmethod
     def _take(self, arrival: Arrival, link: Link) -> None:
-        """A vector has come whole."""
+        """Handles an accepted vector."""
 
     # -- life --------------------------------------------------------------------------------------
 
-    def _on_wish(self, event: ev.Event) -> None:
+    def _on_control(self, event: ev.Event) -> None:
         match event:
             case ev.Started():
                 self._start(event)
@@ -188,7 +185,7 @@ class Machine(Hooks, ABC):
                 raise self._impossible(event)
 
     def objection(self, wish: ev.Event) -> str:
-        """Why a wish to pause, to go on, to score or to save would be in vain; empty: it is not."""
+        """Why a request to pause, resume, score or save cannot be granted, or an empty string."""
         ends = (Phase.SAVING, Phase.LEAVING, Phase.CLOSED)
         if self.phase is Phase.IDLE:
             return "it is not up yet"
@@ -197,7 +194,7 @@ class Machine(Hooks, ABC):
         return "" if isinstance(wish, ev.CheckpointRequested) else self._objection(wish)
 
     def _stalled(self, event: ev.WorkStalled) -> None:
-        """Takes note; whoever hangs cannot be helped from here, but others can be told."""
+        """Logs a stall of the training thread, or its end, and tells the members."""
         if self.phase is not Phase.CLOSED and event.is_stalled != self._is_degraded:
             self._is_degraded = event.is_stalled
             if self._attachment is not None:
@@ -234,7 +231,7 @@ class Machine(Hooks, ABC):
             self._close(Cause.DRAINED)
 
     def _stop(self, reason: str) -> None:
-        """Notes the wish; the work at hand ends first, as early as it can."""
+        """Begins a graceful stop."""
         if self._reason or self.phase in (Phase.LEAVING, Phase.CLOSED):
             return
         if self.phase is Phase.IDLE:
@@ -256,14 +253,14 @@ class Machine(Hooks, ABC):
                 self._work_done(event)
 
     def _want_checkpoint(self) -> None:
-        """Notes the wish, unless the node saves as it is, or is about to."""
+        """Requests a checkpoint, unless the node is saving or stopping."""
         busy = (Phase.KEEPING, Phase.SAVING, Phase.LEAVING, Phase.CLOSED)
         if not self._reason and self.phase not in busy:
             self._saves.is_wanted = True
             self._save_soon()
 
     def _keep(self) -> None:
-        """Saves, and will go on."""
+        """Writes a checkpoint during the run."""
         self._enter(Cause.KEEP_DUE)
         self._saves.is_wanted = False
         self._core.emit(do.Save(state=self._state()))
@@ -281,7 +278,7 @@ class Machine(Hooks, ABC):
             self._kept()
 
     def _saving_failed(self, event: ev.SavingFailed) -> None:
-        """The last `Save` has failed: there may be room in a moment."""
+        """Retries the final save, since a full disk may have room again soon."""
         self._tries += 1
         wait_s = self._core.settings.drain_s / FINAL_TRIES
         if self._tries < FINAL_TRIES and wait_s > 0:
@@ -308,9 +305,9 @@ class Machine(Hooks, ABC):
         self._core.emit(do.Save(state=self._state()))
 
     def _leave(self, cause: Cause) -> None:
-        """Tells all peers, but those that have left: they send no more and need no warning.
+        """Sends `Leave` to every peer that has not left itself.
 
-        Waits only for those that our own connection leads to: its end would tell of theirs.
+        Waits only for peers that our own connection reaches, since its loss reports their end.
         """
         self._enter(cause)
         self._let_go()
@@ -344,7 +341,7 @@ class Machine(Hooks, ABC):
     # -- peers -------------------------------------------------------------------------------------
 
     def _follow(self) -> None:
-        """Members may have come or gone."""
+        """Adapts the links to changes of membership."""
         if self._attachment is None or self.phase in (Phase.LEAVING, Phase.CLOSED):
             return
         self._attachment.follow()
@@ -381,11 +378,11 @@ class Machine(Hooks, ABC):
         self._close_if_drained()
 
     def _is_closed(self, peer: str) -> bool:
-        """Whether we have closed our connection to a peer: word of it was on its way to us."""
+        """Whether we hung up on a peer; events of that connection may still be queued."""
         return self._attachment is not None and not self._attachment.is_dialled(peer)
 
     def _received(self, event: ev.Received) -> None:
-        """What a caller says: at first hello, or what run this is."""
+        """Dispatches a caller's message. Before a welcome, only `Inquire` and `Hello` count."""
         message, route = event.message, event.route
         if isinstance(message, Inquire):
             invitation = self._neighborhood.invitation(message)
@@ -418,7 +415,7 @@ class Machine(Hooks, ABC):
             self._neighborhood.blame(link)
 
     def _answered(self, link: Link, message: Message) -> None:
-        """What comes back over our own connection; if that is down, it is from before."""
+        """Dispatches a reply over our own connection, unless that is down by now."""
         if link.outward is Outward.DOWN:
             return
         self._core.observe(message.clock)
@@ -454,14 +451,14 @@ class Machine(Hooks, ABC):
             self._attachment.membership.heard(link.peer)
 
     def _refused(self, link: Link, refuse: Refuse) -> None:
-        """Being refused by one is no reason to stop, but see `_heed_refusals`."""
+        """Notes a refusal. One alone does not stop the node; see `_heed_refusals`."""
         is_new = self._core.now < self._started_s + RETURN_S and not self._reason
         self._neighborhood.refused(link, refuse, is_new=is_new)
 
     def _heed_refusals(self) -> None:
-        """Stops if somebody else holds our id, by the word of those whom we have asked.
+        """Stops if most neighbors say that another process has our id.
 
-        A node that has begun its work saves it first: a peer's word is not worth a day's training.
+        A node that has begun to train saves first, since the neighbors may be wrong.
         """
         awaited = [Outward.GREETED]
         if self.phase is Phase.GATHERING:
@@ -486,7 +483,7 @@ class Machine(Hooks, ABC):
         try:
             arrival = self._exchanges.chunk(link, chunk, event.payload, finite=event.finite)
         except VectorError as error:
-            if error.reason in FAULTS:  # else its sender cannot help it
+            if error.reason in FAULTS:  # the sender is not to blame for other reasons
                 self._neighborhood.blame(link)
             self._spoiled(link, error.reason)
             return
@@ -522,12 +519,12 @@ class Machine(Hooks, ABC):
         return link.is_attached or link.boot is None
 
     def members(self) -> Sequence[Member]:
-        """Everybody who was ever there; empty where members do not watch each other."""
+        """All members, past and present; empty without membership."""
         return () if self._attachment is None else self._attachment.membership.rows()
 
     @property
     def held_bytes(self) -> int:
-        """Bytes of vectors in memory, but for those that are being mixed."""
+        """Bytes of vectors in memory, except those being mixed."""
         return self._exchanges.held_bytes() + self._held_bytes()
 
     def statistics(self) -> PeerMachineStatistics:
@@ -561,7 +558,7 @@ class Machine(Hooks, ABC):
         )
 
     def validate(self) -> None:
-        """Asserts the invariants of the class, for all that has changed since the last time."""
+        """Asserts the invariants for everything that changed since the last call."""
         core = self._core
         assert core.clock >= self._seen_clock, "the Lamport clock went back"
         self._seen_clock = core.clock
@@ -578,7 +575,7 @@ class Machine(Hooks, ABC):
             assert not self._held_bytes(), "closed with vectors in hand"
 
     def validate_all(self) -> None:
-        """Asserts them for everything, which takes time for each neighbor and vector."""
+        """Asserts all invariants, in time linear in neighbors and vectors."""
         self._neighborhood.validate_all()
         if self._attachment is not None:
             self._attachment.validate_all()

@@ -35,8 +35,7 @@ MAX_TEXT_CHARS: Final = 500
 """Explanations for people: a line or two in a terminal."""
 
 MAX_VECTOR_BYTES: Final = 2**31
-"""Half a thousand million float32 parameters, far above any GAN here; a receiver's own limit is the
-exact size that its layout expects."""
+"""500 million float32 values. The gate's limit is the exact size of the receiver's layout."""
 
 MAX_CHUNK_BYTES: Final = 524_288
 """Upper end of `daemon.chunk_bytes`; with the header it stays below the transport's 1 MiB."""
@@ -51,7 +50,7 @@ MAX_COUNT: Final = 2**62
 """Rounds, clocks and sizes: fits a signed 64-bit integer with room to add."""
 
 MAX_SCORE: Final = 1e9
-"""What a diverged pair of networks is given."""
+"""The score of diverged networks."""
 
 MAX_LISTED: Final = 256
 """Names or votes in one message; more go into several."""
@@ -60,32 +59,31 @@ MAX_ADDRESS_CHARS: Final = 256
 """`tcp://`, a port, and a host name that is nearly as long as the 253 characters of the DNS."""
 
 MAX_RUMORS: Final = 8
-"""Members in one message; fewer, where a header would not hold their texts."""
+"""Rows per message; fewer are sent if their texts would overflow a header."""
 
 MAX_DOUBTERS: Final = 3
-"""Names of those who suspect a member: the first, and two who confirm it."""
+"""Suspecting nodes listed in a row: the first, and two confirmations."""
 
 MAX_TRAIL: Final = 64
-"""Nodes that a network which changes places is known to have been at: more than almost any node has
-neighbors, and less than 400 bytes of a header."""
+"""Visited nodes listed for a swapped network: above nearly any degree, and under 400 bytes."""
 
 MAX_INVITATION_BYTES: Final = 6_000
-"""Of one part: with the other fields it stays below the bound of a header."""
+"""One part of a charter, so that the message fits into a header."""
 
 MAX_LOG_BYTES: Final = 6_000
-"""Of one part of a log, compressed, for the same reason."""
+"""One compressed part of a log, so that the message fits into a header."""
 
 MAX_OUTLINE_BYTES: Final = 2_000
 """Hashes of a thousand steps and tensors; with the other fields a `Hello` fits into a header."""
 
 TABLE_DIGEST_BYTES: Final = 8
-"""Of a table of members: tells whether two tables are the same, and proves nothing."""
+"""Enough to detect that two member tables differ; not cryptographic."""
 
 PUBLIC_KEY_BYTES: Final = 32
-"""Of X25519."""
+"""An X25519 key."""
 
 MASK_KEY_BYTES: Final = 16
-"""Of AES-128."""
+"""An AES-128 key."""
 
 NET_WORD_BYTES: Final = 4
 """A float32; no chunk cuts one in two."""
@@ -133,25 +131,26 @@ Purpose = Literal[
     "images",
     "sums",
 ]
-"""What a vector is sent for. `mix`, `average`: to be averaged with the receiver's, during the
-training or after it. `mass`: as `mix`, with a weight that must not be lost. `pair`, `answer`: a
-node and a peer that it has asked move towards each other. `swap`: to take the place of the
-receiver's, which goes the other way. `judge`, `adopt`: to be scored on its
-shard, or to take the place of its pair if it is better. FL-GAN: `model`, the coordinator's networks
-for a round, and `update`, what a worker made of them. MD-GAN: `batches`, two batches of generated
-images, `feedback`, what a discriminator says of one of them, and `move`, a discriminator on its way
-to another worker. `gift`: a member's networks for one that has just come, to begin with. FL-GAN
-with masks: `relay`, what a worker has to know of the others, `shares`, what it tells them through
-the coordinator or what takes masks away, and `masked`, its update under masks. `images`: generated
-images that the receiver is to learn from, a byte for every value of a pixel. `sums`: statistics of
-test images, of one node under masks or of all together."""
+"""What a vector is for.
+
+- `mix`, `average`: averaged with the receiver's networks, during or after training.
+- `mass`: as `mix`, with a push-sum weight that must not be lost.
+- `pair`, `answer`: the request and the reply of AD-PSGD.
+- `swap`: replaces the receiver's network, which is sent in return.
+- `judge`, `adopt`: a candidate of the last step, to be scored, or adopted if it is better.
+- `gift`: the initial networks for a newcomer.
+- `images`: generated training images, a byte per value.
+- `sums`: statistics of test images, masked for one node or plain for a total.
+- FL-GAN: the coordinator's `model`, and a worker's `update`.
+- FL-GAN with masks: the coordinator's `relay`, a worker's key `shares`, its `masked` update.
+- MD-GAN: two generated `batches`, the `feedback` on one, and a discriminator's `move`.
+"""
 
 OPAQUE: Final[frozenset[Purpose]] = frozenset({"relay", "shares", "masked", "images", "sums"})
-"""What holds no float32 numbers, and need not look like such."""
+"""Purposes whose bytes are not float32, and skip the checks of numbers."""
 
 MemberState = Literal["alive", "suspect", "dead", "left"]
-"""What is believed of a member: it answers; it has not answered, and may refute it; it is gone; it
-has said that it goes."""
+"""A `suspect` has missed a probe and may refute that; a member that has `left` said so itself."""
 
 RefusalCode = Literal[
     "protocol",
@@ -169,13 +168,17 @@ RefusalCode = Literal[
     "faults",
     "flood",
 ]
-"""Why a handshake fails. `protocol`, `run`, `images`, `classes`, `architecture`, `scorer`: the two
-do not agree on it.
-`identity_taken`: another process goes by that node's id. `own_address`: the node has called itself.
-`not_neighbor`: the overlay has no such edge. `wrong_node`: another node answers at the address.
-`wrong_key`: the caller's key is that of another node than it says to be.
-`leaving`: the node is about to stop. `faults`: too many malformed messages. `flood`: more has come
-than can be read. On the wire it is plain text, since a newer peer may have more reasons."""
+"""Why a handshake fails. On the wire it is free text, since a newer peer may have more codes.
+
+- `protocol`, `run`, `images`, `classes`, `architecture`, `scorer`: the nodes differ in it.
+- `identity_taken`: another process has the caller's id.
+- `own_address`: the node has called itself.
+- `not_neighbor`: the overlay has no such edge.
+- `wrong_node`: another node answers at the address.
+- `wrong_key`: the caller's key belongs to another id.
+- `leaving`: the node is about to stop.
+- `faults`, `flood`: too many malformed messages, or more than can be read.
+"""
 
 REFUSAL_CODES: Final = frozenset(get_args(RefusalCode))
 
@@ -186,21 +189,20 @@ class _Message(msgspec.Struct, frozen=True, kw_only=True, tag_field="type"):
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """What is known of a member of the run. Newer is what has the higher incarnation, then the
-    later state, in the order of `MemberState`."""
+    """A row of the member table. The higher incarnation wins, then the later `MemberState`."""
 
     node: Name
     boot: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
-    """Of its process; empty: nobody has met it."""
+    """The id of its process; empty if no member has met it."""
     address: Address = ""
     """Where others reach it; empty: not known."""
     incarnation: Count = 0
-    """Raised by the member alone, when it comes back or refutes what is said of it."""
+    """Raised only by the member itself, to refute a suspicion or to return."""
     since: Count = 0
-    """0: the overlay file has it. Others came later, in this order, equal ones in that of ids."""
+    """Its place in the order of joining, ties broken by id; 0 for nodes of the overlay file."""
     state: MemberState = "alive"
     by: Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_DOUBTERS)] = ()
-    """Who suspects it, each on its own; of more than these the first by name."""
+    """The nodes that suspect it independently; of too many, the first by name."""
 
 
 Rows = Annotated[tuple[Member, ...], msgspec.Meta(max_length=MAX_RUMORS)]
@@ -224,9 +226,9 @@ class Hello(_Message, frozen=True, kw_only=True, tag="hello"):
     address: Address = ""
     incarnation: Count = 0
     since: Count = 0
-    """As in `Member`; what the caller says of itself."""
+    """With `address` and `incarnation`, the caller's own `Member` row."""
     scorer: Name | UnsetType = UNSET
-    """By whose features it shares statistics of test images; left out: it shares none."""
+    """The scorer of its shared statistics; unset if it shares none."""
     outline: Annotated[bytes, msgspec.Meta(max_length=MAX_OUTLINE_BYTES)] | UnsetType = UNSET
     """A short hash of each line that describes its user's code, to tell where two nodes differ."""
     circuits: bool | UnsetType = UNSET
@@ -246,7 +248,7 @@ class Welcome(_Message, frozen=True, kw_only=True, tag="welcome"):
 
 
 class Refuse(_Message, frozen=True, kw_only=True, tag="refuse"):
-    """The answer to a `Hello` that does not, or the end of a link after too many faults."""
+    """Rejects a `Hello`, or ends a link after too many faults."""
 
     node: Name
     code: Name
@@ -256,40 +258,39 @@ class Refuse(_Message, frozen=True, kw_only=True, tag="refuse"):
 class Chunk(_Message, frozen=True, kw_only=True, tag="chunk"):
     """A piece of a vector; its bytes are the second frame.
 
-    Every chunk repeats what it belongs to, so that one that lost its fellows explains itself.
+    Every chunk repeats the vector's header, so it can be checked even if earlier chunks were lost.
     """
 
     exchange: ExchangeId
     nets: Annotated[Nets, msgspec.Meta(max_length=MAX_NETS)]
-    """Networks that it carries; none where it carries images or what is said of them."""
+    """The networks that it carries; none for images and feedback."""
     round: Count
     """The sender's round; of batches and feedback the global iteration."""
     begin: Count
     end: Annotated[int, msgspec.Meta(ge=1, le=MAX_VECTOR_BYTES)]
-    """Where its bytes lie in the vector; `end` is behind the last one."""
+    """The chunk holds the bytes `begin:end` of the vector."""
     total_bytes: Annotated[int, msgspec.Meta(ge=1, le=MAX_VECTOR_BYTES)]
     digest: Annotated[bytes, msgspec.Meta(min_length=DIGEST_BYTES, max_length=DIGEST_BYTES)]
     """XXH3-128 of the whole vector."""
     purpose: Purpose = "mix"
     origin: Annotated[str, msgspec.Meta(max_length=MAX_EXCHANGE_CHARS, pattern=_PRINTABLE)] = ""
-    """Who has trained the networks; empty where they are to be mixed. Of one that changes places:
-    the node that it began at, and the start of that node."""
+    """The node that trained a candidate, or node and boot that created a swapped network."""
     slot: Count = 0
     """Number of the discriminator that batches, feedback or a move belong to, from 0."""
     number: Count = 0
-    """Adam's steps so far of a discriminator that moves; images that an update rests on."""
+    """Adam steps of a moving discriminator, images behind an update, iterations of a gift, or the
+    id of sums."""
     weight: Annotated[float, msgspec.Meta(ge=0, le=MOST_WEIGHT)] = 0.0
     """How much its networks count, where weights travel with them; 0 where none do."""
     answers: Annotated[str, msgspec.Meta(max_length=MAX_EXCHANGE_CHARS, pattern=_PRINTABLE)] = ""
     """Exchange id of the vector that this one answers; empty where it answers none."""
     trail: Annotated[tuple[Mark, ...], msgspec.Meta(max_length=MAX_TRAIL)] = ()
-    """Where a network that changes places has been, the latest last; `mark` of each node."""
+    """The `mark` of each node that a swapped network has visited, the latest last."""
     asks: bool = False
-    """Whether the sender wants to be told, by a `Credit`, that it has come."""
+    """Whether the sender wants a `Credit` for this chunk."""
 
     @property
     def is_last(self) -> bool:
-        """Whether a vector is whole with it."""
         return self.end == self.total_bytes
 
 
@@ -303,22 +304,20 @@ class VectorAck(_Message, frozen=True, kw_only=True, tag="vector_ack"):
 
 
 class Credit(_Message, frozen=True, kw_only=True, tag="credit"):
-    """So much of a vector has come: more may be sent. It is the shells' talk, of which machines
-    hear nothing: its clock is that of the chunk that asked."""
+    """Flow control between shells: the first `bytes` of a vector have arrived. Its clock is that of
+    the chunk that asked."""
 
     exchange: ExchangeId
     bytes: Annotated[int, msgspec.Meta(ge=0, le=MAX_VECTOR_BYTES)]
-    """From its beginning."""
 
 
 class Fetch(_Message, frozen=True, kw_only=True, tag="fetch"):
-    """The sender has just come and has no networks worth the name: give it yours."""
+    """A newcomer asks for the receiver's networks."""
 
 
 SwapState = Literal["free", "busy", "taken", "away", "done"]
-"""Whether a node would swap networks. `free`: at once. `busy`: not yet; it knows that the other one
-would. `taken`: no more. `away`: not before it says that it is free. `done`: it has made its
-iterations."""
+"""Whether a node would swap. `free`: now. `busy`: later, and it has noted the offer. `taken`: it
+withdraws its offer. `away`: not until it says `free`. `done`: it has finished training."""
 
 
 class Readiness(_Message, frozen=True, kw_only=True, tag="readiness"):
@@ -326,34 +325,33 @@ class Readiness(_Message, frozen=True, kw_only=True, tag="readiness"):
 
     state: SwapState
     round: Count
-    """That the sender has trained."""
+    """The last round that the sender has trained."""
 
 
 class Inquire(_Message, frozen=True, kw_only=True, tag="inquire"):
-    """What run is this, and who is in it? Anybody may ask, before any hello."""
+    """Requests one part of the run's charter. Needs no handshake."""
 
     protocol: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
     part: Count = 0
-    """Of the answer, which may be long."""
 
 
 class Invitation(_Message, frozen=True, kw_only=True, tag="invitation"):
-    """A part of what somebody has to know who wants to come (`protocol.charter`)."""
+    """One part of the charter (`links.charter`)."""
 
     protocol: Annotated[int, msgspec.Meta(ge=0, le=65_535)]
     digest: TableDigest
-    """Of the whole answer: parts of two answers do not belong together."""
+    """The digest of the whole charter, so that parts of two versions are not joined."""
     part: Count
     parts: Annotated[int, msgspec.Meta(ge=1, le=MAX_COUNT)]
     data: Annotated[bytes, msgspec.Meta(max_length=MAX_INVITATION_BYTES)]
 
 
 class ReadLog(_Message, frozen=True, kw_only=True, tag="read_log"):
-    """How does your log go on? Anybody may ask, before any hello; only who is meant to read it is
-    told (`daemon.readers`). It is the shells' talk, of which machines hear nothing."""
+    """Requests more of a node's log, from shell to shell. Needs no handshake, but only
+    `daemon.readers` get an answer."""
 
     begin: Count
-    """How many of its bytes the asker has."""
+    """The number of bytes that the reader already has."""
 
 
 class LogPart(_Message, frozen=True, kw_only=True, tag="log_part"):
@@ -362,38 +360,38 @@ class LogPart(_Message, frozen=True, kw_only=True, tag="log_part"):
     node: Name
     run: Name
     begin: Count
-    """Where they lie in the log; below what was asked for, if it is not so long."""
+    """The offset of `data`; less than requested if the log is shorter."""
     data: Annotated[bytes, msgspec.Meta(max_length=MAX_LOG_BYTES)]
     """Compressed by zlib; empty: there are no more for now."""
 
 
 class Ping(_Message, frozen=True, kw_only=True, tag="ping"):
-    """Are you there?"""
+    """A liveness probe."""
 
     number: Count
     """The answer repeats it."""
     digest: TableDigest
-    """Of the sender's table of members."""
+    """The digest of the sender's member table."""
     rumors: Rows = ()
 
 
 class Pong(_Message, frozen=True, kw_only=True, tag="pong"):
-    """Somebody is: whoever sends this, or another who was probed for the one who asked."""
+    """The answer to a `Ping`, or the result of an `Ask`."""
 
     number: Count
     subject: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
-    """Who is there, or is not; empty: the sender."""
+    """The node that was probed; empty: the sender."""
     is_there: bool = True
-    """`False`: the sender has probed the subject and got no answer; it is itself there."""
+    """`False` if the sender probed the subject without an answer."""
     is_degraded: bool = False
     """The subject's training thread has shown no sign of life for too long."""
     digest: TableDigest = b""
-    """Of the sender's table."""
+    """As in `Ping`."""
     rumors: Rows = ()
 
 
 class Ask(_Message, frozen=True, kw_only=True, tag="ask"):
-    """Probe somebody for me."""
+    """Requests an indirect probe of `subject`."""
 
     number: Count
     subject: Name
@@ -405,31 +403,31 @@ class Rumors(_Message, frozen=True, kw_only=True, tag="rumors"):
 
     rows: Rows
     is_table: bool = False
-    """Whether it is a part of the whole table: what is dead there may have come back here."""
+    """Whether the rows belong to a full table, whose dead members may have returned since."""
     wants_table: bool = False
     """Whether the sender wants the other's table in return."""
 
 
 class Summand(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """What a node says of its part in the common sum; others pass it on."""
+    """A node's row in the common sum, forwarded by the others."""
 
     node: Name
     number: Count = 0
-    """Of what it has said; the latest counts."""
+    """The version of the row; the highest wins."""
     boot: Annotated[str, msgspec.Meta(max_length=MAX_NAME_CHARS, pattern=_PRINTABLE)] = ""
-    """Of the life that has said so."""
+    """The boot that wrote the row."""
     public: Annotated[bytes, msgspec.Meta(max_length=PUBLIC_KEY_BYTES)] = b""
     """Its public key, by which others make masks with it; empty: it takes no part for now."""
     is_ready: bool = False
     """Whether it knows its own sums."""
     is_pressing: bool = False
-    """Whether it wants nobody to wait longer for members that have never come."""
+    """Whether it asks to stop waiting for members that have never started."""
     awaits: bool = False
     """Whether it knows of such members."""
     roster: Count = 0
     """Number of the roster that its masked sums are for; 0: there are none."""
     key: Annotated[bytes, msgspec.Meta(max_length=MASK_KEY_BYTES)] = b""
-    """Of its own mask; empty: not told yet. A node tells one only, ever."""
+    """The key of its self-mask, once revealed. A node reveals only one, ever."""
 
 
 class Summing(_Message, frozen=True, kw_only=True, tag="summing"):
@@ -437,27 +435,27 @@ class Summing(_Message, frozen=True, kw_only=True, tag="summing"):
 
     rows: Annotated[tuple[Summand, ...], msgspec.Meta(max_length=MAX_RUMORS)] = ()
     held: Annotated[tuple[Count, ...], msgspec.Meta(max_length=MAX_LISTED)] = ()
-    """Numbers of all sums that the sender has, of single nodes under masks and of all together."""
+    """The ids of the masked sums and totals that the sender holds."""
     asks: bool = False
-    """Whether the sender wants to be told all that the receiver knows."""
+    """Whether the sender wants all of the receiver's rows."""
     answers: Count = 0
-    """Clock of the question that this answers; 0: of none."""
+    """The clock of the request that this answers, or 0."""
 
 
 class Trained(_Message, frozen=True, kw_only=True, tag="trained"):
-    """These nodes have made their iterations; told on by whoever did not know it."""
+    """These nodes have finished training. Forwarded when it is news."""
 
     nodes: Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_LISTED)]
     begun: bool
-    """The last step has begun: wait for nobody any more."""
+    """Whether the last step has begun, which ends all waiting."""
 
 
 class Waits(_Message, frozen=True, kw_only=True, tag="waits"):
-    """A node that has made its iterations sees a neighbor still at work; told on if it is new."""
+    """A finished node sees a neighbor still training. Forwarded when it is news."""
 
     node: Name
     count: Count
-    """How often it has said so, with this time: a larger one is news."""
+    """Counts that node's reports; a higher count is news."""
 
 
 class Votes(_Message, frozen=True, kw_only=True, tag="votes"):
@@ -467,11 +465,11 @@ class Votes(_Message, frozen=True, kw_only=True, tag="votes"):
 
 
 class _Order(_Message, frozen=True, kw_only=True):
-    """What MD-GAN's coordinator wants of a worker's discriminator; a worker does what it is told in
-    that order, each between two iterations, and answers with `Holding` once it is done."""
+    """An order of MD-GAN's coordinator. A worker carries out orders in sequence, between
+    iterations, and answers each with `Holding`."""
 
     order: Count
-    """Number of the order: an answer says how far the worker has read."""
+    """Its sequence number."""
 
 
 class Assign(_Order, frozen=True, kw_only=True, tag="assign"):
@@ -484,12 +482,12 @@ class Move(_Order, frozen=True, kw_only=True, tag="move"):
     """Send your discriminator to another worker."""
 
     slot: Count
-    """The number that it goes under: its own, or that of a lost one that it is a copy for."""
+    """The discriminator's own slot, or for a copy the lost slot that it fills."""
     to: Name
     keep: bool
     """Whether it is a copy, and you keep yours."""
     round: Count
-    """Rounds finished, by which the vector is known."""
+    """Rounds finished; identifies the vector."""
 
 
 class Expect(_Order, frozen=True, kw_only=True, tag="expect"):
@@ -502,15 +500,15 @@ class Expect(_Order, frozen=True, kw_only=True, tag="expect"):
 
 
 class Release(_Order, frozen=True, kw_only=True, tag="release"):
-    """You have no discriminator any more, and wait for none."""
+    """Drop your discriminator, and expect none."""
 
 
 class Holding(_Message, frozen=True, kw_only=True, tag="holding"):
-    """Which discriminator a worker has: told when that changes, and whenever the two meet."""
+    """A worker's current discriminator, reported on every change and handshake."""
 
     slot: Count | None
     order: Count
-    """Of the last order that was read; 0 if there was none."""
+    """The number of the last order read, or 0."""
     refused_by: Name | UnsetType = UNSET
     """The worker that has just refused a discriminator from this one."""
 
@@ -520,7 +518,7 @@ class Done(_Message, frozen=True, kw_only=True, tag="done"):
 
 
 class Leave(_Message, frozen=True, kw_only=True, tag="leave"):
-    """The sender is about to stop: choose it no more, and say when nothing is on the way."""
+    """The sender is about to stop: send it no more vectors, and answer with `LeaveAck`."""
 
 
 class LeaveAck(_Message, frozen=True, kw_only=True, tag="leave_ack"):
@@ -528,10 +526,10 @@ class LeaveAck(_Message, frozen=True, kw_only=True, tag="leave_ack"):
 
 
 News = Trained | Waits | Votes
-"""What is told of the last step."""
+"""The messages of the last step."""
 
 Talk = Ping | Pong | Ask | Rumors
-"""What members say of each other; over either connection between the two."""
+"""The messages of the membership, valid on either connection."""
 
 Orders = Assign | Move | Expect | Release
 """What MD-GAN's coordinator tells a worker to do with its discriminator."""

@@ -12,7 +12,7 @@ class Patience:
         self.limit, self.lowest, self.waited = limit, math.inf, 0
 
     def note(self, fid: float | None) -> None:
-        """Takes a score; that of a generator that has diverged is no better."""
+        """Counts a score. `None`, of a diverged generator, is no improvement."""
         self.waited += 1
         if fid is not None and fid < self.lowest:
             self.lowest, self.waited = fid, 0

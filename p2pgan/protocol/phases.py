@@ -1,7 +1,4 @@
-"""The lives of nodes as tables: phases, what ends them, and what comes next.
-
-The diagrams in docs/concepts/protocol.md are drawn from these tables.
-"""
+"""The life cycle of each role as a transition table. The manual's diagrams are drawn from them."""
 
 from collections.abc import Mapping
 from enum import Enum
@@ -10,7 +7,7 @@ from typing import Final
 
 
 class Phase(Enum):
-    """Where a node stands in its life."""
+    """The state of a node's life cycle."""
 
     IDLE = "idle"
     """The shell is not up yet."""
@@ -18,7 +15,7 @@ class Phase(Enum):
     """Waits for its neighbors."""
     TRAINING = "training"
     PAUSED = "paused"
-    """Somebody wants it to train no more for now; it answers and takes vectors."""
+    """Does not train, but answers and takes vectors."""
     SWAPPING = "swapping"
     """Waits for a neighbor to change networks with."""
     MIXING = "mixing"
@@ -30,7 +27,7 @@ class Phase(Enum):
     ADOPTING = "adopting"
     """Takes over networks: the pair that it found best, the coordinator's, a discriminator."""
     ASSEMBLING = "assembling"
-    """A coordinator looks for somebody to ask: workers, or discriminators in their places."""
+    """A coordinator waits until it has workers or discriminators to ask."""
     COLLECTING = "collecting"
     """A coordinator waits for answers."""
     AVERAGING = "averaging"
@@ -39,17 +36,17 @@ class Phase(Enum):
     KEEPING = "keeping"
     """Writes a checkpoint, and will go on."""
     WAITING = "waiting"
-    """A worker has nothing to do until somebody tells it something."""
+    """A worker is idle."""
     PACKING = "packing"
     """A worker copies what it is about to send."""
     SAVING = "saving"
     LEAVING = "leaving"
-    """Finishes what is on the way between itself and its peers."""
+    """Drains the messages in flight."""
     CLOSED = "closed"
 
 
 class Cause(Enum):
-    """What makes a node go from one phase to another."""
+    """The trigger of a transition."""
 
     STARTED = "started"
     GATHERED = "gathered"
@@ -62,9 +59,8 @@ class Cause(Enum):
     """Another's network has come, or the wait is over."""
     MIXED = "mixed"
     PAUSED = "paused"
-    """Somebody wants the node to train no more for now."""
     RESUMED = "resumed"
-    """Somebody wants it to go on, or the round that was cut short goes on."""
+    """A pause ends, or an interrupted round continues."""
     SCORE_DUE = "score due"
     SCORED = "scored"
     FINISHED = "finished"
@@ -72,19 +68,18 @@ class Cause(Enum):
     LAST_STEP = "last step"
     """The last iteration is made and scored, and there is a last step."""
     BEGUN = "begun"
-    """Everybody has made its iterations, somebody has begun, or the wait is over."""
+    """All nodes have finished training, one has begun the last step, or the wait is over."""
     CHOSEN = "chosen"
-    """The last step is over; another's pair is the best."""
+    """The last step is over, and another node's pair is the best."""
     ASKED = "asked"
-    """A model, or what masks need, has been sent to those who take part in a round; a worker: has
-    come."""
+    """The coordinator has sent a model or a question about masks; a worker has received one."""
     PLACED = "placed"
     """Discriminators are in their places, and wait for batches."""
     GENERATED = "generated"
     HEARD = "heard"
-    """Those asked have answered, or as many as are needed, or the deadline is over."""
+    """Enough workers have answered, or the deadline has passed."""
     AGAIN = "again"
-    """Nobody is left whose answer could be waited for, or somebody new could be asked."""
+    """No answer is left to wait for, or another worker has become available."""
     AVERAGED = "averaged"
     LEARNED = "learned"
     KEEP_DUE = "checkpoint due"
@@ -99,31 +94,31 @@ class Cause(Enum):
     NEWER_CAME = "newer model came"
     PACKED = "packed"
     HALTED = "halted"
-    """Somebody wants the node to stop."""
+    """A stop was requested."""
     SAVED = "saved"
     FAILED = "failed"
-    """Some work went wrong."""
+    """A job has failed."""
     DRAINED = "drained"
     """Nothing is on the way any more, or the wait is over."""
     ABORTED = "aborted"
-    """Somebody insists, or a peer holds our id."""
+    """The operator aborts, or another process has our id."""
 
 
 _ENDS: Final[Mapping[Phase, Mapping[Cause, Phase]]] = {
     Phase.SAVING: {Cause.SAVED: Phase.LEAVING, Cause.FAILED: Phase.LEAVING},
     Phase.LEAVING: {Cause.DRAINED: Phase.CLOSED},
 }
-"""How every life ends."""
+"""The shutdown of every role."""
 
 _STOPS: Final[Mapping[Cause, Phase]] = {Cause.HALTED: Phase.SAVING}
 _WORKS: Final[Mapping[Cause, Phase]] = {Cause.HALTED: Phase.SAVING, Cause.FAILED: Phase.LEAVING}
-"""What else can come of waiting and of work."""
+"""The exits that every working phase has; a waiting phase has `_STOPS`."""
 
 Table = Mapping[Phase, Mapping[Cause, Phase]]
 
 
 def _table(rows: Table) -> Table:
-    """A life with its end, which can be forced from everywhere."""
+    """Completes a table with the shutdown, and an abort from every phase."""
     forced = {Cause.ABORTED: Phase.CLOSED}
     lived = {phase: MappingProxyType({**row, **forced}) for phase, row in {**rows, **_ENDS}.items()}
     return MappingProxyType({**lived, Phase.CLOSED: MappingProxyType({})})
@@ -195,7 +190,7 @@ TRANSITIONS: Final = _table(
 
 
 def _with(table: Table, phase: Phase, exits: Mapping[Cause, Phase]) -> Table:
-    """A life in which more can follow on one phase."""
+    """A copy of a table with more exits from one phase."""
     return MappingProxyType({**table, phase: MappingProxyType({**exits, **table[phase]})})
 
 
@@ -315,11 +310,10 @@ TABLES: Final[Mapping[str, Table]] = MappingProxyType(
         "MD-GAN's worker": SPLIT_WORKER,
     }
 )
-"""The life of every kind of node."""
 
 
 def diagram(table: Table = TRANSITIONS) -> str:
-    """A table as a Mermaid state diagram; abortion, possible everywhere, is left out."""
+    """A table as a Mermaid state diagram, without the aborts."""
     lines = ["stateDiagram-v2", f"    [*] --> {Phase.IDLE.value}"]
     for start, exits in table.items():
         for cause, end in exits.items():

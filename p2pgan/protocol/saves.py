@@ -1,8 +1,7 @@
-"""When a node saves amid its run, and what its machine goes on from.
+"""When a node writes checkpoints, and the machine's state in them.
 
-A node saves after so many rounds, or so many seconds at the end of a round, or when somebody wants
-it to. A save that fails is told and borne; where time counts, the next try comes soon, and later
-the longer the disk takes nothing.
+A checkpoint is due every few rounds, at the end of a round after some seconds, or on request. On a
+schedule by time, a failed checkpoint is retried with exponential backoff.
 """
 
 from typing import Final, TypeVar
@@ -13,41 +12,41 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.vectors.receipts import Latest, Met
 
 RETRY_FIRST_S: Final = 2.0
-"""Wait after the first save that fails: a full disk is often emptied by whoever filled it."""
+"""The first wait is short, since a full disk is often freed soon."""
 
 RETRY_MAX_S: Final = 60.0
 """Waits double, up to this."""
 
 FINAL_TRIES: Final = 4
-"""How often a node that ends tries to save, within its time to drain."""
+"""Attempts at the final save, spread over the drain time."""
 
 S = TypeVar("S")
 
 
 class State(msgspec.Struct, frozen=True, kw_only=True):
-    """What a peer's machine goes on from."""
+    """The state of a peer's machine in a checkpoint."""
 
     round: int
     """Rounds finished."""
     iterations: int
-    """Made so far, those of a round that was cut short among them."""
+    """Includes those of an unfinished round."""
     clock: int
     lonely_rounds: int = 0
     weight: float = 1.0
     """How much its networks count, where weights travel."""
     sent: int = 0
-    """Vectors that it has sent: exchange ids never come twice."""
+    """The number of vectors sent, which keeps exchange ids unique."""
     met: dict[str, Met] = {}
-    """Which vectors of each neighbor have come."""
+    """The replay window of each sender."""
     decided: dict[str, Latest] = {}
-    """What was said about those that their senders repeat."""
+    """The latest answers to each sender's retransmitted vectors."""
 
 
 def decoded(data: bytes, kind: type[S]) -> S:
-    """The state of a machine.
+    """Decodes a machine's state.
 
     Raises:
-        LocalProtocolError: if it is none of that kind.
+        LocalProtocolError: if the data is not of that kind.
     """
     try:
         return msgspec.msgpack.decode(data, type=kind)
@@ -58,12 +57,7 @@ def decoded(data: bytes, kind: type[S]) -> S:
 
 
 class Saves:
-    """When the next save is due, and what came of the last one.
-
-    Args:
-        every: rounds between two; 0: rounds do not count.
-        every_s: seconds between two; 0: time does not count.
-    """
+    """The checkpoint schedule: `every` rounds and `every_s` seconds apart; 0 turns either off."""
 
     __slots__ = ("_every", "_every_s", "_failed", "_last_s", "is_wanted", "problem")
 
@@ -71,14 +65,13 @@ class Saves:
         self._every, self._every_s = every, every_s
         self._last_s = 0.0
         self._failed = 0
-        """Saves since one went well."""
+        """Failures in a row."""
         self.is_wanted = False
-        """Whether somebody waits for the next one."""
+        """Whether a checkpoint was requested."""
         self.problem = ""
-        """Why the last one failed; empty: it did not."""
+        """Why the last save failed, or an empty string."""
 
     def start(self, now: float) -> None:
-        """The node is up."""
         self._last_s = now
 
     def is_due(self, round: int, now: float) -> bool:
@@ -88,17 +81,15 @@ class Saves:
         return self.is_wanted or by_round or by_time
 
     def done(self, now: float) -> None:
-        """A save went well."""
         self._last_s, self._failed, self.problem = now, 0, ""
 
     def failed(self, text: str, now: float) -> None:
-        """A save went wrong."""
         self._last_s, self.problem = now, text
         self._failed += 1
 
     @property
     def retry_s(self) -> float | None:
-        """Wait before the next try; `None`: rounds tell."""
+        """The wait before a retry; `None` on a schedule by rounds alone."""
         if not self._every_s:
             return None
         wait_s = RETRY_FIRST_S * 2.0 ** min(self._failed - 1, 10)

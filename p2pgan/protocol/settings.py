@@ -1,4 +1,4 @@
-"""What a machine is told at its birth."""
+"""The settings of all machines and of peers, and the interfaces of the rules handed to them."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -22,26 +22,22 @@ from p2pgan.protocol.messages import (
 from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.types import NETS, Net
 
-# --------------------------------------------------------------------------------------------------
-# How fast members find out who is there, against how much they say to do so.
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timing:
-    """Times of probes, suspicion and rumors."""
+    """The timing of the failure detector, which trades speed of detection against traffic."""
 
     probe_s: float
-    """Between two probes that a node sends; more: fewer messages, later detection."""
+    """The probe interval; more: fewer messages, later detection."""
     timeout_s: float
-    """That an answer may take, at least; more: fewer suspicions, later detection."""
+    """The shortest wait for an answer; more: fewer suspicions, later detection."""
     helpers: int = 3
-    """Members that are asked to probe who has not answered; more: fewer suspicions, more messages.
-    """
+    """Indirect probes after a missed answer; more: fewer suspicions, more messages."""
     suspicion: float
     """A suspect has at least `suspicion * max(1, log10(members)) * probe_s` to refute; more: fewer
     false deaths, later detection."""
     rumor_s: float
-    """Between two messages with news alone; more: fewer messages, later news."""
+    """The interval of `Rumors` messages; more: fewer messages, later news."""
 
     def __post_init__(self) -> None:
         times = (self.probe_s, self.timeout_s, self.suspicion, self.rumor_s)
@@ -65,36 +61,27 @@ PRESETS: Final[Mapping[str, Timing]] = MappingProxyType(
 and 1: trainers of one machine share its processors."""
 
 
-# --------------------------------------------------------------------------------------------------
-# What the membership of a machine is told at its birth.
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MembershipSettings:
-    """Who is known, and by which times and draws others are watched."""
+    """The initial members, and how they are watched."""
 
     members: tuple[Member, ...]
-    """As known at the start, ourselves included (incarnation, since and address are then ours)."""
+    """The initial table, with our own row."""
     timing: Timing
     order: Callable[[Sequence[str]], Sequence[str]]
     """A permutation, drawn from the seed."""
     admits: bool = True
-    """Whether members with `since` above 0 that nobody knows may come."""
+    """Whether unknown nodes may join."""
     knows: Callable[[str], bool] = lambda node: True
-    """Whether somebody of that id, whom no member has met, may be one. Where nodes have keys, that
-    is whose key is known: else any member could make up others, and be all around a node."""
-
-
-# --------------------------------------------------------------------------------------------------
-# The overlay as a machine sees it: computed by whoever knows graphs, and handed in.
+    """Whether a new id may join. With keys, its key must be known; otherwise one member could
+    surround a node with invented ones."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class View:
-    """The overlay as it is now."""
+    """The overlay of the live members, computed by the shell."""
 
     neighbors: Mapping[str, Collection[str]]
-    """Of every member that is there."""
     edges: int
     spectral_gap: float | None = None
     """`None`: too many members to compute it in passing."""
@@ -102,24 +89,23 @@ class View:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Around:
-    """What a machine is told of the others."""
+    """The settings for an overlay whose members change."""
 
     membership: MembershipSettings
     overlay_of: Callable[[Sequence[Member]], View]
-    """The overlay of these members, those that are gone among them."""
+    """Computes the overlay from all rows, including dead and departed members."""
     charter: Callable[[Sequence[Member]], bytes] = lambda members: b""
-    """What is told of the run to whoever asks (`protocol.charter`); empty: nobody is told."""
+    """Encodes the charter for newcomers (`links.charter`); empty: the run is closed."""
     is_new: bool = False
-    """Whether we have just come to a run that is under way, and have nothing to go on from."""
+    """Whether we join a running run without a checkpoint."""
     anchors: tuple[str, ...] = ()
     """Members that we keep calling, also while they are gone or no neighbors: a node behind a
     firewall is reached through its own calls alone."""
 
 
 MAX_CLOCK_JUMP: Final = 2**32
-"""How far a message may push our clock. A node makes a few records and messages a second, so an
-honest peer is never that far ahead unless a hostile one has pushed it, who would need 2^30 messages
-to use a clock up."""
+"""How far one message may advance our clock. Honest clocks tick a few times a second, and an
+attacker needs 2^30 messages to exhaust one."""
 
 
 class Weighting(Protocol):
@@ -134,19 +120,19 @@ class Weighting(Protocol):
         """Whether vectors carry weights."""
 
     def may_give(self, receivers: int) -> bool:
-        """Whether our own weight is enough to give a part of it to so many."""
+        """Whether our weight is large enough to split among that many receivers."""
 
     def give(self, receivers: int) -> float:
-        """Parts with some of our own weight; what each of so many vectors carries."""
+        """Splits off weight for the receivers. Returns the weight of each vector."""
 
     def of(self, carried: float, staleness_rounds: int) -> float:
-        """Weight of an arrival that carries so much, made so many of our rounds ago."""
+        """The weight of an arrival, from the weight that it carries and its age."""
 
     def take(self, weight: float) -> None:
-        """Arrivals of that weight in all were merged."""
+        """Adds the total weight of merged arrivals."""
 
     def recall(self, own: float) -> None:
-        """Goes on with the own weight that an earlier start of the node had."""
+        """Restores our weight from a checkpoint."""
 
 
 class Voter(Protocol):
@@ -163,13 +149,13 @@ class Voter(Protocol):
         """Origin, judge and score of all votes known."""
 
     def hear(self, votes: Iterable[tuple[str, str, float]]) -> None:
-        """Takes note of somebody's votes."""
+        """Adds the votes that a peer has sent."""
 
     def may_judge(self, origin: str) -> bool:
         """Whether a vote for a candidate is due."""
 
     def judged(self, origin: str, score: float) -> float:
-        """Writes the own vote; the score as it counts."""
+        """Casts our vote. Returns the score as it is counted."""
 
     def is_better(self, origin: str) -> bool:
         """Whether a pair that came is better than the best at hand."""
@@ -179,8 +165,8 @@ class Voter(Protocol):
 
 
 Inspection = Callable[[Arrival, int], str]
-"""Looks at the numbers of a vector that came whole, in a round of ours: the reason of
-`traffic.FAULTS` that it is refused for; empty: it is not. `p2pgan.node.receiving` makes one."""
+"""Checks the numbers of a complete vector in a round of ours. Returns a reason of `gate.FAULTS`, or
+an empty string. The shell supplies it."""
 
 
 class Masks(Protocol):
@@ -198,20 +184,18 @@ class Masks(Protocol):
         """Our words under all masks of a roster."""
 
     def key(self, roster: Mapping[str, bytes], boot: str = "") -> bytes:
-        """That of our own mask; to be told for one roster only. With a boot, as that life of ours
-        would have told it."""
+        """The key of our self-mask, or that of an earlier `boot`. Reveal it for one roster only."""
 
     def total(self, masked: Sequence[tuple[bytes, bytes]]) -> bytes:
         """The sum of masked words, with the keys of their own masks."""
 
     def learn(self, total: bytes) -> bytes:
-        """A sum that somebody else has found, as it is. It goes into checkpoints, so that whoever
-        writes down what a machine is told has to know it."""
+        """Returns a peer's total unchanged, so that a tape can record it: it enters checkpoints."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SumSettings:
-    """What a peer machine has to know of the common sum of statistics."""
+    """The settings of the common sum of statistics."""
 
     masks: Masks
     bytes: int
@@ -221,11 +205,11 @@ class SumSettings:
     gives: bool = True
     """Whether we have enough images to add ours; else we only learn the sum."""
     wait_s: float = 2.0
-    """How long nobody must have come or gone before it is made."""
+    """How long the roster must be stable before sums are masked."""
     ways: int = 2
     """Fewest neighbors through which a node that gives must hear of the others."""
     is_hub: bool = False
-    """Whether all others hear of each other through us alone, and of who is gone as well."""
+    """Whether we are the coordinator, which relays all rows and reports lost nodes."""
 
 
 PURPOSES: Final[Mapping[str, frozenset[Purpose]]] = {
@@ -240,7 +224,7 @@ PURPOSES: Final[Mapping[str, frozenset[Purpose]]] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LastStepSettings:
-    """What a peer machine has to know of the last step."""
+    """The settings of the step after training."""
 
     name: Literal["agree", "average"]
     groups: tuple[Nets, ...]
@@ -253,7 +237,7 @@ class LastStepSettings:
     stage: Callable[[int], str] = lambda round_: "spreading"
     """What a round is for, from 1: `judging`, `counting` or `spreading`."""
     judges: Callable[[Sequence[str]], Sequence[str]] = lambda ready: ()
-    """Whom to ask for a vote, one a round, among the peers that are ready."""
+    """Chooses among the ready peers those to ask for a vote, one per round."""
     wait_s: float = 60.0
     """Longest wait for the others before it begins."""
     round_s: float = 0.5
@@ -262,29 +246,27 @@ class LastStepSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SwapSettings:
-    """What a peer machine has to know of networks that change places."""
+    """The settings of swaps."""
 
     nets: Nets
-    """Those that do; in no group."""
+    """The swapped networks, which belong to no group."""
     every: int
     """Rounds between two swaps."""
     average_every: int
     """Rounds between two exchanges of all other networks."""
     wait_s: float
-    """Longest wait for a partner; who cannot be reached for so long counts as dead."""
+    """Longest wait for a partner; one that is unreachable for so long counts as dead."""
     order: Callable[[Sequence[str], Sequence[str]], Sequence[str]]
-    """Puts neighbors that could be swapped with in order, by where our network has been; the one
-    that it should go to comes first."""
+    """Ranks possible partners, best first, given the trail of our network."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeSettings:
-    """What every machine is told at its birth."""
+    """The settings of every role."""
 
     identity: Identity
     neighbors: tuple[str, ...]
     iterations: int
-    """To make in all."""
     exchange_every: int
     """Iterations of a round."""
     wait_s: float = 30.0
@@ -292,24 +274,22 @@ class NodeSettings:
     drain_s: float = 5.0
     """Longest wait for the peers before we close."""
     is_again: bool = False
-    """Whether the node was started before: whoever holds its id may be what it was then."""
+    """Whether this is a restart, so that peers may still know our previous boot."""
     around: Around | None = None
-    """How members know of each other; `None`: nobody comes, and who goes is missed by its neighbors
-    alone."""
+    """`None`: no membership. Then no node joins, and only neighbors notice a loss."""
     checkpoint_every: int = 0
     """Rounds between two checkpoints; 0: rounds do not count."""
     checkpoint_s: float = 0.0
     """Seconds between two, at the end of a round; 0: time does not count."""
     state: bytes = b""
-    """`Save.state` of the checkpoint that it goes on from; empty: it begins."""
+    """`Save.state` of the checkpoint to resume from, or empty."""
     is_plain: bool = True
-    """Whether all vectors are float32 numbers, of which the shell sees whether they are finite;
-    else `inspect` has to."""
+    """Whether vectors are plain float32, so that `Received.finite` is valid. Otherwise `inspect`
+    checks finiteness."""
     inspect: Inspection = lambda arrival, round: ""
     new_digest: Callable[[], Digest] = new_digest
-    """What computes the digests of vectors that come."""
     common: SumSettings | None = None
-    """How statistics of everybody's test images are added up; `None`: they are not."""
+    """`None`: statistics of test images are not shared."""
 
     def __post_init__(self) -> None:
         names = (self.identity.node, self.identity.run, self.identity.boot, *self.neighbors)
@@ -332,10 +312,10 @@ Adjacency = Mapping[str, tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OwnSettings:
-    """What a peer is told of a user's algorithm."""
+    """The settings of a user's algorithm."""
 
     overlay: Adjacency
-    """As the run began."""
+    """The overlay at the start of the run."""
     draw: Callable[[int, Nets, Sequence[str], Adjacency], Sequence[str]] | None
     """Targets by round, networks, ready peers and overlay; `None`: those of `Settings.draw`."""
     mixes: bool
@@ -344,7 +324,7 @@ class OwnSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings(NodeSettings):
-    """What a peer machine is told at its birth."""
+    """The settings of a peer."""
 
     groups: tuple[Nets, ...]
     """Networks that travel together; each group draws its own targets. Empty: no exchange. A group
@@ -352,22 +332,19 @@ class Settings(NodeSettings):
     net_bytes: Mapping[Net, int]
     """Size of each network as it is exchanged."""
     draw: Callable[[Sequence[str]], Sequence[str]]
-    """Whom to send to, among the peers that are ready (sorted, never empty)."""
+    """Chooses receivers among the ready peers (sorted, never empty)."""
     draw_apart: Callable[[Sequence[str], Sequence[str]], Sequence[str]] | None = None
     """As `draw`, told also which peers get the other group in this round; `None`: groups are drawn
     for independently."""
     exchange: Literal["push", "mass", "pair", "swap", "images"] = "push"
-    """How networks are exchanged during the training: what is sent may get lost; it carries a mass
-    that may not; two peers move towards each other; or some change places. Or images are sent in
-    their place."""
+    """The exchange strategy during training; a key of the table in `gossip.peer`."""
     swap: SwapSettings | None = None
-    """What `swap` has to know."""
     own: OwnSettings | None = None
     """A user's algorithm, which is a kind of `push`."""
     images_bytes: int = 0
     """Size of the images that are sent at an exchange, if any are."""
     rounds_alone: int = 0
-    """After so many rounds images are first sent."""
+    """The first round in which images are sent."""
     weighting: Weighting | None = None
     """How much arrivals count; `None`: as much as our own networks."""
     is_scored: Callable[[int], bool] = lambda finished_rounds: False
@@ -390,7 +367,7 @@ class Settings(NodeSettings):
             raise _wrong("one group of networks, for one weight or pair", f"{self.groups}")
 
     def targets(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
-        """Whom to send a group to; `taken` get the other group in this round."""
+        """The receivers of a group; `taken` get the other group in this round."""
         return self.draw(ready) if self.draw_apart is None else self.draw_apart(ready, taken)
 
     def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:
@@ -402,7 +379,7 @@ class Settings(NodeSettings):
         if purpose == "swap":
             return (self.swap.nets,) if self.swap is not None else ()
         step = self.last_step
-        if purpose in frozenset().union(*PURPOSES.values()):
+        if any(purpose in purposes for purposes in PURPOSES.values()):
             return self.groups if purpose in PURPOSES[self.exchange] else ()
         averages = step is not None and step.voter is None
         return step.groups if step and averages == (purpose == "average") else ()

@@ -1,4 +1,4 @@
-"""Snapshots of a peer machine for status pages; they change nothing and cannot be changed."""
+"""Counters of vectors, and immutable snapshots of a machine for status pages."""
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
@@ -18,7 +18,7 @@ from p2pgan.record.schema import Scores
 
 @dataclass(slots=True, kw_only=True)
 class Traffic:
-    """Vectors counted since the start."""
+    """The vectors exchanged with one peer since the start."""
 
     sent: int = 0
     sent_bytes: int = 0
@@ -28,10 +28,8 @@ class Traffic:
     judged: int = 0
     dropped: int = 0
     dropped_reasons: dict[str, int] = field(default_factory=dict)
-    """The same by reason."""
 
     def drop(self, reason: str) -> None:
-        """One more is of no use."""
         self.dropped += 1
         known = reason_of(reason)
         self.dropped_reasons[known] = self.dropped_reasons.get(known, 0) + 1
@@ -43,8 +41,8 @@ class PeerStatistics:
 
     peer: str
     state: str
-    """`down`, `greeted`, `ready`, `refused` or `left`; or what members believe of it, if it is not
-    just there: `suspect`, `dead`, `degraded`, `detached`."""
+    """The link's state (`down`, `greeted`, `ready`, `refused`, `left`), unless the membership says
+    `suspect`, `dead`, `degraded` or `detached`."""
     greeted_us: bool
     """Whether its own vectors can reach us."""
     faults: int
@@ -56,11 +54,10 @@ class PeerStatistics:
     judged: int
     dropped: int
     dropped_reasons: Mapping[str, int]
-    """The same by reason, of `traffic.FAULTS` and `ACCIDENTS`."""
+    """Counts by `gate.reason_of`."""
 
     @classmethod
     def of(cls, link: Link, traffic: Traffic, believed: str = "") -> "PeerStatistics":
-        """From what the machine knows of the neighbor, and what members believe of it."""
         return cls(
             peer=link.peer,
             state="left" if link.left else believed or link.outward.value,
@@ -72,7 +69,7 @@ class PeerStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScoreStatistics:
-    """What the generator was worth when it was scored last."""
+    """The generator's latest scores. The fields are those of `record.schema.Scores`."""
 
     round: int
     iterations: int
@@ -80,16 +77,12 @@ class ScoreStatistics:
     ms: float | None
     samples: int
     epsilon: float | None = None
-    """Of differential privacy; `None`: there is none."""
     fid_all: float | None = None
-    """Against the test images of all nodes that share statistics; `None`: those are not known."""
     nodes_all: int | None = None
-    """Whose images those are."""
     images_all: int | None = None
 
     @classmethod
     def of(cls, event: ScoringDone, *, round: int, iterations: int) -> "ScoreStatistics":
-        """What a piece of work has found, after so many rounds and iterations."""
         return cls(round=round, iterations=iterations, **msgspec.structs.asdict(event))
 
     def as_record(self, after: Literal["agree", "average"] | None = None) -> Scores:
@@ -110,14 +103,14 @@ class ScoreStatistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberStatistics:
-    """Everybody who was ever there, as a node sees it."""
+    """The number of members in each state, as this node sees them."""
 
     alive: int
     suspects: int
     dead: int
     left: int
     local_health: int
-    """Lifeguard's score of the node's own senses, from 0, the best, to 8."""
+    """Lifeguard's local health, from 0 (best) to 8."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,7 +131,7 @@ class PeerMachineStatistics:
     """Vectors received and not yet mixed."""
     held_bytes: int
     lonely_rounds: int
-    """Rounds without anybody to send to."""
+    """Rounds without a peer to exchange with."""
     refusals: Mapping[str, int]
     """Handshakes that failed, by `messages.RefusalCode` or `other`."""
     strangers: int
@@ -147,11 +140,11 @@ class PeerMachineStatistics:
     save_problem: str
     """Why the last save has failed; empty: it has not."""
     is_paused: bool
-    """Whether somebody wants it to train no more for now; its phase may not say so yet."""
+    """Whether a pause is requested; the phase may not show it yet."""
     is_degraded: bool
-    """Whether its work shows no sign of life."""
+    """Whether the training thread has stalled."""
     members: MemberStatistics | None
-    """`None`: members do not watch each other."""
+    """`None` without membership."""
     scores: ScoreStatistics | None
     """The latest; `None`: it was not scored yet."""
     peers: tuple[PeerStatistics, ...]

@@ -1,8 +1,7 @@
-"""How long an answer is waited for, by how long answers usually take.
+"""Adaptive deadlines, and many alarms on one timer.
 
-A constant would be too short for one machine and too long for another. The median and the median
-absolute deviation do not move for the few that are late, which a mean would (thesis, section 5.2.1,
-asks for "a time limit" and says no more).
+No constant deadline suits all hardware. `Deadline` uses the median and the median absolute
+deviation, which a few late answers do not move. The thesis (5.2.1) only asks for "a time limit".
 """
 
 import math
@@ -15,17 +14,17 @@ from p2pgan.protocol.core import Core
 from p2pgan.protocol.instructions import CancelTimer, SetTimer
 
 REMEMBERED: Final = 64
-"""Answers that the usual is told from."""
+"""The number of response times kept."""
 
 KNOWN_MIN: Final = 8
-"""Answers that have to be known before it is told from them at all."""
+"""The fewest response times that give an estimate."""
 
 FORBEARANCE: Final = 4
-"""So many times slower than others a machine may be before it is taken for one that hangs."""
+"""How many times slower than the others a node may be before it counts as hung."""
 
 SLACK: Final = 1.5
-"""Times the median that is waited for at least: where answers are very regular, a machine that is a
-little slower than the others would else always be late."""
+"""The shortest deadline in medians. Without it, very regular answers would make a slightly slower
+node always late."""
 
 NORMAL_SPREAD: Final = 1.4826
 """Standard deviation of a normal distribution over its median absolute deviation."""
@@ -33,22 +32,20 @@ NORMAL_SPREAD: Final = 1.4826
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadlineSettings:
-    """How long answers are waited for; see `deadline.Deadline`."""
+    """The parameters of a `Deadline`."""
 
     first_s: float = 30.0
-    """While too few have come to tell the usual."""
+    """The deadline until there is an estimate."""
     min_s: float = 1.0
-    """Shortest, however regular they are."""
     spread: float = 6.0
     """The deadline is the median plus so many times the spread."""
 
 
 class Deadline:
-    """Median of the last answers' times plus a multiple of their spread, never below a minimum, nor
-    below `SLACK` medians.
+    """The median response time plus a multiple of the spread.
 
-    While too few answers are known, it is a constant, or a multiple of the longest one, if that is
-    more: the first to answer would else be the only one where work takes longer than the constant.
+    Until there is an estimate, it is at least a multiple of the longest time so far. Otherwise only
+    the first answer would count when the work takes longer than `first_s`.
     """
 
     __slots__ = ("_limit_s", "_settings", "_times_s")
@@ -59,7 +56,7 @@ class Deadline:
         self._limit_s: float | None = None
 
     def observe(self, time_s: float) -> None:
-        """An answer took so long; late ones count, so that the limit follows slower machines."""
+        """Adds a response time. Late answers count, so that the limit follows slower nodes."""
         self._times_s.append(max(0.0, time_s))
         self._limit_s = None
 
@@ -70,7 +67,7 @@ class Deadline:
 
     @property
     def is_known(self) -> bool:
-        """Whether enough answers have come to tell the usual."""
+        """Whether there are enough answers for an estimate."""
         return len(self._times_s) >= KNOWN_MIN
 
     @property
@@ -82,7 +79,7 @@ class Deadline:
 
     @property
     def patience_s(self) -> float:
-        """Seconds after which an answer is not to be hoped for any more, by the answers alone."""
+        """Seconds after which an answer counts as lost."""
         return FORBEARANCE * self.limit_s
 
     def _first_s(self) -> float:
@@ -95,17 +92,13 @@ class Deadline:
         return max(self._settings.min_s, SLACK * middle, usual)
 
 
-# --------------------------------------------------------------------------------------------------
-# Things that are due at times of their own: one timer for all of them.
-
 Key = TypeVar("Key", str, int)
 
 
 class Alarms(Generic[Key]):
-    """What is due, and when.
+    """Keyed alarms that share one timer of the shell.
 
-    Invariants: whatever is due has a time; while there is anything, the timer is set, and not after
-    the first of these times.
+    Invariant: while any alarm is pending, the timer is set no later than the earliest.
     """
 
     __slots__ = ("_core", "_due_s", "_name", "_timer_s")
@@ -113,29 +106,26 @@ class Alarms(Generic[Key]):
     def __init__(self, core: Core, name: str) -> None:
         self._core = core
         self._name = name
-        """Of the timer."""
         self._due_s: dict[Key, float] = {}
         self._timer_s: float | None = None
 
     def put(self, key: Key, delay_s: float) -> None:
-        """Due after so long, whatever was said before."""
+        """Sets or moves an alarm."""
         self._due_s[key] = self._core.now + delay_s
         self._set_timer(self._due_s[key])
 
     def drop(self, key: Key) -> None:
-        """There is no need any more."""
         self._due_s.pop(key, None)
         if not self._due_s and self._timer_s is not None:
             self._timer_s = None
             self._core.emit(CancelTimer(name=self._name))
 
     def clear(self) -> None:
-        """There is no need of any."""
         for key in list(self._due_s):
             self.drop(key)
 
     def take(self) -> list[Key]:
-        """The timer has fired: those that are due, in order of their times."""
+        """Removes and returns the due alarms, earliest first. Call it when the timer fires."""
         self._timer_s = None
         due = sorted((at_s, key) for key, at_s in self._due_s.items() if at_s <= self._core.now)
         for _, key in due:
@@ -145,19 +135,20 @@ class Alarms(Generic[Key]):
         return [key for _, key in due]
 
     def _set_timer(self, at_s: float) -> None:
-        """For that time, if it is not set for an earlier one: then it is set anew when it fires."""
+        """Moves the timer only to an earlier time; `take` sets it again for the later alarms."""
         if self._timer_s is None or at_s < self._timer_s:
             self._timer_s = at_s
             self._core.emit(SetTimer(name=self._name, at_s=at_s))
 
     def validate(self, key: Key) -> None:
-        """Asserts the invariants of the class, for one thing."""
         if key in self._due_s:
             assert self._timer_s is not None, f"{key} is due without a timer"
             assert self._timer_s <= self._due_s[key], f"{key} is due before the timer"
 
+    def pending(self) -> list[Key]:
+        return list(self._due_s)
+
     def has(self, key: Key) -> bool:
-        """Whether it is due at any time."""
         return key in self._due_s
 
     def is_due(self, key: Key) -> bool:

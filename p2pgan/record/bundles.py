@@ -1,6 +1,6 @@
-"""A run in one file: an archive of its directory, or the logs of its daemons one after the other.
+"""Opens a run that is one file: an archive, or the concatenated logs of its daemons.
 
-Each is read from a temporary copy in the usual form, which lasts as long as the process.
+Each is read from a temporary copy that lasts as long as the process.
 """
 
 import atexit
@@ -31,7 +31,7 @@ _Member = tuple[str, int, Callable[[], Any]]
 
 
 def is_archive(path: Path) -> bool:
-    """Whether a file is named as one of zip or tar."""
+    """Whether the name is that of a zip or tar file."""
     return re.search(r"\.(zip|tgz|tar(\.(gz|bz2|xz))?)$", path.name.lower()) is not None
 
 
@@ -122,7 +122,7 @@ def in_order(log: Path) -> Path:
 
 
 def _is_joined(log: Path) -> bool:
-    """Whether two nodes begin a log in it. A simulator begins its log in the name of no node."""
+    """Whether several nodes have a `run_started` in it; a simulator's has no node."""
     nodes = set()
     for record in reader.skimmed([log]):
         if not record.node:

@@ -1,11 +1,10 @@
-"""One order for the records of several logs: by wall time, but no receipt before its sending.
+"""Merges several logs by wall time, but puts no receipt of a vector before its sending.
 
-Clocks of machines differ, so by wall time alone a vector may arrive before it was sent. A node
-whose next record is such a receipt is held back until the sending has come, and its log is not read
-on meanwhile. If the line of the sending is lost, the next one of the same sender tells: ids of
-exchanges end with a number that grows as long as its process lives (`25.1f0c99ab.20`).
+Clocks differ, so a vector may seem to arrive before it was sent. The receiver's log is then held
+back until the sending appears. If that line is lost, the sender's next one releases it, since
+exchange ids count up within a boot (`25.1f0c99ab.20`).
 
-Of each log little more than a gulp is in memory, so memory does not grow with the logs.
+Only about one batch of each log is in memory.
 """
 
 from bisect import bisect_right
@@ -28,17 +27,17 @@ from p2pgan.record.schema import (
 )
 
 Gulps = Iterator[Iterable[Record]]
-"""A log, some hundred records at a time."""
+"""A log in batches of some hundred records."""
 
 REMEMBERED: Final = 100_000
-"""Sendings that are remembered one by one; of others, the next one of their sender tells."""
+"""The limit of remembered ids; beyond it, the sender's latest counter decides."""
 
 _SENT: Final = kind_of(VectorSent)
 _STARTED: Final = kind_of(NodeStarted)
 _TELLING: Final = frozenset(
     {_SENT, _STARTED, kind_of(VectorReceived), kind_of(VectorDropped)},
 )
-"""Kinds that begin a process, or with which an end of an exchange first speaks of it."""
+"""The kinds that affect the order."""
 
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 _wall: Final = attrgetter("wall")
@@ -47,7 +46,7 @@ AHEAD: Final = 256
 """Records of each log that are read ahead at least."""
 
 _DIGITS_MAX: Final = 20
-"""Of a number that we take for one; ids come from other nodes."""
+"""The longest counter that is parsed; ids come from other nodes."""
 
 
 def in_time(record: Record) -> tuple[datetime, str, int]:
@@ -57,19 +56,17 @@ def in_time(record: Record) -> tuple[datetime, str, int]:
 
 @dataclass(eq=False, slots=True)
 class _Log:
-    """One log, and what was read of it and not told yet."""
+    """One log with its read-ahead buffer."""
 
     gulps: Gulps
     node: str = ""
-    """Who writes it; of a log of several nodes, the first."""
+    """The node of its first record."""
     records: list[Record] = field(default_factory=list)
     walls: list[datetime] = field(default_factory=list)
-    """Of the records, as long as they do not go back: what comes after is for later."""
+    """The times of the buffered records, up to the first that goes backwards."""
     is_over: bool = False
-    """Whether nothing is left to be read."""
 
     def fill(self) -> None:
-        """Reads on, unless there is enough."""
         while not self.is_over and len(self.records) < AHEAD:
             gulp = list(next(self.gulps, ()))
             self.is_over = not gulp
@@ -82,12 +79,11 @@ class _Log:
 
     @property
     def until(self) -> datetime:
-        """Up to when all of its records are at hand."""
+        """The time up to which the buffer is complete."""
         is_whole = self.is_over and len(self.walls) == len(self.records)
         return _NEVER if is_whole else self.walls[-1]
 
     def take(self, until: datetime) -> list[Record]:
-        """The records up to then."""
         count = bisect_right(self.walls, until)
         taken = self.records[:count]
         del self.records[:count], self.walls[:count]
@@ -95,23 +91,22 @@ class _Log:
 
 
 class Order:
-    """Merges several logs, all at once or, while they grow, look by look.
+    """Merges several logs, at once or poll by poll.
 
     Args:
-        is_growing: whether there will be further looks. Then a receipt whose sending is not there
-            yet is held back until the next one: the sending may have been written after its own log
-            was read.
+        is_growing: whether more polls follow. A receipt without its sending then waits one poll,
+            since the sending may have been written after its log was read.
     """
 
     def __init__(self, *, is_growing: bool = False) -> None:
         self._is_growing = is_growing
         self._logs: dict[Path, _Log] = {}
         self._clock: dict[str, int] = {}
-        """Of each node with a log, its Lamport clock where the log begins; 0: it begins whole."""
+        """Each node's Lamport clock at the start of its log; -1 if the log is complete."""
         self._over: set[str] = set()
-        """Nodes all of whose records were told."""
+        """Nodes whose logs are exhausted."""
         self._sent: set[str] = set()
-        """Exchanges that were sent, and of which no receipt was told yet."""
+        """Exchanges sent and not yet received."""
         self._latest: dict[str, str] = {}
         """The latest exchange that each node has sent, of its present process."""
         self._ended: set[str] = set()
@@ -119,14 +114,10 @@ class Order:
         self._held: dict[str, list[Record]] = {}
         """Records of nodes that are held back."""
         self._awaited: dict[str, str] = {}
-        """For which exchange to be sent, and the node that waits for it."""
+        """The node that waits for the sending of each exchange."""
 
     def merge(self, logs: Mapping[Path, Gulps]) -> Iterator[list[Record]]:
-        """The records of all logs, in order, many at a time; each node keeps its own order.
-
-        Args:
-            logs: by their place; with what is new in them, if they grow.
-        """
+        """Yields the new records of all logs in batches. Each node keeps its own order."""
         for path, new in logs.items():
             log = self._logs.setdefault(path, _Log(iter(())))
             log.gulps, log.is_over = chain(log.gulps, new), False
@@ -143,7 +134,7 @@ class Order:
             elif overdue:
                 yield self._let_go(overdue)
                 overdue = []
-            elif self._held and not self._is_growing:  # for each other, since lines are missing
+            elif self._held and not self._is_growing:  # a cycle, since lines are missing
                 yield self._let_go(
                     [min(self._awaited, key=lambda one: in_time(self._waiting(one)))]
                 )
@@ -151,7 +142,7 @@ class Order:
                 return
 
     def _ready(self) -> list[_Log]:
-        """Logs with records that may be told, by node."""
+        """The logs that have records and are not held back, sorted by node."""
         ready = []
         for log in self._logs.values():
             if log.node in self._held:
@@ -168,7 +159,7 @@ class Order:
         return sorted(ready, key=attrgetter("node"))
 
     def _checked(self, batch: list[Record]) -> list[Record]:
-        """Records that are sorted by time, but for nodes that are held back meanwhile."""
+        """Filters a sorted batch, holding back the nodes with early receipts."""
         if not self._held:
             telling = [record for record in batch if record.kind in _TELLING]
             early = next((record for record in telling if not self._note(record)), None)
@@ -199,8 +190,7 @@ class Order:
         return told
 
     def _note(self, record: Record) -> bool:
-        """Takes note of one of `_TELLING`; whether it may be told: it is no receipt that comes
-        early."""
+        """Notes a record of `_TELLING`. Returns `False` for an early receipt."""
         kind, body = record.kind, cast("Any", record.body)
         if kind == _SENT:
             self._latest[record.node] = body.exchange
@@ -229,7 +219,7 @@ class Order:
         return process != latest or number > latest_number
 
     def _let_go(self, exchanges: list[str]) -> list[Record]:
-        """What was held back until these were sent, which they will not be."""
+        """Releases the records that wait for sendings which will not appear."""
         told = []
         for exchange in exchanges:
             if exchange in self._awaited:
@@ -246,6 +236,6 @@ class Order:
 
 
 def _parts(exchange: str) -> tuple[str, int]:
-    """What names the sender's process in an id, and the number of the exchange; -1: it has none."""
+    """Splits an exchange id into boot and counter; -1 if it has no counter."""
     process, _, number = exchange.rpartition(".")
     return process, int(number) if number.isdecimal() and len(number) < _DIGITS_MAX else -1

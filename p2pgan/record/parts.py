@@ -1,10 +1,8 @@
-"""The parts of a log: where its old ones lie, and its lines from the first part to the last.
+"""Reads the lines of a log across its rotated, compressed or recoded parts.
 
-`events.jsonl` is the part that is written now. One that has grown too large becomes
-`events.0001.jsonl`, the next `events.0002.jsonl` and so on, and is compressed later, which makes
-`events.0001.jsonl.gz` of it. While both are there, both are whole.
-
-Users compress parts as well, also `events.jsonl` itself (`unpacking.py`).
+`events.jsonl` is the current part. When it grows too large, it becomes `events.0001.jsonl` and so
+on, and later `events.0001.jsonl.gz`. While both files exist, both are complete. Users may also
+compress any part, or save it in UTF-16 or with other line ends.
 """
 
 import codecs
@@ -20,13 +18,12 @@ import msgspec
 from p2pgan.record.unpacking import HEAD_BYTES, SUFFIXES, blocks_of, is_plain
 
 PACKED: Final = ".gz"
-"""What the name of a compressed part ends with."""
 
 CHUNK_BYTES: Final = 65_536
 """Read at once: some hundred records."""
 
 PACKED_CHUNK_BYTES: Final = 65_536
-"""The same of what a compressed part holds."""
+"""Decompressed bytes read at once."""
 
 LINE_BYTES_MAX: Final = 64 * 1024 * 1024
 """No record is nearly as long; a small compressed file can hold a line of any length."""
@@ -39,12 +36,12 @@ GZIP: Final = 16 + zlib.MAX_WBITS
 
 
 def old_part(log: Path, number: int) -> Path:
-    """Where an old part lies, as long as it is not compressed."""
+    """The path of a rotated part before compression."""
     return log.with_name(f"{log.stem}.{number:04}{log.suffix}")
 
 
 def packed(part: Path) -> Path:
-    """Where an old part lies once it is compressed."""
+    """The path of a rotated part after compression."""
     return part.with_name(part.name + PACKED)
 
 
@@ -74,50 +71,47 @@ def old_parts(log: Path) -> dict[int, Path]:
 
 
 def latest_part(log: Path) -> Path:
-    """The log itself, or what a compressor has left in its place."""
+    """The current part, or its compressed copy if only that exists."""
     if log.exists():
         return log
     return next(filter(Path.exists, (log.with_name(log.name + one) for one in SUFFIXES)), log)
 
 
 def is_there(log: Path) -> bool:
-    """Whether there is a log, be it of old parts alone, whose writer died before it began anew."""
+    """Whether any part exists; a writer may have died right after a rotation."""
     return latest_part(log).exists() or bool(old_parts(log))
 
 
 class Chunk(NamedTuple):
-    """Lines that follow each other in one part."""
+    """Consecutive lines of one part."""
 
     lines: bytes
     path: Path
     first: int
     """Number of the first line in its part, from 1."""
     number: int
-    """Of line ends."""
+    """The number of line ends."""
 
 
 class Lines:
-    """Whole lines of a log, from its first part to where it has grown to so far.
+    """Reads the complete lines of a log, which may still grow or not exist yet.
 
-    No file is held open in between: there may be thousands of logs. A part may be moved and
-    compressed at any time; then it is found again, and what was told of it is passed over.
+    No file stays open between reads, since there may be thousands of logs. A part that is rotated
+    or compressed meanwhile is found again, and continued at the same offset.
 
     Args:
-        log: the part that is written now; it need not be there yet.
-        after: number of the latest old part that is left out; 0: none is.
+        after: the number of the last rotated part to skip.
     """
 
     def __init__(self, log: Path, after: int = 0) -> None:
         self.log = log
         self._done = after
-        """Number of the latest old part that was read to its end. The next one that is there is the
-        one that is being read, or else that is the log itself."""
+        """The number of the last rotated part that was read to its end."""
         self._unpacked: Iterator[bytes] | None = None
         self._lines = 0
-        """Lines of the part that were told."""
+        """Lines returned from the current part."""
         self.offset = 0
-        """Bytes of the part that were told, as they are when they are not compressed: where the
-        first line begins that was not."""
+        """Uncompressed bytes returned from the current part."""
 
     def take(self) -> Chunk | None:
         """Some more lines; `None`: there are no more for now.

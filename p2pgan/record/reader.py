@@ -1,4 +1,4 @@
-"""Reading logs: whole ones, several nodes' in one order, and those that still grow."""
+"""Reads logs: a single one, several merged, or one that still grows."""
 
 import errno
 import os
@@ -36,7 +36,7 @@ Decode: TypeAlias = Callable[[bytes], list[Record]]
 
 
 GULP: Final = 512
-"""Records that are given at once."""
+"""Records per batch."""
 
 _BLANK: Final = b" \t\r\n\x1a"
 
@@ -70,8 +70,7 @@ def skimmed(paths: Iterable[Path]) -> Iterator[Record]:
 
 
 def skimmed_gulps(paths: Iterable[Path]) -> Gulps:
-    """As `skimmed`, some hundred at a time: who goes over them more than once finds them in the
-    processor's cache."""
+    """As `skimmed`, in batches that fit the processor's cache."""
     for gulp in _merged(paths, _in_one):
         records = list(gulp)
         for begin in range(0, len(records), GULP):
@@ -79,16 +78,12 @@ def skimmed_gulps(paths: Iterable[Path]) -> Gulps:
 
 
 def skimmed_on(lines: Lines) -> Gulps:
-    """As `skimmed`, of one log from where `lines` has come to, in gulps; a missing one is empty."""
+    """As `skimmed_gulps`, for one log from the position of `lines`. A missing log is empty."""
     return _gulps(lines, _in_one)
 
 
 class Follower:
-    """Reads a growing log bit by bit.
-
-    Args:
-        path: the log; it need not be there yet.
-    """
+    """Follows a growing log, which need not exist yet."""
 
     def __init__(self, path: Path) -> None:
         self._lines = Lines(path)
@@ -96,11 +91,11 @@ class Follower:
 
     @property
     def offset(self) -> int:
-        """Bytes read so far of the latest part: where the first line begins that was not whole."""
+        """Bytes of complete lines read from the latest part."""
         return self._lines.offset
 
     def skip(self) -> None:
-        """Passes over all that is there."""
+        """Skips to the end of the log."""
         self._lines = Lines(self._lines.log, after=max(old_parts(self._lines.log), default=0))
         while self._lines.take() is not None:
             pass
@@ -114,16 +109,12 @@ class Follower:
         return list(chain.from_iterable(self.gulps()))
 
     def gulps(self) -> Gulps:
-        """As `poll`, some hundred at a time, for a log that may be long already."""
+        """As `poll`, in batches."""
         return _gulps(self._lines, _apart, self._run)
 
 
 class _OneRun:
-    """Checks that a log is of one run, and does not begin again.
-
-    Args:
-        names: of the runs of all logs that are read together; this one's is added.
-    """
+    """Checks that a log holds one run, in order. Logs that are read together share `names`."""
 
     def __init__(self, names: set[str]) -> None:
         self._names = names
@@ -217,7 +208,7 @@ def _line_by_line(chunk: Chunk, run: _OneRun | None) -> Iterator[Record]:
 
 
 def _in_utf8(line: bytes, path: Path) -> bytes:
-    """Of a log that was saved in Windows-1252; what is no text is refused as a record."""
+    """Recodes a line saved in Windows-1252. Other bytes pass, and then fail as a record."""
     try:
         return line if line.isascii() else decoding.decode(line, str(path), RecordError).encode()
     except RecordError:

@@ -12,7 +12,7 @@ from p2pgan.record.parts import Lines, latest_part, old_parts
 
 
 def rewind(log: Path, records: int) -> None:
-    """Keeps so many records of a log, and removes those after them.
+    """Truncates a log to its first `records` records.
 
     Raises:
         RecordError: if it has fewer, or the disk refuses.
@@ -30,7 +30,7 @@ def rewind(log: Path, records: int) -> None:
 
 
 def _end_of(log: Path, records: int) -> tuple[int, int]:
-    """Where so many records end: after which old part, and how many bytes after it."""
+    """The position after that many records: the last complete part, and the offset in the next."""
     lines, left = Lines(log), records
     numbers = {path: number for number, path in old_parts(log).items()}
     for chunk in iter(lines.take, None):
@@ -48,7 +48,7 @@ def _end_of(log: Path, records: int) -> tuple[int, int]:
 
 @contextmanager
 def exclusive(run: Path) -> Iterator[None]:
-    """Holds a run directory for one simulation, where the system has locks.
+    """Locks a run directory for one simulation, if the system has locks.
 
     Raises:
         RecordError: if another holds it.

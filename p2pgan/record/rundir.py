@@ -67,7 +67,7 @@ class RunDirectory:
 
     @classmethod
     def open(cls, path: Path) -> Self:
-        """A run directory that is there.
+        """An existing run directory.
 
         Raises:
             RecordError: if it has no `run.toml`.
@@ -92,7 +92,7 @@ class RunDirectory:
 
     @property
     def keys(self) -> Path:
-        """Where key pairs lie that were made for the run; its nodes' secrets."""
+        """The folder of the key pairs made for the run, secret keys included."""
         return self.path / "keys"
 
     @property
@@ -122,7 +122,7 @@ class RunDirectory:
 
     @property
     def pictures(self) -> Path:
-        """Folder of pictures; made by whoever draws."""
+        """The folder of pictures, which may not exist yet."""
         return self.path / "pictures"
 
     def node_events(self, node: str) -> Path:
@@ -147,7 +147,7 @@ class RunDirectory:
         return read_tables(self.run_toml)
 
     def made_by(self) -> dict[str, str]:
-        """`commit`, and the version of each package that decides the numbers; empty: nobody says.
+        """The commit and the package versions that made the run; empty if not recorded.
 
         Raises:
             ConfigError: if `run.toml` cannot be read or is not TOML.
@@ -218,15 +218,12 @@ def records_of(log: Log) -> Iterator[Record]:
 
 
 def skimmed(log: Log) -> Iterator[Record]:
-    """As `records_of`, in less time: each record is an object of one of `schema.LINES`.
-
-    For who counts or looks for something, and keeps little.
-    """
+    """As `records_of`, but faster: each record is an object of one of `schema.LINES`."""
     return reader.skimmed(_present(log))
 
 
 def skimmed_gulps(log: Log) -> Gulps:
-    """As `skimmed`, some hundred at a time, for who counts a million."""
+    """As `skimmed`, in batches."""
     return reader.skimmed_gulps(_present(log))
 
 
@@ -267,7 +264,7 @@ def check_node_id(node: str, *, at: str) -> None:
 
 
 def write_text_atomic(path: Path, text: str) -> None:
-    """Write a file, all of it or nothing, so that a crash leaves the old one or the new one.
+    """Writes a file so that a crash leaves either the old or the new content.
 
     Raises:
         RecordError: if it cannot be written.

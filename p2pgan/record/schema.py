@@ -204,7 +204,7 @@ refused is."""
 
 
 class VectorBody(Body, frozen=True, kw_only=True):
-    """What all records of a vector on its way share."""
+    """The fields that all records of a vector share."""
 
     peer: str
     """The other end: the receiver for its sender, the sender for its receiver."""
@@ -568,8 +568,8 @@ LESSER: Final = frozenset(
         *(RoundFinished, UpdateClipped, Recognition, Consensus, SamplesSaved),
     )
 )
-"""Kinds that are left out when too many records wait for the disk: they come often, or the next one
-says more. What became of vectors, scores, and who came and went is always written."""
+"""Kinds that are dropped when the disk stalls, since they are frequent or soon superseded. Vectors,
+scores, joins and losses are always written."""
 
 
 class Record(Envelope, frozen=True, kw_only=True):
@@ -605,15 +605,14 @@ def _line_of(kind: str, body: type[Body]) -> type[msgspec.Struct]:
 
 
 LINES: Final = tuple(_line_of(kind, body) for kind, body in KINDS.items())
-"""A class for each kind that has the fields of a whole line, as a line is read in one go.
+"""For each kind, a subclass of its body with the envelope's fields, to decode a line in one pass.
 
-Its objects can be used like a `Record`: they have its envelope, and `body` is the object itself,
-whose class is one below that of the body. So it has further fields, and equals no body made by
-hand."""
+An object of it works like a `Record` whose `body` is the object itself. It equals no plain body.
+"""
 
 
 def _plain(value: object) -> object:
-    """numpy's own float and text, which pass for Python's in every type check."""
+    """Converts numpy's float and string types, which subclass Python's."""
     for kind in (float, str):
         if isinstance(value, kind):
             return kind(value)

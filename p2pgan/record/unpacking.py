@@ -18,14 +18,14 @@ SUFFIXES: Final = (".gz", ".bz2", ".xz", ".zip")
 """What a compressor appends to the name of a file. Its content says how it is read."""
 
 HEAD_BYTES: Final = 65_536
-"""That decide how a file is read: more than a first line."""
+"""The bytes that decide a file's format: more than its first line."""
 
 BROKEN: Final = (zlib.error, lzma.LZMAError, zipfile.BadZipFile, UnicodeError, RuntimeError)
 """What decompressors raise beside `OSError`; the last for a password or an unknown method."""
 
 
 def members_of(archive: zipfile.ZipFile) -> list[zipfile.ZipInfo]:
-    """Its files, without those that macOS adds."""
+    """The files of an archive, without those that macOS adds."""
     return [
         one
         for one in archive.infolist()
@@ -56,7 +56,7 @@ _OPENERS: Final[dict[bytes, Any]] = {
 
 
 def is_plain(head: bytes) -> bool:
-    """Whether a file that begins so can be read as it is, and appended to."""
+    """Whether a file with this head can be read and appended to without conversion."""
     is_utf8 = unicode_encoding(head) == "utf-8"
     return is_utf8 and not head.startswith(tuple(_OPENERS)) and b"}\r{" not in head
 

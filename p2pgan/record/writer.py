@@ -1,4 +1,4 @@
-"""Writing a log: one line per record, appended, never rewritten."""
+"""Writes a log: appends records behind the caller, rotates and compresses parts, and rewinds."""
 
 import errno
 import io
@@ -23,21 +23,18 @@ from p2pgan.record.reader import skimmed, skimmed_on
 from p2pgan.record.schema import LESSER, SCHEMA, Body, Envelope, RecordsDropped, encode, kind_of
 from p2pgan.record.unpacking import HEAD_BYTES, is_plain
 
-# --------------------------------------------------------------------------------------------------
-# Writing behind: a thread that waits for the disk, so that nobody else has to for long.
-
 PATIENCE_S: Final = 0.5
-"""Seconds that a line is waited for; a disk that works takes less than a thousandth."""
+"""The longest wait for a write; a healthy disk takes under a millisecond."""
 
 WAITING_MAX: Final = 10_000
-"""Lines that may wait before lesser ones are left out: 3 MB, or some minutes of a node."""
+"""Queued lines at which `LESSER` ones are dropped: 3 MB, or some minutes of a node."""
 
 KEPT_MAX: Final = 1_000_000
-"""Lines that may wait at all: 300 MB, or some hours of a node."""
+"""Queued lines at which the caller blocks: 300 MB, or some hours of a node."""
 
 
 class Line(NamedTuple):
-    """One record."""
+    """One encoded record."""
 
     data: bytes
     kind: str
@@ -46,12 +43,11 @@ class Line(NamedTuple):
 
 
 class WriteBehind:
-    """Hands lines over to a disk that may hang.
+    """Writes lines in a thread, so that a stalled disk does not stall the node.
 
-    As long as the disk does its work, what is added has been written when `settle` returns. When it
-    hangs, one `settle` waits for `PATIENCE_S`, and none after it until the disk has caught up.
-    Meanwhile lines wait in memory, the lesser ones only while there are few. All others are kept;
-    should there ever be `KEPT_MAX` of them, `add` waits as long as it takes.
+    Normally all lines are written when `settle` returns. If the disk stalls, one `settle` waits for
+    `PATIENCE_S`, and later ones return at once until the disk has caught up. Meanwhile lines queue
+    in memory, within `WAITING_MAX` and `KEPT_MAX`.
 
     Args:
         append: writes lines, or raises `OSError` or `RecordError`; called in the thread.
@@ -67,7 +63,7 @@ class WriteBehind:
         self._is_closing = False
         self._is_failing = False
         self._error: OSError | RecordError | None = None
-        """The first failure since a write went well, until somebody has heard of it."""
+        """The first failure since the last success, until `settle` raises it."""
         self.is_late = False
         """Whether the disk hangs."""
         self.taken = 0
@@ -136,7 +132,7 @@ class WriteBehind:
                     self._note(error, len(lines))
                 else:
                     self._is_failing = False
-        finally:  # should we have made a mistake, nobody waits for us, and the next line goes on
+        finally:  # after a bug here, callers must not block, and the next line starts a thread
             with self._turn:
                 self.lost += self._in_hand + len(self._waiting)
                 self._waiting.clear()
@@ -145,7 +141,7 @@ class WriteBehind:
                 self._turn.notify_all()
 
     def _take(self) -> list[Line]:
-        """Says that the last lines are written, and waits for more; empty: there will be none."""
+        """Marks the previous lines as written, and waits for more. Empty when closing."""
         with self._turn:
             self._in_hand = 0
             self._turn.notify_all()
@@ -162,11 +158,8 @@ class WriteBehind:
                 self._is_failing, self._error = True, error
 
 
-# --------------------------------------------------------------------------------------------------
-# The files of a log that is written: appended to, continued in a new part, and compressed.
-
 PACKED_AT_ONCE_BYTES: Final = 1_048_576
-"""Compressed between two looks at whether the log was closed."""
+"""Bytes compressed between two checks for a stop."""
 
 LAST: Final = 19
 """The lowest priority that a thread can have."""
@@ -193,14 +186,14 @@ class LogFile:
         self._is_torn = False
         """Whether half a line may follow the last whole one."""
         self._line_end = b""
-        """What the last record of a continued log lacks."""
+        """The newline that the last record of a continued log lacks, if any."""
         self._next_seq: dict[str, int] = {}
         self._unseen: list[Path] = []
-        """Old parts in which no `seq` was looked for yet, the newest last."""
+        """Rotated parts not yet searched for `seq`, the newest last."""
         self._packer = Packer(path)
 
     def next_seq(self, node: str) -> int:
-        """Number of the next record of a node, which is then taken.
+        """Allocates the number of a node's next record.
 
         Raises:
             RecordError: if an old part has to be looked into, and is broken.
@@ -230,7 +223,7 @@ class LogFile:
         return file
 
     def _retire_converted(self) -> None:
-        """Makes an old part of a log that was compressed or recoded: it takes no more lines."""
+        """Rotates a log that was compressed or recoded, since it cannot be appended to."""
         latest = latest_part(self._path)
         if not latest.is_file():
             return
@@ -283,7 +276,7 @@ class LogFile:
             self._file.close()
 
     def _begin_part(self, file: io.FileIO) -> None:
-        """Moves the file out of the way. If the disk refuses, the log goes on where it is."""
+        """Rotates the log. If that fails, the current part continues."""
         try:
             self._path.rename(old_part(self._path, max(old_parts(self._path), default=0) + 1))
         except OSError:
@@ -300,8 +293,7 @@ class LogFile:
         self._is_torn = False
 
     def _continue(self, file: io.FileIO) -> None:
-        """Takes up a log after cutting off a torn last line; if the disk refuses, the first write
-        does."""
+        """Continues an existing log. A torn last line is cut now, or else at the first write."""
         if not self._path.is_file():
             return
         old = old_parts(self._path)
@@ -318,14 +310,10 @@ class LogFile:
 
 
 class Packer:
-    """Compresses old parts of a log in a thread of its own, which takes no time from others.
+    """Compresses the rotated parts of a log in a thread of low priority.
 
-    An old part is removed when the compressed one is whole and on the disk. So it is always there,
-    and for a moment twice, which readers know. What is not compressed when the log is closed stays
-    as it is, until the log is continued and begins another part.
-
-    Args:
-        log: the part that is written now.
+    A part is removed only when its compressed copy is on disk; readers expect both for a moment.
+    Parts left over at the close are compressed after the next rotation.
     """
 
     def __init__(self, log: Path) -> None:
@@ -334,7 +322,7 @@ class Packer:
         self._is_wanted = True
 
     def start(self) -> None:
-        """Begins to compress all old parts that are not, unless that is going on."""
+        """Starts the thread, unless it is running."""
         if self._thread is None or not self._thread.is_alive():
             self._thread = threading.Thread(target=self._pack_all, name="packer", daemon=True)
             self._thread.start()
@@ -357,7 +345,7 @@ class Packer:
             if part is None:
                 return
             tried.add(part)
-            with suppress(OSError, RecordError):  # it is as good as it is
+            with suppress(OSError, RecordError):  # the part stays uncompressed
                 self._pack(part)
 
     def _pack(self, part: Path) -> None:
@@ -374,34 +362,29 @@ class Packer:
 
 
 NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
-"""What a full disk answers; it may be emptied again."""
+"""The errors of a full disk, which may pass."""
 
 _TAG = b'{"kind":""'
-"""What surrounds the kind at the start of an encoded body; the envelope has said it already."""
+"""The start of an encoded body, less the kind. It is cut, since the envelope has the kind."""
 
 
 class RecordWriter:
-    """Appends records to one log. Belongs to one thread.
+    """Appends records to a new or existing log. Belongs to one thread.
 
-    A log that is there already is continued, as `LogFile` says. Every line is on its way to the
-    disk when `write` returns, unless `flush_every` asks for larger gulps, or the disk hangs: then
-    lines wait in memory, and nobody for them, as `WriteBehind` says. Who is killed in that time has
-    said things to its peers that its log does not know.
+    A line has reached the operating system when `write` returns, unless `flush_every` batches lines
+    or the disk stalls (see `WriteBehind`). A node killed in that time has sent messages that its
+    log lacks.
 
-    When the disk is full or the folder read-only, the first failing write raises; later ones are
-    tried, counted in `lost` where they fail, and the node may go on training. A file that a full
-    disk has no room for is made as soon as it has.
+    On a full or read-only disk the first failing write raises. Later failures count in `lost`, and
+    the node may keep training. The file is created as soon as there is room.
 
     Args:
-        path: the file; its folder is made if it is missing.
-        run: name of the run.
-        node: node of the records that name no other.
-        wall: the wall clock.
-        time_s: the run's own clock, in seconds.
-        flush_every: records that may wait in memory; 1: none.
+        node: the default node of records.
+        time_s: the run's own clock.
+        flush_every: records per write.
+
     Raises:
-        RecordError: if the file cannot be opened, for other reasons than a full disk, or holds
-            something else than a log.
+        RecordError: if the file is not a log, or cannot be opened though the disk has room.
     """
 
     def __init__(
@@ -437,14 +420,10 @@ class RecordWriter:
         self._file.part_bytes = part_bytes
 
     def write(self, body: Body, *, node: str | None = None, clock: int = 0) -> None:
-        """Append one record.
+        """Appends a record at a Lamport `clock`, by default for the writer's own node.
 
-        Args:
-            body: what happened.
-            node: whose record it is; `None`: the writer's own node.
-            clock: Lamport clock of the node.
         Raises:
-            RecordError: at the first write that the disk refuses; see the class.
+            RecordError: as `flush`.
         """
         node = self._node if node is None else node
         kind = kind_of(type(body))
@@ -475,8 +454,7 @@ class RecordWriter:
             self._settle(PATIENCE_S)
 
     def mark(self) -> int:
-        """Records that this writer has added to the log; they are on the disk afterwards, unless
-        that hangs. Raises as `flush`."""
+        """Flushes and syncs, unless the disk stalls. Returns the number of records written."""
         self.flush()
         if not self._behind.is_late:
             self._file.sync()
@@ -496,7 +474,7 @@ class RecordWriter:
             self._file.close()
 
     def _settle(self, patience_s: float | None) -> None:
-        """Waits for the disk, and says what it has cost if that is over."""
+        """Waits for the disk, and after a stall logs the dropped records."""
         try:
             self._behind.settle(patience_s)
         except OSError as error:

@@ -94,8 +94,7 @@ def unpacked(data: bytes) -> dict[str, np.ndarray]:
 
 
 def is_finite(payload: bytes | memoryview) -> bool:
-    with np.errstate(invalid="ignore"):
-        return bool(np.isfinite(np.frombuffer(payload, np.float32)).all())
+    return all(map(math.isfinite, memoryview(payload).cast("f")))
 
 
 def _call(
@@ -209,8 +208,9 @@ class Party:
             case do.Send():
                 self._send(node, instruction.peer, encode(instruction.message))
             case do.Reply():
-                for connection in self.connections.values():
-                    if connection.route == instruction.route and connection.is_up:
+                for (_, callee), connection in self.connections.items():
+                    is_open = callee == node and connection.is_up
+                    if is_open and connection.route == instruction.route:
                         self._carry(connection.back, encode(instruction.message))
             case do.SendVector():
                 own = b"".join(member.vector[net].tobytes() for net in instruction.nets)
@@ -385,8 +385,8 @@ class Party:
                 step = choose(steps) if choose else steps[int(self.rng.integers(len(steps)))]
             elif self._pass_time():
                 continue
-            elif self.timers():
-                step = self.timers()[0]
+            elif timers := self.timers():
+                step = timers[0]
                 self.now = max(self.now, self.members[step[1]].timers[step[2]])
             else:
                 return
@@ -395,8 +395,8 @@ class Party:
 
     def _pass_time(self) -> bool:
         """Until the next piece of work is done, if no timer is due before."""
-        timers = [self.members[node].timers[name] for _, node, name in self.timers()]
         awake = [m for node, m in self.members.items() if node not in self.frozen]
+        timers = (at_s for member in awake for at_s in member.timers.values())
         ends_s = [m.done_s for m in awake if m.work is not None and m.done_s > self.now]
         if not ends_s or min(timers, default=math.inf) < min(ends_s):
             return False

@@ -1,1 +1,1 @@
-"""Bytes that nobody would send in good faith, for everything of ours that reads bytes."""
+"""A mutation fuzzer for every parser and machine of p2pgan."""

@@ -1,4 +1,4 @@
-"""Feeds everything that reads bytes with such as nobody would send in good faith.
+"""Feeds mutated inputs to every parser and machine, and keeps those that break one.
 
 python -m tools.fuzz message --runs 1000000
 python -m tools.fuzz all --seconds 60 --seed 7
@@ -13,7 +13,7 @@ from tools.fuzz.targets import TARGETS
 
 
 def main() -> int:
-    """Fuzzes; 1 if anything was found, which is kept in the corpus."""
+    """Returns 1 if there were findings."""
     parser = argparse.ArgumentParser(
         prog="python -m tools.fuzz",
         description=__doc__,

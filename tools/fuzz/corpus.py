@@ -1,5 +1,4 @@
-"""The inputs that are kept: samples that honest nodes have written, and all that ever broke
-something."""
+"""The stored inputs: valid samples, and every input that has exposed a bug."""
 
 import hashlib
 from collections.abc import Sequence
@@ -20,7 +19,7 @@ def kept(target: str, folder: Path = CORPUS) -> list[bytes]:
 
 
 def write_samples(target: str, samples: Sequence[bytes], folder: Path = CORPUS) -> None:
-    """Exchanges a target's samples for these; what broke something stays."""
+    """Replaces a target's samples, and keeps its findings."""
     place = folder / target
     place.mkdir(parents=True, exist_ok=True)
     for former in place.glob(f"{SAMPLE}*"):
@@ -30,7 +29,7 @@ def write_samples(target: str, samples: Sequence[bytes], folder: Path = CORPUS) 
 
 
 def keep(target: str, data: bytes, folder: Path = CORPUS) -> Path:
-    """Keeps an input that broke something; where."""
+    """Stores a finding, and returns its path."""
     path = folder / target / f"{BROKE}{hashlib.sha256(data).hexdigest()[:8]}"
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)

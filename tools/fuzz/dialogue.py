@@ -1,9 +1,8 @@
-"""Whole conversations with one machine of each kind, as its callers and peers would have them.
+"""Plays scripted conversations with one machine of each role.
 
-A script is a list of steps. A number is something that happens around the machine: work is done, a
-timer fires, a connection stands or breaks. Anything else is `[who, header, payload]`: a message, as
-plain values, of a caller or of somebody whom we have called. Its frames go the way of all frames
-(`p2pgan.node.receiving`), and what the machine says is done as far as it matters here.
+A script is a list of steps. A number is a local event: work ends, a timer fires, a connection opens
+or breaks. `[who, header, payload]` is a message of a caller or, if `who` is negative, an answer
+over our own connection. Its frames pass the real decoder.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -49,7 +48,7 @@ NET_BYTES: Final = 12
 PAIR: Final = (("G", "D"),)
 
 MOST_STEPS: Final = 200
-"""Of a script: a mutation can make one that is endless."""
+"""The limit for a script, since a mutation can make it very long."""
 
 HELD_MAX: Final = 64 * 1024
 """Bytes of vectors that a machine with networks this small may ever hold."""
@@ -62,7 +61,6 @@ WORK, TIMER, UP, DOWN, LATER = range(5)
 
 
 def identity(node: str) -> Identity:
-    """Of a node of the run that all scripts belong to."""
     return Identity(node=node, run="run", architecture="same", boot=f"boot-of-{node}")
 
 
@@ -109,7 +107,7 @@ def _swaps() -> NodeSettings:
 
 
 PACKED_BYTES: Final = 2 * NET_BYTES
-"""Of whatever a worker packs: both networks, or a discriminator that moves."""
+"""The size of an update, and of a moving discriminator."""
 
 _FEDERATED: Final = Federated(model_bytes=PACKED_BYTES)
 _SPLIT: Final = Split(batches_bytes=24, feedback_bytes=12, move_bytes=(PACKED_BYTES,) * 2)
@@ -155,7 +153,7 @@ KINDS: Final[Mapping[str, Callable[[], NodeSettings]]] = {
 
 
 class Stage:
-    """One machine, and as much of a shell as it notices."""
+    """One machine with a minimal shell."""
 
     def __init__(self, settings: NodeSettings) -> None:
         self._machine = machine_of(settings)
@@ -169,7 +167,7 @@ class Stage:
         self.tell(ev.Started(address="tcp://A:5550"))
 
     def tell(self, event: ev.Event) -> None:
-        """The machine hears of it, and is obeyed."""
+        """Feeds the machine an event, and carries out its instructions."""
         if self.is_over:
             return
         for told in self._machine.handle(event, self._now):
@@ -179,7 +177,7 @@ class Stage:
         assert held <= HELD_MAX, f"{held} bytes of vectors are held"
 
     def play(self, step: Any) -> None:
-        """One step of a script; what makes no sense as one is none."""
+        """Plays one step, and ignores a malformed one."""
         match step:
             case int():
                 self._pass(step)
@@ -235,7 +233,7 @@ class Stage:
 
 
 def _done(work: do.Instruction) -> ev.Event:
-    """What comes of a piece of work."""
+    """The event that completes a job."""
     match work:
         case do.Train():
             return ev.TrainingDone(iterations=work.iterations, loss_g=0.5, train_s=0.1)

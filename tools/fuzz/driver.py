@@ -1,4 +1,4 @@
-"""Runs a target on one input after the other, and takes note of what nobody expects."""
+"""Runs a target on many inputs, and reports exceptions, hangs and memory growth."""
 
 import random
 import resource
@@ -15,7 +15,7 @@ from tools.fuzz.mutation import Mutator
 from tools.fuzz.targets import Target
 
 SLOW_S: Final = 1.0
-"""Of a processor: nothing that is this small may take longer."""
+"""The limit of processor time for one input."""
 
 GROWTH_MAX: Final = 256 * 2**20
 """Bytes that a process may need more than at its start."""
@@ -23,7 +23,7 @@ GROWTH_MAX: Final = 256 * 2**20
 
 @dataclass(frozen=True, kw_only=True)
 class Finding:
-    """A mistake of ours."""
+    """An input that exposes a bug."""
 
     data: bytes
     told: str
@@ -32,7 +32,7 @@ class Finding:
 
 @dataclass(kw_only=True)
 class Report:
-    """What came of a target."""
+    """The result of fuzzing one target."""
 
     runs: int = 0
     took_s: float = 0.0
@@ -40,10 +40,9 @@ class Report:
     grown_bytes: int = 0
     """Largest memory of the process, less that before."""
     findings: dict[str, Finding] = field(default_factory=dict)
-    """The first of each place in our code."""
+    """The first finding for each line of source."""
 
     def line(self, name: str) -> str:
-        """For people."""
         return (
             f"{name}: {self.runs:,} runs, {len(self.findings)} findings, "
             f"{self.runs / max(self.took_s, 1e-9):,.0f} a second, slowest {self.slowest_s:.3f} s, "
@@ -54,14 +53,8 @@ class Report:
 def drive(
     target: Target, samples: Sequence[bytes], *, seed: int, runs: int, seconds: float = 1e9
 ) -> Report:
-    """All samples as they are, then what a seeded mutator makes of them.
-
-    Args:
-        target: what is run.
-        samples: of its corpus, at least one.
-        seed: of the mutator.
-        runs, seconds: after which it ends, whatever comes first.
-    """
+    """Runs the samples (at least one), then their mutations, until `runs` or `seconds` is
+    reached."""
     report, rng = Report(), random.Random(seed)
     made = chain(samples, Mutator(samples, target.form).inputs(rng))
     before, begun_s = _most_memory(), time.perf_counter()
@@ -112,5 +105,5 @@ def _impatient(report: Report) -> Iterator[None]:
 
 
 def _most_memory() -> int:
-    """Bytes that this process has ever had (Linux)."""
+    """The peak resident bytes of this process (Linux)."""
     return 1024 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss

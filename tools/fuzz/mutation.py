@@ -16,13 +16,12 @@ from typing import Any, Final
 import msgspec
 
 MOST_CHANGES: Final = 5
-"""In one input."""
 
 FLIPS: Final = 12
-"""Inputs with one byte wrong of each that is made with care."""
+"""Single-byte variants of each mutated input."""
 
 MOST_BYTES: Final = 65_536
-"""Of one input: what is longer is cut."""
+"""Longer inputs are cut."""
 
 ODD: Final[tuple[Any, ...]] = (
     None, True, False, 0, 1, -1, 255, 4096, 65_535, 65_536, 2**31 - 1, 2**31, 2**32, 2**53, 2**62,

@@ -1,4 +1,4 @@
-"""What honest nodes and users write: the inputs that all others are made of."""
+"""Valid inputs of each target, from which the mutations start."""
 
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -215,7 +215,7 @@ def questions() -> list[bytes]:
 
 
 def key_files() -> list[bytes]:
-    """The pair of a node, and its public key; made for this, and nobody's."""
+    """A throwaway key pair, and its public key."""
     with tempfile.TemporaryDirectory() as place:
         create(Path(place), "A")
         return [path.read_bytes() for path in sorted(Path(place).rglob("A.*"))]
@@ -245,7 +245,7 @@ def states() -> list[bytes]:
 
 
 def http_requests() -> list[bytes]:
-    """Of browsers, and of those who gather metrics."""
+    """Requests of browsers and metrics scrapers."""
     return [
         b"GET /metrics HTTP/1.1\r\nHost: node\r\nAccept: text/plain;q=0.5\r\n\r\n",
         b"GET /healthz HTTP/1.0\r\n\r\n",

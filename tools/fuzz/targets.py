@@ -1,6 +1,4 @@
-"""Everything of ours that reads bytes, as functions that take any: what they may raise is caught
-here, and anything else is a mistake of ours.
-"""
+"""The fuzz targets. Each catches the errors that its parser may raise; any other is a bug."""
 
 import math
 import tempfile
@@ -42,35 +40,34 @@ from tools.fuzz import dialogue, samples
 from tools.fuzz.mutation import JSON, MSGPACK, Form
 
 LONGEST_ERROR: Final = 4096
-"""Characters: it may show a part of what is wrong, and not all of it."""
+"""The limit for an error's text, which may quote only a part of the input."""
 
 CPU: Final = torch.device("cpu")
 
 
 @dataclass(frozen=True, kw_only=True)
 class Target:
-    """Something that reads bytes."""
+    """A parser or machine under test."""
 
     run: Callable[[bytes], None]
-    """Returns whatever the bytes are; what it raises is a mistake of ours."""
+    """Must return for any input."""
     samples: Callable[[], Sequence[bytes]]
-    """What it is meant to read."""
+    """Valid inputs."""
     form: Form | None = None
-    """Of these."""
+    """The structure of the samples, for mutations by value."""
 
 
 # -- what peers send -------------------------------------------------------------------------------
 
 
 def frames(data: bytes) -> None:
-    """Frames as they come, whatever they are."""
+    """Raw frames."""
     middle = len(data) // 2
     received(b"route", ([data], [data[:middle], data[middle:]], [data] * 3)[middle % 3], Tallies())
 
 
 def message(data: bytes) -> None:
-    """A header with a checksum that is right. What is a message can be sent on, and says the same
-    again."""
+    """A header with a valid checksum. A decoded message must survive a round trip."""
     payload = b"1234" if b"\xa5chunk" in data else b""
     try:
         found, _ = wire.decode([wire.sealed(data), payload] if payload else [wire.sealed(data)])
@@ -80,8 +77,7 @@ def message(data: bytes) -> None:
 
 
 def payload(data: bytes, *, classes: int, share: float) -> None:
-    """What MD-GAN's two sides send each other, of the right size and finite, as all that gets so
-    far."""
+    """MD-GAN's batches and feedback, finite and of the right size, as after the gate."""
     layout = Payloads((2, 1, 2, 3), classes, share)
     if not is_finite(data):
         return
@@ -95,8 +91,7 @@ def payload(data: bytes, *, classes: int, share: float) -> None:
 
 
 def network(data: bytes) -> None:
-    """A network in every format, of the right size, as all that gets so far. Whatever comes of it,
-    if that is finite, can be sent on."""
+    """A network of the right size in every format. A finite result must encode again."""
     for name in ANY_SIGN:
         codec = Codec.of(name, 130, 131, False, [(3, 40), (10, 1)])
         whole = (data * math.ceil(codec.bytes / max(1, len(data))))[: codec.bytes]
@@ -154,7 +149,7 @@ def keys(data: bytes) -> None:
         path.chmod(0o600)
     ring = _tried(Keyring, folder, "A")
     if ring:
-        assert ring.node_of(ring.own.public) == "A", "a key that belongs to somebody else"
+        assert ring.node_of(ring.own.public) == "A", "a key that belongs to another node"
 
 
 def question(data: bytes) -> None:
@@ -281,7 +276,7 @@ TARGETS: Final[Mapping[str, Target]] = {
 
 
 def _tried(reads: Callable[..., Any], *given: Any, kinds: type[P2PGanError] = P2PGanError) -> Any:
-    """What comes of it; `None`: one of our own errors, which is one readable line."""
+    """The parser's result, or `None` after a short, readable error of p2pgan."""
     try:
         return reads(*given)
     except kinds as error:

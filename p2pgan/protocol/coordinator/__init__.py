@@ -1,1 +1,1 @@
-"""FL-GAN and MD-GAN: both sides of each."""
+"""The machines of FL-GAN and MD-GAN: a coordinator and a worker for each."""

@@ -1,16 +1,13 @@
-"""What the coordinators of FL-GAN and MD-GAN share: whom they asked, how long they wait, rounds.
+"""The base of FL-GAN's and MD-GAN's coordinators: requests, deadlines and rounds.
 
-Theory of operation. A coordinator asks workers and waits for their answers, but never longer than
-its deadline, which follows the usual time of an answer (`deadline.py`). Who misses it is late: its
-answer will be dropped, and counts for the deadline only. Who then owes it for `lost_after_s`, and
-for several deadlines, is given up until it says something again. As long as nobody knows what is
-usual, nobody is given up for being slow: whoever is frozen or dead breaks its connection. Whoever
-is asked owes until it answers, refuses, or its connection breaks; then there is nothing to wait
-for. When nobody is left who can be asked or still owes, the coordinator is alone.
+A worker owes an answer until it answers, refuses or disconnects. The coordinator waits until an
+adaptive `Deadline`; a later answer is dropped, and only updates the estimate. A worker that is
+silent for `lost_after_s` and several deadlines is given up until it speaks again. Before there is
+an estimate, only a broken connection gives a worker up. With no worker to ask or to wait for, the
+coordinator is alone, and stops after `alone_s`.
 
-A round ends with a record, with scores if they are due, and with a checkpoint, from which a
-coordinator that was started again goes on. What a former one has asked for is never taken: workers
-drop it themselves when they meet another boot.
+A round ends with a record, then scores and a checkpoint if they are due. After a restart, workers
+see the new boot and drop the requests of the previous one.
 """
 
 from abc import abstractmethod
@@ -45,29 +42,29 @@ SILENCE_TIMER: Final = "silence"
 ALONE_TIMER: Final = "alone"
 
 MAX_OPEN: Final = 8
-"""Questions to one worker without an answer; one that is late for so many rounds has lost them."""
+"""Unanswered requests remembered per worker; older ones count as lost."""
 
 Key = tuple[int, int]
-"""Round and slot of a question; FL-GAN has no slots, and says 0."""
+"""Round and slot of a request."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Debtor:
-    """What was asked of one worker."""
+    """The requests to one worker."""
 
     open: dict[Key, float] = field(default_factory=dict)
-    """When each question without an answer was asked, in that order."""
+    """The time of each unanswered request, oldest first."""
     asked: deque[Key] = field(default_factory=lambda: deque(maxlen=MAX_OPEN))
-    """The last questions, answered or not: one that was asked twice may be answered twice."""
+    """The latest requests, answered or not: a repeated request may be answered twice."""
     owed: Key | None = None
-    """The one whose answer is waited for."""
+    """The request whose answer we wait for."""
     is_late: bool = False
-    """Its answer will be dropped."""
+    """Whether that answer will be dropped."""
     since_s: float = 0.0
-    """When it was asked for the first time since it has answered last."""
+    """When the worker's silence began."""
 
     def ask(self, key: Key, now: float) -> None:
-        """Asks; what was owed before is not waited for any more, but its silence lasts."""
+        """Adds a request, which replaces the awaited one. The time of silence keeps running."""
         if self.owed is None:
             self.since_s = now
         self.asked.append(key)
@@ -82,17 +79,17 @@ class Debtor:
         self.owed, self.is_late, self.since_s = key, False, now
 
     def forgive(self) -> None:
-        """Waits no more; an answer that comes all the same is late."""
+        """Stops waiting; an answer after this is late."""
         self.owed, self.is_late = None, False
 
 
 class State(msgspec.Struct, frozen=True, kw_only=True):
-    """What a coordinator goes on from."""
+    """The state of a coordinator's machine in a checkpoint."""
 
     round: int
     """Rounds finished."""
     updates: int
-    """Of the generator (MD-GAN), or iterations made (FL-GAN)."""
+    """Generator updates (MD-GAN) or iterations (FL-GAN)."""
     clock: int
     places: dict[int, str]
     """Where the discriminators were."""
@@ -103,10 +100,10 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CoordinatorMachine(Machine):
-    """The coordinator of a run, without any I/O.
+    """The coordinator of a run.
 
-    Invariants, beside those of `Machine`: rounds and iterations never exceed what was asked for;
-    what a worker owes was asked of it; nobody owes anything once the node leaves.
+    Invariants, beside those of `Machine`: rounds and iterations stay within the settings; a worker
+    owes only an open request, and none once the node leaves.
     """
 
     __slots__ = ("_alone", "_asked_at_s", "_deadline", "_debtors", "_is_gathered", "_is_overdue",
@@ -123,9 +120,8 @@ class CoordinatorMachine(Machine):
         self._register = Register(*parts, settings.arrivals, self._add)
         self._deadline = Deadline(settings.deadline)
         self._asked_at_s = 0.0
-        """When the deadline of what is asked began."""
+        """When the current deadline began."""
         self._is_overdue = False
-        """Whether it is over."""
         self._is_watching = False
         self._is_gathered = False
         """Whether the wait for all workers is over."""
@@ -143,11 +139,11 @@ class CoordinatorMachine(Machine):
 
     @abstractmethod
     def _assemble(self) -> None:
-        """Asks whoever can be asked."""
+        """Sends requests to the available workers."""
 
     @abstractmethod
     def _collect(self) -> None:
-        """Goes on if enough answers are there."""
+        """Proceeds if there are enough answers."""
 
     @abstractmethod
     def _ready(self) -> list[str]:
@@ -163,28 +159,28 @@ class CoordinatorMachine(Machine):
 
     @abstractmethod
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """As in `exchanges.Gate`."""
+        """Checks a header at the gate, and returns the size of the vector."""
 
     def _add(self, worker: str) -> None:
-        """A worker has come that was not there when the run began."""
+        """Adds a worker that has joined the run."""
         self._debtors[worker] = Debtor()
 
     def _begin(self) -> None:
         """The workers are gathered."""
 
     def _settled(self) -> bool:
-        """Whether nobody is left to wait for at the start."""
+        """Whether no worker is left to wait for at the start."""
         return self._neighborhood.is_settled()
 
     def _absent(self) -> str:
-        """Who is missing, for people."""
+        """The subject of the error text about missing workers."""
         return "no worker has"
 
     def _given_up(self, worker: str) -> None:
         """A worker has been silent for too long."""
 
     def _tells_usual(self, key: Key) -> bool:
-        """Whether the time of an answer says how long others will take."""
+        """Whether the response time of a request enters the deadline."""
         del key
         return True
 
@@ -241,13 +237,13 @@ class CoordinatorMachine(Machine):
         return bool(self._ready()) and (self._is_gathered or self._settled())
 
     def _notice_loss(self) -> None:
-        """Whoever cannot be reached any more owes nothing."""
+        """Stops waiting for unreachable workers."""
         for worker, debtor in self._debtors.items():
             if debtor.owed is not None and not self._neighborhood.links[worker].is_ready:
                 debtor.forgive()
 
     def _watch_company(self) -> None:
-        """Without any worker there is no use in going on for ever; nor with those that hang."""
+        """Runs the timer of `alone_s` while no worker is available or awaited."""
         waits = self.phase in (Phase.GATHERING, Phase.ASSEMBLING, Phase.COLLECTING)
         is_alone = waits and not self._ready() and not self._is_hopeful()
         if is_alone and not self._alone:
@@ -257,7 +253,7 @@ class CoordinatorMachine(Machine):
         self._alone = is_alone
 
     def _is_hopeful(self) -> bool:
-        """Whether somebody may still come with what it was told to do."""
+        """Whether an answer is still awaited."""
         return any(debtor.owed is not None for debtor in self._debtors.values())
 
     # -- questions and answers ---------------------------------------------------------------------
@@ -272,12 +268,12 @@ class CoordinatorMachine(Machine):
             self._set_timer(SILENCE_TIMER, self._settings.lost_after_s)
 
     def _await_answers(self) -> None:
-        """The deadline of all that was just asked."""
+        """Starts the deadline for the requests just sent."""
         self._is_overdue, self._asked_at_s = False, self._core.now
         self._set_timer(ANSWER_TIMER, self._deadline.limit_s)
 
     def _await_longer(self) -> None:
-        """The first answers tell that the others may take as long."""
+        """Extends the deadline after the first answers have raised the estimate."""
         end_s = self._asked_at_s + self._deadline.limit_s
         if self._owing() and end_s > self._core.now:
             self._is_overdue = False
@@ -288,9 +284,9 @@ class CoordinatorMachine(Machine):
         return [w for w, d in self._debtors.items() if d.owed is not None and not d.is_late]
 
     def _missed(self) -> None:
-        """The deadline is over."""
+        """Suspects the workers that have missed the deadline."""
         if not self._deadline.is_begun:
-            return  # as far as is known, all are as slow as this
+            return  # no answer yet: all workers may be this slow
         self._is_overdue = True
         for worker in self._owing():
             if worker not in self._silent:
@@ -298,12 +294,12 @@ class CoordinatorMachine(Machine):
                 self._core.log(schema.PeerSuspected(peer=worker))
 
     def _too_late(self) -> None:
-        """The others' answers are enough: what is still owed will be dropped."""
+        """Marks all outstanding answers as late."""
         for debtor in self._debtors.values():
             debtor.is_late = debtor.owed is not None
 
     def _give_up(self) -> None:
-        """Waits no more for who has owed an answer for too long."""
+        """Gives up the workers that have been silent for too long."""
         now = self._core.now
         if not self._deadline.is_known:
             return
@@ -330,7 +326,7 @@ class CoordinatorMachine(Machine):
         return {*debtor.open, *debtor.asked}
 
     def _answered_by(self, arrival: Arrival) -> bool:
-        """Takes note of an answer; whether it is in time."""
+        """Notes an answer, and returns whether it is in time."""
         key = (arrival.round, arrival.slot)
         debtor = self._debtors[arrival.peer]
         since_s = debtor.open.pop(key, None)
@@ -347,14 +343,13 @@ class CoordinatorMachine(Machine):
         return in_time
 
     def _spoiled(self, link: Link, reason: str) -> None:
-        """An answer that cannot be used is one: nothing else will come. One that has come before
-        is none, nor is one that a later one has overtaken."""
+        """An invalid answer settles the request, unless it is unasked, repeated or overtaken."""
         owed = self._debtors[link.peer].owed
         if owed is not None and reason not in (UNASKED, REPEATED, OVERTAKEN):
             self._settle_debt(link.peer, owed)
 
     def _returned(self, out: Outgoing, reason: str) -> None:
-        """A worker cannot use what it was sent, and will not answer."""
+        """A worker that refuses a request will not answer it."""
         del reason
         owed = self._debtors[out.peer].owed
         if owed is not None and owed[0] == out.round:
@@ -368,7 +363,7 @@ class CoordinatorMachine(Machine):
             debtor.forgive()
 
     def _called(self, link: Link) -> None:
-        """A worker has called again: what it was about to answer is lost with its connection."""
+        """A worker has reconnected, so its pending answer is lost."""
         self._debtors[link.peer].forgive()
         self._silent.discard(link.peer)
 
@@ -414,7 +409,7 @@ class CoordinatorMachine(Machine):
         self._go_on()
 
     def _scoring_done(self, event: ev.ScoringDone) -> None:
-        if event.samples:  # else there was nothing to hold them against
+        if event.samples:  # 0 without reference images
             scores = ScoreStatistics.of(event, round=self._round, iterations=self._iterations)
             self._core.log(scores.as_record())
             self._patience.note(event.fid)
@@ -438,7 +433,7 @@ class CoordinatorMachine(Machine):
         self._core.emit(do.Send(peer=worker, message=Done(clock=self._core.tick())))
 
     def _welcomed(self, link: Link) -> None:
-        """Its connection may have been down when the others were told."""
+        """Repeats what the worker may have missed while it was disconnected."""
         self._register.tell(link)
         if self.phase is Phase.LEAVING and self._reason == "finished":
             self._say_done(link.peer)
@@ -479,10 +474,9 @@ class CoordinatorMachine(Machine):
 
     @abstractmethod
     def _restored(self, state: State) -> None:
-        """Takes over the rest of a state."""
+        """Restores the subclass's part of a state."""
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         super().validate()
         self._register.validate()
         settings = self._settings

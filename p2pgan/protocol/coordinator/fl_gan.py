@@ -1,10 +1,11 @@
-"""FL-GAN's coordinator: it sends its networks to some workers, and averages what they make of them.
+"""FL-GAN: the coordinator sends its model to some workers, and averages their updates.
 
-Source: thesis, chapter 4, and seed 003's algorithm 1 for the choice of workers: more are asked than
-needed, and the first to answer make the round. A worker that joins late is ready for the next
-choice, and gets the current networks by being asked. One that has missed a deadline is left alone
-until it answers: a newer model would end its training, and a round must not wait for it again. A
-round that nobody answers is played again.
+More workers are asked than needed, and the first answers make the round. A worker that joins gets
+the model with its first request. One that missed a deadline is not asked until it answers: a newer
+model would cancel its training, and rounds must not wait for it again. A round without any answer
+is repeated. A worker that receives a newer model drops its work and takes that model.
+
+Source: thesis, chapter 4.
 """
 
 from p2pgan.protocol import events as ev
@@ -49,7 +50,6 @@ class FederatedCoordinator(CoordinatorMachine):
         super().__init__(settings)
 
     def bytes_of(self, nets: tuple[str, ...]) -> int:
-        """Size of our own networks, as they are sent."""
         assert nets == MODEL_NETS, "FL-GAN sends both networks"
         return self._system.model_bytes
 
@@ -86,13 +86,13 @@ class FederatedCoordinator(CoordinatorMachine):
         self._await_answers()
 
     def _pose(self, worker: str, nets: Nets, parcel: Parcel) -> str:
-        """Sends a worker what it has to answer; the exchange id."""
+        """Sends a request, and returns its exchange id."""
         exchange = self._exchanges.send(worker, nets, round=self._round + 1, parcel=parcel)
         self._ask(worker, self._question)
         return exchange
 
     def _resume(self) -> None:
-        """A round that was given up is answered after all: the others may be as near their end."""
+        """Reopens an abandoned round after a late answer, since more answers may follow."""
         self._enter(Cause.ASKED)
         key = self._question
         for worker in self._connected():
@@ -105,7 +105,7 @@ class FederatedCoordinator(CoordinatorMachine):
     def _take(self, arrival: Arrival, link: Link) -> None:
         del link
         self._answered_by(arrival)
-        # One that is not waited for any more, its connection having been down, is as good.
+        # An update counts even if we stopped waiting for it when its connection broke.
         plays = self.phase in (Phase.ASSEMBLING, Phase.COLLECTING) and not self._reason
         is_current = plays and (arrival.round, arrival.slot) == self._question
         if is_current and arrival.peer not in self._taken:
@@ -115,7 +115,7 @@ class FederatedCoordinator(CoordinatorMachine):
 
     @property
     def _question(self) -> Key:
-        """What is asked."""
+        """The key of the current request."""
         return self._round + 1, 0
 
     def _collect(self) -> None:
@@ -131,16 +131,15 @@ class FederatedCoordinator(CoordinatorMachine):
             self._play_again()
 
     def _is_enough(self) -> bool:
-        """Whether the answers that are there will do."""
         return len(self._taken) >= self._needed or self._is_overdue
 
     def _use(self, answers: tuple[Arrival, ...]) -> None:
-        """Makes something of the answers to a question."""
+        """Starts the work on a complete set of answers."""
         self._averaging = answers
         self._core.emit(do.Average(updates=answers))
 
     def _play_again(self) -> None:
-        """Nothing comes of the round as it was begun."""
+        """Repeats the round."""
         self._enter(Cause.AGAIN)
         self._assemble()
 
@@ -180,22 +179,14 @@ class FederatedCoordinator(CoordinatorMachine):
         return sum(len(arrival.data) for arrival in held)
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         super().validate()
         collects = self.phase is Phase.COLLECTING or self._reason
         assert not self._taken or collects, "updates are held at another time"
         assert not self._averaging or self._holds_updates(), "averages at another time"
 
     def _holds_updates(self) -> bool:
-        """Whether updates may be held that are no answers any more."""
+        """Whether `_averaging` may hold updates now."""
         return self.phase is Phase.AVERAGING
-
-
-# --------------------------------------------------------------------------------------------------
-# FL-GAN's worker: it takes the coordinator's networks, trains them on its shard, sends them back.
-#
-# Source: thesis, chapter 4. A newer model means that the round went on without this worker: it
-# gives up what it is doing and takes the newer one.
 
 
 class FederatedWorker(WorkerMachine):
@@ -215,15 +206,14 @@ class FederatedWorker(WorkerMachine):
         self._system = settings.system
         self._adopting: Arrival | None = None
         self._playing = 0
-        """The round of the model at hand."""
+        """The round of the current model."""
         self._asked = 0
         self._is_cut = False
         """Whether the training was told to end early."""
         self._is_void = False
-        """Whether nobody waits for the update at hand any more."""
+        """Whether the coordinator no longer waits for the current update."""
 
     def bytes_of(self, nets: tuple[str, ...]) -> int:
-        """Size of our own networks, as they are sent."""
         assert nets == MODEL_NETS, "FL-GAN sends both networks"
         return self._system.model_bytes
 
@@ -329,7 +319,7 @@ class FederatedWorker(WorkerMachine):
         self._go_on()
 
     def _parcel(self, event: ev.Packed) -> tuple[Nets, Parcel]:
-        """What the coordinator is sent, and the networks in it."""
+        """The answer to the coordinator."""
         if len(event.data) != self._system.model_bytes:
             raise self._impossible(event)
         return MODEL_NETS, Parcel(purpose="update", number=event.number, data=event.data)
@@ -356,7 +346,6 @@ class FederatedWorker(WorkerMachine):
         return len(self._adopting.data) if self._adopting is not None else 0
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         super().validate()
         adopts = self.phase is Phase.ADOPTING
         assert adopts or self._adopting is None, "a model is in hand at another time"

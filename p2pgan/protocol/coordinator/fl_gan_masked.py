@@ -1,13 +1,12 @@
-"""FL-GAN's coordinator where updates are masked: it learns their sum, and asks four times for it.
+"""FL-GAN with secure aggregation: the coordinator learns only the sum of the updates.
 
-Theory of operation. Who has trained says so with public keys, in place of an update: the first of
-them make the round, as many as are needed. Three more questions go to these alone: for shares of
-keys, for masked updates, and for what takes the masks off their sum. What the questions and the
-answers hold is made and read by the work (`do.Relay`, `do.Unmask`); here they are bytes.
+A round has four questions. Workers answer the model with public keys, and the first answers choose
+the participants. These are then asked for key shares, for masked updates, and for the shares that
+unmask the sum. The machines only pass bytes: the jobs `Pack`, `Mask`, `Relay` and `Unmask` compute
+them, and decide what a worker may reveal.
 
-Who does not answer a question is out of the round. Where too few are left, no sum comes of it, and
-the round is played again: everybody gets the model anew, and trains from there. So the same may be
-asked twice in a round; an answer names the question that it is to.
+A worker that misses a question is out of the round. If too few remain, the round is repeated from
+the model. So a question may be asked twice, and every answer names its question.
 
 Source: Bonawitz et al. 2017, figure 4.
 """
@@ -30,11 +29,10 @@ from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.record import schema
 
 UPDATE_SLOT: Final = 2
-"""Of the question that masked updates answer; a question's number is its slot, and 0 the model's.
-"""
+"""The question for masked updates. A question's slot is its number, and the model's is 0."""
 
 LAST_SLOT: Final = 3
-"""Of the question for what takes the masks off."""
+"""The question for the shares that unmask the sum."""
 
 
 class MaskedCoordinator(FederatedCoordinator):
@@ -51,7 +49,7 @@ class MaskedCoordinator(FederatedCoordinator):
     def __init__(self, settings: CoordinatorSettings) -> None:
         self._slot = 0
         self._posed: dict[str, str] = {}
-        """Exchange id of the question that each worker has to answer, of those that were asked."""
+        """By worker, the exchange id of its current question."""
         super().__init__(settings)
 
     def admit(self, link: Link, chunk: Chunk) -> int:
@@ -68,11 +66,11 @@ class MaskedCoordinator(FederatedCoordinator):
         return self._round + 1, self._slot
 
     def _tells_usual(self, key: Key) -> bool:
-        """Only the first answer takes a training."""
+        """Only the first answer includes training."""
         return key[1] == 0
 
     def _ready(self) -> list[str]:
-        """Too few are like nobody: a sum of them could not be unmasked, or would tell too much."""
+        """Empty if there are too few: their sum could not be unmasked, or would reveal too much."""
         ready = super()._ready()
         return ready if len(ready) >= self._system.least else []
 
@@ -99,7 +97,7 @@ class MaskedCoordinator(FederatedCoordinator):
             super()._returned(out, reason)
 
     def _is_enough(self) -> bool:
-        """Who is slow is waited for beyond the deadline, where the others are too few."""
+        """Waits beyond the deadline while there are too few answers."""
         return super()._is_enough() and len(self._taken) >= self._system.least
 
     def _use(self, answers: tuple[Arrival, ...]) -> None:
@@ -136,7 +134,7 @@ class MaskedCoordinator(FederatedCoordinator):
         self._go_on()
 
     def _failed(self, reason: str) -> None:
-        """No sum comes of the round."""
+        """Repeats a round that has no sum."""
         self._drop_round(reason)
         if self._reason:
             self._save(Cause.HALTED)
@@ -166,14 +164,6 @@ class MaskedCoordinator(FederatedCoordinator):
         return super()._holds_updates() or self._slot == LAST_SLOT or bool(self._reason)
 
 
-# --------------------------------------------------------------------------------------------------
-# FL-GAN's worker where updates are masked: it tells nobody what it has learned.
-#
-# It trains as any other, and answers the coordinator's questions then (`masked_coordinator.py`).
-# The answers are made by the work (`do.Pack`, `do.Mask`), which also judges what it may say. A
-# newer model ends all that.
-
-
 class MaskedWorker(FederatedWorker):
     """FL-GAN's worker with masks, without any I/O.
 
@@ -187,7 +177,7 @@ class MaskedWorker(FederatedWorker):
     def __init__(self, settings: WorkerSettings) -> None:
         super().__init__(settings)
         self._question: Arrival | None = None
-        """The one at hand, without its data; at first the model."""
+        """The current question without its data; at first the model."""
 
     def admit(self, link: Link, chunk: Chunk) -> int:
         """Admits models and questions from the coordinator."""
@@ -197,7 +187,7 @@ class MaskedWorker(FederatedWorker):
         return check_header(link.peer, chunk, expected)
 
     def _unwanted(self, arrival: Arrival) -> str:
-        """Questions of a round that is over, or while there is something else to do."""
+        """Refuses questions of a past round, and all questions while busy."""
         is_next = self.phase is Phase.WAITING and arrival.round == self._playing
         is_answered = is_next and not (self._is_void or self._reason)
         return "late" if arrival.purpose == "relay" and not is_answered else ""

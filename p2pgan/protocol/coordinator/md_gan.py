@@ -1,17 +1,15 @@
-"""MD-GAN's coordinator: it generates batches, and learns from what discriminators say of them.
+"""MD-GAN's coordinator: it generates batches, and learns from the discriminators' feedback.
 
-Source: thesis, section 5.2, and 5.5 for the asynchronous variant.
+Synchronous: batches go to all placed discriminators. The generator learns when all have answered,
+or at the deadline if at least one has. A late worker gets no batches until it answers.
+Asynchronous: each worker is served on its own, and each feedback is one update.
 
-Theory of operation. Synchronous: batches go to all discriminators that are in their places; when
-all have answered, or the deadline is over and at least one has, the generator learns from those,
-and the next iteration begins. Whoever is late gets no batches until it has answered. Asynchronous:
-every worker is served on its own, and the generator learns from each feedback as it comes.
+Discriminators may move at the end of a round. Iterations wait until all have arrived or the
+deadline for moves has passed. Lost discriminators are replaced on idle workers by copies
+of responsive ones. A refused discriminator is lost at once, and a worker that copies do not reach
+gets a new one.
 
-At the end of a round discriminators move, if they do: iterations stop until all are in their new
-places, or the deadline of moves is over, and then go on without those that are still on their way.
-A lost one is made again on an idle worker, as a copy of one that is not late; iterations go on
-meanwhile. One that its receiver refuses is lost at once, and a worker that copies do not reach gets
-a new one.
+Source: thesis, sections 5.2 and 5.5.
 """
 
 from typing import Final
@@ -83,7 +81,7 @@ class SplitCoordinator(CoordinatorMachine):
         return min(self._system.slots + joined, self._system.most_slots)
 
     def _add(self, worker: str) -> None:
-        """A new discriminator is as good as a lost one: it begins as a copy of a live one."""
+        """A new slot is treated as a lost one: it begins as a copy of a live discriminator."""
         super()._add(worker)
         self._placement.slots = self._slots
 
@@ -110,8 +108,7 @@ class SplitCoordinator(CoordinatorMachine):
             self._first = {**self._first, **state.places}
 
     def _begin(self) -> None:
-        """A worker that has one already, from before the coordinator was started, keeps it, and
-        what is lost is made again as always, as a copy if it can be."""
+        """Assigns the first discriminators, unless workers hold some from our previous boot."""
         if self._placement.places():
             return
         for slot, worker in sorted(self._first.items()):
@@ -140,7 +137,7 @@ class SplitCoordinator(CoordinatorMachine):
         return True
 
     def _replace(self) -> None:
-        """Lost discriminators begin again on idle workers, unless all may be back in a moment."""
+        """Replaces lost discriminators on idle workers, unless moves are awaited."""
         lost = self._placement.lost()
         if not lost or self._placement.is_awaited():
             return
@@ -164,7 +161,7 @@ class SplitCoordinator(CoordinatorMachine):
         self._time_errands()
 
     def _move(self) -> None:
-        """Discriminators change places, but those whose workers are late."""
+        """Moves the discriminators, except those of late workers."""
         self._moves_due = False
         assert self._rule.moved is not None
         there = [w for w in self._ready() if self._is_free(w)]
@@ -179,7 +176,7 @@ class SplitCoordinator(CoordinatorMachine):
         self._time_errands()
 
     def _is_free(self, worker: str) -> bool:
-        """Whether a worker, that is there, can take part in moves."""
+        """Whether a connected worker can take part in moves."""
         placement = self._placement
         expects = placement.holding[worker] is None and not placement.is_idle(worker)
         is_late = self._debtors[worker].owed is not None or worker in self._silent
@@ -191,14 +188,14 @@ class SplitCoordinator(CoordinatorMachine):
             self._core.emit(do.SetTimer(name=ERRAND_TIMER, at_s=min(ends_s)))
 
     def _end_s(self, errand: Errand) -> float:
-        """When an errand is not waited for any more, or given up; deadlines become longer."""
+        """When a transfer times out, by the current deadline."""
         deadline = self._moves_deadline
         if errand.is_awaited or not self._has_mover(errand):
             return errand.since_s + deadline.limit_s
         return errand.since_s + max(self._settings.lost_after_s, deadline.patience_s)
 
     def _has_mover(self, errand: Errand) -> bool:
-        """Whether a worker is there that may have the discriminator still."""
+        """Whether the sender is connected, and so may still have the discriminator."""
         return bool(errand.mover) and self._neighborhood.links[errand.mover].is_ready
 
     def _timer(self, name: str) -> None:
@@ -207,10 +204,10 @@ class SplitCoordinator(CoordinatorMachine):
         super()._timer(name)
 
     def _take_back(self) -> None:
-        """Errands that were not carried out in time.
+        """Handles transfers that have timed out.
 
-        A move is left alone at first: to release its mover would destroy what may be the only copy
-        of a trained discriminator. A new one or a copy is soon made elsewhere.
+        A move gets more time, since releasing its sender could destroy the only copy of a trained
+        discriminator. A new one or a copy is cheap to make elsewhere.
         """
         for errand in list(self._placement.errands.values()):
             if self._end_s(errand) > self._core.now:
@@ -275,7 +272,7 @@ class SplitCoordinator(CoordinatorMachine):
         return self._system.is_asynchronous and is_steady
 
     def _generate_for_free(self) -> bool:
-        """Batches for whoever can be served; whether there was anybody."""
+        """Generates batches for all free slots. Returns whether there were any."""
         free = [slot for slot in self._free() if slot not in self._taken]
         if free:
             self._generate(free)
@@ -333,7 +330,8 @@ class SplitCoordinator(CoordinatorMachine):
             self._assemble()
 
     def _learn(self) -> None:
-        """In order of slots, so that sums do not depend on who was first; or the first to come."""
+        """Learns from all feedback in slot order, for repeatable sums; if asynchronous, from
+        one."""
         self._enter(Cause.HEARD)
         slots = sorted(self._taken)
         if self._system.is_asynchronous:
@@ -346,7 +344,7 @@ class SplitCoordinator(CoordinatorMachine):
         self._core.emit(do.Learn(iteration=self._learning[0].round, feedback=feedback))
 
     def _refuse(self, slots: tuple[int, ...]) -> None:
-        """Feedback that could not be read; the generator has learned from the rest."""
+        """Refuses feedback with invalid positions; the generator has learned from the rest."""
         for arrival in self._learning:
             if arrival.slot in slots:
                 link = self._neighborhood.links[arrival.peer]
@@ -394,7 +392,6 @@ class SplitCoordinator(CoordinatorMachine):
         return sum(len(arrival.data) for arrival in held)
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         super().validate()
         self._placement.validate()
         assert not self._learning or self.phase is Phase.LEARNING, "learns at another time"

@@ -1,11 +1,9 @@
-"""Where MD-GAN's discriminators are, and what the coordinator has ordered to change that.
+"""The coordinator's view of where MD-GAN's discriminators are, and its orders to move them.
 
-A part of MD-GAN's coordinator. Theory of operation. Only a worker's word counts: a
-discriminator is where a worker says that it holds it. Orders are numbered, and what a worker
-said before it has read the last one is stale, so whoever has an order before it counts as
-nowhere until it speaks. A move that is not done in time is not waited for any more, but may
-still be done. An order that is given up is taken back: both ends are released, and the
-discriminator is lost unless its worker says that it still has it.
+Only a worker's report counts. Orders are numbered, and a report from before the worker's last order
+is stale, so its place is unknown until it reports again. An overdue move no longer blocks
+iterations, but may still complete. Cancelling a transfer releases both ends, and the discriminator
+is lost unless its worker reports that it still has it.
 """
 
 from collections import Counter
@@ -19,7 +17,7 @@ from p2pgan.protocol.messages import Assign, Expect, Move, Release
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Errand:
-    """A discriminator that is about to be somewhere."""
+    """A pending transfer: a discriminator is being created, copied or moved to `target`."""
 
     slot: int
     target: str
@@ -33,10 +31,10 @@ class Errand:
 
 
 class Placement:
-    """Who holds which discriminator.
+    """The holder of each discriminator.
 
-    Invariants: every discriminator is at one place at most, and none both there and on an errand;
-    no worker is the target of two errands; who holds one is the target of none.
+    Invariants: a discriminator has at most one holder, and none during a transfer; a worker is the
+    target of at most one transfer, and then holds nothing.
     """
 
     __slots__ = ("_core", "_number", "_read", "errands", "failed_copies", "holding", "slots")
@@ -44,12 +42,11 @@ class Placement:
     def __init__(self, core: Core, slots: int) -> None:
         self._core, self.slots = core, slots
         self._number = 0
-        """Of the last order."""
+        """The number of the last order."""
         self._read: dict[str, int] = {}
-        """The order of each worker that its word must not be older than."""
+        """By worker, the order that a report must include to be current."""
         self.holding: dict[str, int | None] = {}
-        """What each worker holds, by its last word; workers without a word that counts are left
-        out."""
+        """The slot of each worker that has a current report."""
         self.errands: dict[int, Errand] = {}
         self.failed_copies: Counter[str] = Counter()
         """Copies that have not reached each worker since it last held a discriminator."""
@@ -57,11 +54,11 @@ class Placement:
     # -- looking -----------------------------------------------------------------------------------
 
     def places(self) -> dict[int, str]:
-        """For each slot that is in its place the worker, in order of slots."""
+        """The holder of each placed slot, in slot order."""
         return dict(sorted((slot, w) for w, slot in self.holding.items() if slot is not None))
 
     def lost(self) -> list[int]:
-        """Slots that are nowhere, and about to be nowhere."""
+        """Slots with neither a holder nor a transfer."""
         found = {*self.holding.values(), *self.errands}
         return [slot for slot in range(self.slots) if slot not in found]
 
@@ -106,7 +103,7 @@ class Placement:
         self._expect(slot, holder, worker, round)
 
     def move(self, after: Mapping[int, str], *, round: int) -> None:
-        """Has discriminators change places. Everybody is told to send before it is told to take."""
+        """Orders moves. Each worker is told to send before it is told to receive."""
         before = self.places()
         moving = {slot: to for slot, to in sorted(after.items()) if before[slot] != to}
         for slot, to in moving.items():
@@ -123,19 +120,19 @@ class Placement:
             self._expect(slot, mover, to, round)
 
     def release(self, worker: str) -> None:
-        """Whatever a worker holds or expects, it is to forget."""
+        """Orders a worker to drop the discriminator that it holds or expects."""
         order = self._order_to(worker)
         message = Release(clock=self._core.tick(), order=order)
         self._core.emit(Send(peer=worker, message=message))
 
     def leave_alone(self, errand: Errand) -> None:
-        """Iterations go on without an errand, which may still be carried out."""
+        """Lets iterations continue without a transfer, which may still complete."""
         self.errands[errand.slot] = replace(errand, is_awaited=False)
 
     def take_back(self, errand: Errand) -> None:
-        """An errand is given up."""
+        """Cancels a transfer."""
         self._give_up(errand)
-        # A mover without a word that counts may still have it, or may not: nobody can tell.
+        # Without a current report, the sender may or may not still have it.
         if errand.mover and errand.mover not in self.holding:
             self.release(errand.mover)
 
@@ -172,10 +169,10 @@ class Placement:
     def told(
         self, worker: str, slot: int | None, order: int, *, spares: bool = False
     ) -> Errand | None:
-        """A worker says what it holds; the errand that is done by this, if one is.
+        """Handles a worker's report. Returns the transfer that it completes, if any.
 
-        A discriminator that is somewhere else by now, or about to be, is of no use: its worker is
-        released. With `spares`, workers that cannot reach each other all keep what they have.
+        A worker is released if its discriminator is elsewhere by now. With `spares`, workers that
+        cannot reach each other keep their discriminators.
         """
         if order < self._read.get(worker, 0):
             return None
@@ -187,10 +184,8 @@ class Placement:
         if slot is None:
             return None
         del self.failed_copies[worker]
-        for other in [e for e in self.errands.values() if worker in (e.target, e.mover)]:
-            # It could not send its own, or is occupied: what was under way there will not come.
-            if other.slot != slot and other.target == worker:
-                del self.errands[other.slot]
+        for other in [e for e in self.errands.values() if e.target == worker and e.slot != slot]:
+            del self.errands[other.slot]  # the worker is occupied, so that transfer will fail
         if errand is None:
             return None
         del self.errands[slot]
@@ -207,18 +202,17 @@ class Placement:
         return any(held == slot and w != worker for w, held in self.holding.items())
 
     def gone(self, worker: str) -> None:
-        """A worker cannot be reached any more; what was ordered of it may never have come."""
+        """Forgets an unreachable worker, and the transfers to it."""
         self.holding.pop(worker, None)
         self._read.pop(worker, None)
         for errand in [e for e in self.errands.values() if e.target == worker]:
             del self.errands[errand.slot]
 
     def met(self, worker: str) -> None:
-        """A worker takes our orders; none that was given before has reached it."""
+        """Forgets the orders to a reconnected worker, which never reached it."""
         self._read.pop(worker, None)
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         held = [slot for slot in self.holding.values() if slot is not None]
         assert len(held) == len({*held}), "a discriminator is at two places"
         assert not {*held} & self.errands.keys(), "a discriminator is in its place and on its way"

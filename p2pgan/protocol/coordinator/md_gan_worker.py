@@ -1,14 +1,12 @@
-"""MD-GAN's worker: it has a discriminator at most, and says what that thinks of generated images.
+"""MD-GAN's worker: it trains at most one discriminator, and returns feedback on generated images.
 
-Source: thesis, section 5.2. A worker does one thing at a time: the coordinator's orders first, in
-the order in which they came, so that a discriminator is sent away before another is taken; then a
-discriminator that has come and is expected; then batches. So moves and batches never meet.
+It does one thing at a time, so moves and batches never overlap: first the coordinator's orders in
+sequence, then an expected discriminator, then batches. A discriminator may arrive before its
+`Expect`, and waits in the inbox, one per sender, until it is expected or stale.
 
-Who has come while the run was on tells the coordinator that it is there once it is connected with
-all workers that are: a discriminator that could not get to it, or away from it, would be lost.
+A newcomer reports only once it is connected to all live workers; an earlier move would be lost.
 
-A discriminator may come before the coordinator has said that it will, since the two take different
-ways: it waits in the inbox, one of each sender at most, until it is expected, or known to be stale.
+Source: thesis, section 5.2.
 """
 
 from collections import deque
@@ -41,7 +39,7 @@ from p2pgan.protocol.vectors.receipts import REPEATED
 from p2pgan.record import schema
 
 MAX_ORDERS: Final = 64
-"""Orders that wait; a coordinator has a handful under way to one worker."""
+"""The length of the order queue; an honest coordinator needs a handful."""
 
 
 class SplitWorker(WorkerMachine):
@@ -63,38 +61,36 @@ class SplitWorker(WorkerMachine):
         self._system = settings.system
         self._roster = Roster(self._core, self._neighborhood, self._exchanges)
         self._is_strange = settings.since > 0
-        """Whether we are not connected with all other workers yet."""
+        """Whether we are a newcomer that is not yet connected to all workers."""
         self._neighborhood.knocks = lambda hello: self._knows(hello.node)
         self._there: dict[str, bool] = {}
-        """Which others there are, as the coordinator says, and whether they are there now."""
+        """Whether each other worker is alive, according to the coordinator."""
         self._held: int | None = None
         self._orders: deque[Orders] = deque(maxlen=MAX_ORDERS)
         self._read = 0
         """Number of the last order that was carried out, or given up."""
         self._expected: Expect | None = None
         self._batches: Arrival | None = None
-        """The next to work on."""
+        """The next batches."""
         self._judging: Arrival | None = None
-        """Those at hand."""
+        """The batches being processed."""
         self._is_void = False
-        """Whether nobody waits for the feedback or the discriminator at hand any more."""
+        """Whether the coordinator no longer waits for the result of the running work."""
         self._sending: Move | None = None
         self._owed: tuple[int, Move] | None = None
-        """A copy of that slot's discriminator, for a worker that we are about to be connected with.
-        """
+        """Our slot and a copy order that waits for the connection to its target."""
         self._taking: tuple[int, Arrival | None] | None = None
         """The discriminator that is made, or taken from an arrival."""
         self._refusers: list[str] = []
         """Workers that have refused a discriminator of ours, until the coordinator is told."""
         self._playing = 0
         self._losses: list[tuple[float, float]] = []
-        """Of the discriminator and of what it judged, since the round began."""
+        """Discriminator and generator loss of each iteration in this round."""
         self._train_s = 0.0
 
     # -- gate --------------------------------------------------------------------------------------
 
     def bytes_of(self, nets: tuple[str, ...]) -> int:
-        """What is sent is packed before."""
         raise AssertionError(f"MD-GAN's workers do not send {nets} as they are")
 
     def admit(self, link: Link, chunk: Chunk) -> int:
@@ -161,7 +157,7 @@ class SplitWorker(WorkerMachine):
         return is_met or not self._there[other]
 
     def _knows(self, node: str) -> bool:
-        """Whether we could say who that is: workers that knew us before may call at once."""
+        """Whether we can judge a caller yet; workers may call before the roster arrives."""
         return node in self._neighborhood.links or bool(self._there) or not self._is_strange
 
     def _report(self, refused_by: str | UnsetType = UNSET) -> None:
@@ -172,9 +168,8 @@ class SplitWorker(WorkerMachine):
             self._core.emit(do.Send(peer=self._coordinator.peer, message=message))
 
     def _met(self, *, is_new: bool) -> None:
-        """The coordinator forgets what it has asked when a connection breaks, and asks nothing
-        before our report. Another boot of it numbers its orders anew: by the former one's numbers
-        our report would answer orders that we have not seen."""
+        """Drops all orders and reports, since the coordinator forgets its requests on a
+        reconnection. A new boot numbers orders from the start, so our count is reset too."""
         if is_new:
             self._read = 0
         self._void()
@@ -244,7 +239,7 @@ class SplitWorker(WorkerMachine):
             self._core.emit(do.TakeDiscriminator(arrival=arrival))
 
     def _take_expected(self) -> None:
-        """What comes of another round than the expected one is stale, and will never be wanted."""
+        """Takes the expected discriminator from the inbox, and drops those of earlier rounds."""
         expected = self._expected
         if expected is None:
             return
@@ -315,7 +310,7 @@ class SplitWorker(WorkerMachine):
         assert self._held is not None
         if len(event.data) != self._system.bytes_of_move(self._held):
             raise self._impossible(event)
-        # An order of a coordinator that has forgotten it would send it to where nobody expects it.
+        # After a void order, the target would not expect the discriminator.
         if not self._is_void and self._neighborhood.links[move.to].is_ready:
             parcel = Parcel(purpose="move", slot=move.slot, number=event.number, data=event.data)
             self._exchanges.send(move.to, MOVE_NETS, round=move.round, parcel=parcel)
@@ -339,7 +334,7 @@ class SplitWorker(WorkerMachine):
         return (max(1, iteration) - 1) // updates + 1
 
     def _finish_round(self) -> None:
-        """Records what was learned in a round; nothing, if another worker had the discriminator."""
+        """Logs the round's losses, if we held a discriminator in it."""
         if not self._losses:
             return
         self._round += 1
@@ -377,7 +372,6 @@ class SplitWorker(WorkerMachine):
         return sum(len(arrival.data) for arrival in held if arrival is not None)
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         super().validate()
         self._roster.validate()
         assert self._held is None or self._held < self._system.most_slots, (

@@ -1,11 +1,8 @@
-"""Workers that come while the run is on, and where workers are reached.
+"""The addresses of workers, and the admission of new ones during a run.
 
-Theory of operation. The coordinator decides who is a worker. A newcomer has asked it what run this
-is (`links.charter`), calls it, and is let in if its key is known and there is room. From then on
-the coordinator calls it as it calls all others, and keeps it in its checkpoint. Where
-discriminators move, workers send each other vectors: the coordinator tells the others of the
-newcomer, and the newcomer of them. Nobody is forgotten: who has gone may come back, and be reached
-elsewhere.
+A newcomer reads the charter, calls the coordinator, and is admitted if its key is known and there
+is room. The coordinator then dials it and keeps it in checkpoints. If discriminators move, it also
+introduces the workers to each other. No worker is forgotten: it may return at another address.
 """
 
 from collections.abc import Callable, Iterable
@@ -24,11 +21,11 @@ from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.record import schema
 
 SINGLE: Final = "its workers are those that it began with"
-"""Why nobody may come, if there is no other reason."""
+"""The default reason for admitting no newcomers."""
 
 
 class Roster:
-    """Workers that we were told of, and where they are reached.
+    """The known workers and their addresses.
 
     Invariants: every worker has a link.
     """
@@ -42,20 +39,15 @@ class Roster:
         exchanges: Exchanges,
         known: Iterable[Member] = (),
     ) -> None:
-        """As the run begins.
-
-        Args:
-            core, neighborhood, exchanges: of the machine.
-            known: workers that our shell calls without being told.
-        """
+        """`known` are the workers that the shell dials by itself."""
         self._core, self._neighborhood, self._exchanges = core, neighborhood, exchanges
         self.rows = {row.node: row for row in known}
         """By id, in the run's order."""
         self._dialled = {row.node: row.address for row in known}
-        """Where our shell calls them."""
+        """The address that the shell dials for each worker."""
 
     def take(self, row: Member) -> bool:
-        """Takes note of a worker that is new, or is reached elsewhere now; whether that is news."""
+        """Notes a new worker or address. Returns whether anything changed."""
         node, known = row.node, self.rows.get(row.node)
         if (
             node == self._core.us.node
@@ -70,7 +62,7 @@ class Roster:
         return True
 
     def _add(self, node: str) -> bool:
-        """We have to do with a worker for the first time; `False`: there are too many."""
+        """Adds a link for a worker; `False` if there are too many."""
         if len(self._neighborhood.links) >= MOST_WORKERS:
             return False
         self._neighborhood.add(node)
@@ -78,8 +70,7 @@ class Roster:
         return True
 
     def call(self, node: str) -> None:
-        """Has our shell connect to a worker that is elsewhere now. Where our connection stands, it
-        leads to the one that is meant."""
+        """Dials a worker's new address, unless the old connection still works."""
         row, link = self.rows.get(node), self._neighborhood.links[node]
         if row is None or row.address in ("", self._dialled.get(node)):
             return
@@ -89,15 +80,11 @@ class Roster:
             self._core.emit(Dial(peer=node, address=row.address))
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         assert self.rows.keys() <= self._neighborhood.links.keys(), "a worker without a link"
 
 
 class Register(Roster):
-    """The coordinator's, which lets newcomers in.
-
-    Invariants, beside those of `Roster`: nobody comes where nobody may.
-    """
+    """The coordinator's roster, which admits newcomers."""
 
     __slots__ = ("_added", "_arrivals")
 
@@ -109,13 +96,7 @@ class Register(Roster):
         arrivals: Arrivals | str,
         added: Callable[[str], None],
     ) -> None:
-        """As the run begins.
-
-        Args:
-            core, neighborhood, exchanges: of the machine.
-            arrivals: who may come; a text: why nobody may.
-            added: told of each that is let in.
-        """
+        """A text for `arrivals` says why the run is closed. `added` is called for each newcomer."""
         known = arrivals.workers if isinstance(arrivals, Arrivals) else ()
         super().__init__(core, neighborhood, exchanges, known)
         self._arrivals, self._added = arrivals, added
@@ -123,23 +104,22 @@ class Register(Roster):
 
     @property
     def joined(self) -> tuple[Member, ...]:
-        """Who has come since the run began, in that order."""
+        """The workers admitted since the run began, in that order."""
         return tuple(row for row in self.rows.values() if row.since)
 
     def recall(self, joined: Iterable[Member]) -> None:
-        """Goes on with those whom an earlier start has let in."""
+        """Restores the admitted workers from a checkpoint."""
         for row in joined:
             if row.node not in self._neighborhood.links and self._add(row.node):
                 self.rows[row.node] = row
 
     def begin(self) -> None:
-        """We are up, and call those that our shell does not know of."""
+        """Dials the workers that the shell does not know."""
         for node in self.rows:
             self.call(node)
 
     def tell(self, link: Link) -> None:
-        """Tells a worker that takes our orders of those that it may not know: of newcomers, or if
-        it is one, of all."""
+        """Introduces the newcomers to a worker, or all workers to a newcomer."""
         row = self.rows.get(link.peer)
         if row is None or not row.since:
             self._say(link, self.joined)
@@ -148,8 +128,7 @@ class Register(Roster):
         self._announce(row)
 
     def lost(self, node: str) -> None:
-        """Our connection to a worker broke: it may be elsewhere, and newcomers need not wait for
-        it."""
+        """Redials a disconnected worker, and tells newcomers not to wait for it."""
         self.call(node)
         if self.joined and node in self.rows:
             self._announce(self.rows[node])
@@ -172,7 +151,6 @@ class Register(Roster):
     # -- who comes ---------------------------------------------------------------------------------
 
     def _invitation(self, inquire: Inquire) -> Message:
-        """What somebody is told who wants to know what run this is, perhaps to come."""
         arrivals = self._arrivals
         if not isinstance(arrivals, Arrivals):
             return closed(self._core, arrivals or SINGLE)
@@ -183,19 +161,18 @@ class Register(Roster):
         return answer(inquire, arrivals.charter(rows), self._core.tick())
 
     def _seen(self, row: Member) -> Member:
-        """A worker as a newcomer is told of it, who may have had its id."""
+        """A worker's row for the charter. Its boot shows a newcomer that the id is in use."""
         boot = self._neighborhood.links[row.node].boot or ""
         told = self._told(row)
         return replace(told, boot=boot) if told.state == "alive" else told
 
     def _told(self, row: Member) -> Member:
-        """A worker, and whether it is there."""
+        """A worker's row with its current state."""
         is_there = self._neighborhood.links[row.node].is_ready
         return replace(row, state="alive" if is_there else "left")
 
     def _knocks(self, hello: Hello) -> bool:
-        """Somebody calls: lets it in, if it is a newcomer that may come, and takes note of where it
-        is reached."""
+        """Admits an eligible newcomer, and notes the caller's address."""
         self._meet(hello)
         return True
 
@@ -203,18 +180,18 @@ class Register(Roster):
         us, link = self._core.us, self._neighborhood.links.get(hello.node)
         if link is None and not self._admits(hello):
             return
-        # Somebody else's id, as long as we are connected with that one, changes nothing.
+        # A caller that claims the id of a connected worker changes nothing.
         if link is not None and (link.is_gone(hello.boot) or check_hello(hello, us, link)):
             return
         latest = max((row.since for row in self.rows.values()), default=0)
-        since = 0 if link is not None else latest + 1  # whoever comes could say anything
+        since = 0 if link is not None else latest + 1  # the caller's own value is not trusted
         row = Member(node=hello.node, address=hello.address, since=since)
         if not isinstance(self._arrivals, Arrivals) or not self.take(row):
             return
         if link is not None:
             self._announce(self.rows[hello.node])
             return
-        self._added(hello.node)  # the others are told once it takes our word
+        self._added(hello.node)  # the others are told once it welcomes us
         workers = len(self._neighborhood.links)
         self._core.log(schema.OverlayChanged(nodes=workers + 1, edges=workers))
 

@@ -1,8 +1,7 @@
-"""What the machines of a run with a coordinator are told at their birth.
+"""The settings of coordinators and workers.
 
-FL-GAN and MD-GAN have one coordinator and workers. What both sides know is a `Federated` or a
-`Split`; what only the coordinator decides by, `Selection` or `Placing`, are functions handed in,
-since the machines draw nothing themselves.
+Both sides know the system, `Federated` or `Split`. Only the coordinator has its rule, `Selection`
+or `Placing`, which holds the random draws.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -21,7 +20,7 @@ MOVE_NETS: Final[Nets] = ("D",)
 """What moves in MD-GAN."""
 
 MOST_WORKERS: Final = 1024
-"""That a coordinator may have to do with, those that have left among them."""
+"""The limit of workers in a run, including those that have left."""
 
 Places = Mapping[int, str]
 """For each slot the worker that has its discriminator; one that is lost is left out."""
@@ -32,9 +31,9 @@ class Federated:
     """FL-GAN, as both sides know it."""
 
     model_bytes: int
-    """Of both networks, as they are sent: `model` and `update`."""
+    """The encoded size of a `model` or an `update`."""
     masks_bytes: int = 0
-    """The most that anybody says at a time about masks; 0: updates are sent as they are."""
+    """The largest message about masks; 0: updates are not masked."""
     least: int = 1
     """Fewest workers that make a round."""
 
@@ -48,15 +47,14 @@ class Split:
     """MD-GAN, as both sides know it."""
 
     batches_bytes: int
-    """Of the two batches of a worker."""
+    """The size of a worker's two batches."""
     feedback_bytes: int
     move_bytes: tuple[int, ...]
-    """Of each kind of discriminator, with its moments, if they travel; kinds are dealt to slots in
-    turn."""
+    """The encoded size of each kind of discriminator; slots take the kinds in turn."""
     discriminators: int = 0
-    """At the beginning of the run; 0: one of each kind."""
+    """Their initial number; 0: one of each kind."""
     grows: bool = False
-    """Whether every worker that comes later has a discriminator more."""
+    """Whether each worker that joins adds a discriminator."""
     replaces_refused: bool = True
     """Whether refused discriminators are reported, and new ones stand in for copies that fail."""
     is_asynchronous: bool = False
@@ -103,7 +101,7 @@ class Placing:
     """MD-GAN: where the discriminators are."""
 
     first: Places
-    """At the start; all slots."""
+    """The initial worker of every slot."""
     replacement: Callable[[int, Places, Sequence[str]], tuple[int | None, str] | None]
     """Given a lost slot, where the others are, and the workers that are there (in the run's order):
     the slot to copy, or `None` to begin anew, and the worker; `None` if no worker is idle."""
@@ -114,25 +112,24 @@ class Placing:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Arrivals:
-    """Who may come while the run is on, and what a newcomer is told."""
+    """The terms on which workers join a running run."""
 
     workers: tuple[Member, ...]
-    """Those of the beginning, with their addresses, in the run's order."""
+    """The initial workers with their addresses, in the run's order."""
     charter: Callable[[Sequence[Member]], bytes]
-    """What is told of the run to whoever asks (`links.charter`), given all its workers."""
+    """Encodes the charter (`links.charter`), given all workers."""
     knows: Callable[[str], bool] = lambda node: True
-    """Whether a newcomer of that id may come. Where nodes have keys, that is whose key is known."""
+    """Whether an id may join. With keys, its key must be known."""
     are_told: bool = False
     """Whether workers are told of each other, since they send each other vectors."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CoordinatorSettings(NodeSettings):
-    """What a coordinator is told; its neighbors are the workers, in the run's order."""
+    """A coordinator's settings. Its neighbors are the workers, in the run's order."""
 
     system: Federated | Split
     rule: Selection | Placing
-    """Of that system."""
     is_scored: Callable[[int], bool] = lambda finished_rounds: False
     """Whether scores are due after so many rounds; at the end they always are."""
     patience: int = 0
@@ -144,7 +141,7 @@ class CoordinatorSettings(NodeSettings):
     """Longest time without any worker, before the coordinator saves and stops."""
     checkpoint_every: int = 1
     arrivals: Arrivals | str = ""
-    """Workers that may come while the run is on; a text: why nobody may."""
+    """The terms for newcomers, or a text that says why the run is closed."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
@@ -161,17 +158,15 @@ class CoordinatorSettings(NodeSettings):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerSettings(NodeSettings):
-    """What a worker is told; its neighbors are the coordinator and, where discriminators move, the
-    other workers."""
+    """A worker's settings. Its neighbors are the coordinator and, if discriminators move, the other
+    workers."""
 
     coordinator: str
-    """Id of the coordinator."""
     system: Federated | Split
     alone_s: float = 60.0
     """Longest wait for a coordinator that is not there, before the worker saves and stops."""
     address: str = ""
-    """Where others reach it, if they are to be told; of a newcomer that is where it listens, unless
-    this says otherwise."""
+    """The advertised address; a newcomer's default is the one that it listens on."""
     since: int = 0
     """As in `Member`: above 0, it has come while the run was on."""
 

@@ -1,9 +1,8 @@
-"""What the workers of FL-GAN and MD-GAN share: a coordinator, which may be gone for a while.
+"""The base of FL-GAN's and MD-GAN's workers.
 
-Theory of operation. A worker does what its coordinator asks, and else waits. When the coordinator
-goes, dead or in good order, the worker keeps what it holds and waits: the coordinator may be
-started again, and then goes on where it was. What its former boot has asked is void. Only after
-`alone_s`, or when the coordinator says that all is done, the worker saves and leaves.
+A worker acts only on its coordinator's requests. If the coordinator goes, the worker keeps its
+networks and waits for a restart, which voids all earlier requests. It saves and leaves on `Done`,
+or after `alone_s` without a coordinator.
 """
 
 from abc import abstractmethod
@@ -21,7 +20,7 @@ from p2pgan.protocol.phases import Cause, Phase
 ALONE_TIMER: Final = "alone"
 
 HOPELESS: Final = ("protocol", "run", "images", "classes", "architecture", "scorer", "not_neighbor")
-"""Refusals that no waiting mends."""
+"""Refusals that a retry cannot resolve."""
 
 
 class WorkerMachine(Machine):
@@ -34,7 +33,7 @@ class WorkerMachine(Machine):
         self._settings = settings
         self._coordinator = self._neighborhood.links[settings.coordinator]
         self._boot: str | None = None
-        """Of the coordinator that was met last."""
+        """The coordinator's last known boot."""
         self._alone = False
         """Whether the wait for the coordinator is on."""
         self._address = settings.address
@@ -50,22 +49,22 @@ class WorkerMachine(Machine):
 
     @abstractmethod
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """As in `exchanges.Gate`."""
+        """Checks a header at the gate, and returns the size of the vector."""
 
     @abstractmethod
     def _void(self) -> None:
-        """Whatever the coordinator has asked for, it does not wait for it any more."""
+        """Drops all of the coordinator's requests."""
 
     @abstractmethod
     def _met(self, *, is_new: bool) -> None:
-        """The two have met again; `is_new`: it is another boot of the coordinator."""
+        """Called after each handshake with the coordinator; `is_new` if it has restarted."""
 
     @abstractmethod
     def _next(self) -> None:
-        """The worker waits: begins what is to be done next, if anything is."""
+        """Starts the next job of an idle worker, if there is one."""
 
     def _obey(self, message: Message) -> bool:
-        """The coordinator says something of its own kind; `False` if it cannot."""
+        """Handles a message of the coordinator; `False` if it is unexpected."""
         del message
         return False
 
@@ -77,7 +76,7 @@ class WorkerMachine(Machine):
         super()._start(event)
 
     def _own(self) -> Member:
-        """What we say of ourselves."""
+        """Our own member row."""
         us, since = self._core.us, self._settings.since
         return Member(node=us.node, boot=us.boot, address=self._address, since=since)
 
@@ -139,7 +138,7 @@ class WorkerMachine(Machine):
             self._met(is_new=is_new)
 
     def _refused(self, link: Link, refuse: Refuse) -> None:
-        """A worker that its coordinator cannot use need not wait."""
+        """Stops at once if the coordinator refuses us for good."""
         super()._refused(link, refuse)
         if (
             self._is_coordinator(link)

@@ -1,0 +1,1 @@
+"""The peer of a gossip run, its exchange strategies, and the last step."""

@@ -1,7 +1,7 @@
-"""How a newcomer gets networks to begin with: it asks a neighbor, which gives it its own.
+"""How a newcomer fetches its initial networks, the gift, from a neighbor.
 
-A part of the peer machine. One is asked at a time, and another after `ASK_AGAIN_S` if nothing came:
-who has not trained yet has nothing to give, and does not answer.
+It asks one neighbor at a time, and the next after `ASK_AGAIN_S`: a neighbor that has not trained
+yet does not answer.
 """
 
 from typing import Final
@@ -22,9 +22,9 @@ ASK_AGAIN_S: Final = 5.0
 
 
 class Gifts:
-    """What is asked for at the start, and given later on.
+    """Both sides of the fetch.
 
-    Invariants: only who has nothing asks; what came is held until it is adopted.
+    Invariants: only a newcomer asks; a gift is held until it is adopted.
     """
 
     __slots__ = ("_asked", "_core", "_exchanges", "_given_s", "_is_waiting", "_neighborhood",
@@ -35,22 +35,22 @@ class Gifts:
     ) -> None:
         self._core, self._neighborhood, self._exchanges = core, neighborhood, exchanges
         self.is_wanted = is_wanted
-        """Whether we have no networks worth the name, and wait for somebody's."""
+        """Whether we still wait for initial networks."""
         self._tried: set[str] = set()
-        """Those that were asked in this time round."""
+        """The neighbors asked in this pass."""
         self._asked: set[str] = set()
-        """Those that were ever asked; what the first of them sends is taken."""
+        """All neighbors ever asked; the first gift from any of them is taken."""
         self._is_waiting = False
-        """Whether the latest has some time left to answer."""
+        """Whether the latest request has not timed out yet."""
         self._given_s: dict[str, float] = {}
-        """When each newcomer was given something last."""
+        """When each newcomer last got a gift."""
         self._owed: set[str] = set()
         """Newcomers that asked before our own connection to them was made."""
         self.arrival: Arrival | None = None
-        """What came, while it is adopted."""
+        """The gift that is being adopted."""
 
     def ask_again(self) -> None:
-        """The one that was asked last was silent for long."""
+        """Asks the next neighbor after a timeout."""
         self._is_waiting = False
         self.welcomed()
 
@@ -73,12 +73,11 @@ class Gifts:
         self._core.emit(SetTimer(name=FETCH_TIMER, at_s=self._core.now + ASK_AGAIN_S))
 
     def owes(self, link: Link) -> bool:
-        """Whether a newcomer still waits for ours."""
+        """Whether a newcomer waits for our networks."""
         return link.peer in self._owed
 
     def give(self, link: Link, *, round: int, iterations: int) -> None:
-        """A newcomer asks for ours, which are those of so many iterations; it gets them as soon as
-        it can, and not more often than anybody needs to ask."""
+        """Sends our networks once the newcomer is reachable, at most once per `ASK_AGAIN_S`."""
         now = self._core.now
         if now < self._given_s.get(link.peer, -ASK_AGAIN_S) + ASK_AGAIN_S:
             return
@@ -96,13 +95,13 @@ class Gifts:
         return "" if is_due else "not_asked"
 
     def take(self, arrival: Arrival) -> None:
-        """A gift has come, and takes the place of what we have."""
+        """Begins to adopt a gift."""
         self.arrival = arrival
         self._core.emit(CancelTimer(name=FETCH_TIMER))
         self._core.emit(Adopt(arrival=arrival))
 
     def adopted(self) -> Arrival:
-        """It has."""
+        """Logs and returns the adopted gift."""
         arrival = self.arrival
         assert arrival is not None, "nothing was given"
         self._exchanges.mixed(arrival, weight=1.0, round=arrival.round)
@@ -110,11 +109,10 @@ class Gifts:
         return arrival
 
     def end(self) -> None:
-        """We go on with what we have; what comes now is too late."""
+        """Stops waiting; later gifts are refused."""
         if self.is_wanted:
             self._core.emit(CancelTimer(name=FETCH_TIMER))
         self.is_wanted, self.arrival = False, None
 
     def held_bytes(self) -> int:
-        """Bytes in hand."""
         return len(self.arrival.data) if self.arrival is not None else 0

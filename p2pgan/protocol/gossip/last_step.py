@@ -1,16 +1,13 @@
-"""What a peer does after its training: it agrees on a pair with the others, or averages on.
+"""The step after training: peers agree on the best pair of networks, or keep averaging.
 
-A part of the peer machine. Theory of operation. Who has made its iterations says so, and whoever
-hears of it for the first time tells it on, so that all know when everybody is there; the first one
-that begins, since all are there or its wait is over, sets all others off in the same way. From then
-on a timer makes the rounds, as no training keeps them apart.
+A node that finishes training floods `Trained`. The first node that knows all have finished, or
+whose wait ends, floods the start. From then on a timer paces the rounds.
 
-The wait is for the dead, not for the slow: it begins anew as long as somebody who waits has a
-neighbor that is connected and still at work. Such a one says so every now and then, with a count,
-and a larger count is told on, so that those hear of it who are far from the slow node.
+The wait times out only for dead nodes, not for slow ones. A waiting node that sees a connected
+neighbor still training floods `Waits` now and then, which restarts the wait everywhere.
 
-When the nodes agree (the rule is the voter's), a pair that comes is judged in its turn, or kept in
-the place of a worse one; when they average, this is another exchange.
+To agree, an arriving pair is scored in its turn, or kept if the `Voter` finds it better. To
+average, each round is an ordinary exchange.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -29,23 +26,23 @@ from p2pgan.record import schema
 SETTLE_TIMER: Final = "settle"
 
 PARTS_OF_WAIT: Final = 4
-"""How often a node looks, in a wait, whether a neighbor is still at work."""
+"""How often per wait a node checks for neighbors that still train."""
 
 PART_BYTES = 6_000
 """Names and votes in one message: the header's bound, less what surrounds them."""
 
 ENTRY_BYTES = 16
-"""Of a name or vote beside its text."""
+"""The overhead of one name or vote."""
 
 
 Entry = TypeVar("Entry", bound=tuple[object, ...])
 
 
 class LastStep:
-    """Where the last step stands.
+    """The state of the last step.
 
-    Invariants: whoever is known to have trained is a node of the run; every peer has at most one
-    pair that waits for its judgement; pairs are held only where the nodes agree.
+    Invariants: only members count as trained; at most one pair per peer waits to be scored; pairs
+    are held only if the nodes agree by votes.
     """
 
     __slots__ = ("_alive_s", "_asked", "_core", "_draw", "_exchanges", "_neighborhood", "_queue",
@@ -63,15 +60,14 @@ class LastStep:
         """All nodes of the run."""
         self._trained: set[str] = set()
         self._alive_s = 0.0
-        """When somebody was last seen at work, or our own work ended."""
+        """When a node, this one included, was last seen training."""
         self._waits: dict[str, int] = {}
-        """The largest count of each node that has seen a neighbor at work."""
+        """The highest `Waits.count` of each node."""
         self.begun = False
         """Whether some node has begun."""
         self.round = 0
         """Rounds of the last step so far."""
         self.is_over = False
-        """What comes now is too late."""
         self._asked: Sequence[str] = ()
         self._queue: dict[str, Arrival] = {}
         self.judging: Arrival | None = None
@@ -82,11 +78,10 @@ class LastStep:
     # -- before ------------------------------------------------------------------------------------
 
     def may_begin(self) -> bool:
-        """Whether nobody has to be waited for any more."""
         return self.begun or len(self._trained) == len(self.members)
 
     def trained(self, nodes: Iterable[str], *, begun: bool = False) -> None:
-        """Takes note of who is there, and tells on what is new to whom it has not been told."""
+        """Notes nodes that have finished, and forwards what is new."""
         new = {*nodes} - self._trained
         assert new <= self.members, "a stranger has trained"
         has_begun = begun and not self.begun
@@ -98,13 +93,13 @@ class LastStep:
                 self._say_trained(peer, sorted(untold))
 
     def settle(self) -> None:
-        """We are there, and wait for the others."""
+        """Announces that we have finished, and begins to wait."""
         self._alive_s = self._core.now
         self._set_wait()
         self.trained((self._core.us.node,))
 
     def is_wait_over(self) -> bool:
-        """Whether nobody was seen at work for the whole wait; a part of it has passed."""
+        """Handles the settle timer. Returns whether no node was seen training for a whole wait."""
         silent_s, wait_s = self._core.now - self._alive_s, self.settings.wait_s
         if silent_s >= wait_s:
             return True
@@ -120,7 +115,7 @@ class LastStep:
         self._core.emit(SetTimer(name=SETTLE_TIMER, at_s=at_s))
 
     def _waited(self, node: str, count: int) -> None:
-        """Somebody saw a neighbor at work; told on if it is new, to whom it has not been told."""
+        """Restarts the wait and forwards a `Waits`, if it is new."""
         if count <= self._waits.get(node, 0):
             return
         self._waits[node], self._alive_s = count, self._core.now
@@ -130,19 +125,18 @@ class LastStep:
                 self._core.emit(Send(peer=peer, message=message))
 
     def _put_right(self, link: Link, waits: str) -> None:
-        """A neighbor that waits may wait for us, if what we told it was lost on the way."""
+        """Repeats our `Trained` to a waiting neighbor, which may have missed it."""
         us = self._core.us.node
         if waits == link.peer and link.is_ready and us in self._trained:
             self._say_trained(link.peer, (us,))
 
     def _is_untold(self, node: str, peer: str) -> bool:
-        """Whether a peer has a node's news from us; on a dense overlay all else would be a flood,
-        since a node tells its neighbors itself."""
+        """Whether to forward a node's news to a peer; its own neighbors have it already."""
         is_theirs = peer == node or peer in self.settings.around[node]
         return node == self._core.us.node or not is_theirs
 
     def hear(self, link: Link, message: News) -> bool:
-        """News of the last step; `False` if they cannot be, as they name strangers."""
+        """Handles a message of the last step; `False` if it names nodes outside the run."""
         match message:
             case Trained():
                 is_known = self.members.issuperset(message.nodes)
@@ -158,7 +152,7 @@ class LastStep:
         return is_known
 
     def greeted(self, link: Link) -> None:
-        """A peer is ready for our messages: it may have missed what we told the others."""
+        """Brings a newly connected peer up to date."""
         if link.is_ready and (self._trained or self.begun):
             self._say_trained(link.peer, sorted(self._trained))
 
@@ -171,13 +165,13 @@ class LastStep:
     # -- rounds ------------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Sets the others off, and chooses our judges."""
+        """Announces the start, and chooses our judges."""
         self.trained((), begun=True)
         if self.settings.voter is not None:
             self._asked = tuple(self.settings.judges(self._neighborhood.ready()))
 
     def has_ended(self) -> bool:
-        """Whether all rounds are played, or nobody is left to play them with."""
+        """Whether all rounds are played, or all neighbors have left."""
         is_deserted = all(link.left for link in self._neighborhood.links.values())
         return is_deserted or self.round >= self.settings.rounds
 
@@ -210,7 +204,7 @@ class LastStep:
             self._send(self._asked[self.round - 1], Parcel(purpose="judge", origin=us), round)
 
     def _tell(self, peer: str, round: int) -> None:
-        """Our book, and our choice if it is time for that."""
+        """Sends all known votes and, in the spreading stage, our best pair."""
         voter = self.settings.voter
         assert voter is not None
         for part in _parts(voter.votes()):
@@ -235,7 +229,7 @@ class LastStep:
         voter, members = self.settings.voter, self.members
         if voter is None or not all({o, j} <= members and o != j for o, j, _ in message.votes):
             return False
-        if not self.is_over:  # what is adopted is what the log says, whatever is told meanwhile
+        if not self.is_over:  # late votes must not change the choice that is logged
             voter.hear(message.votes)
         return True
 
@@ -272,7 +266,7 @@ class LastStep:
             self._core.emit(Judge(arrival=self.judging))
 
     def judged(self, score: float) -> None:
-        """Our vote for the pair that was being judged."""
+        """Casts our vote for the pair that was scored."""
         arrival, self.judging = self.judging, None
         assert arrival is not None
         assert self.settings.voter is not None
@@ -280,7 +274,7 @@ class LastStep:
         self._exchanges.judged(arrival, score=counted)
 
     def end(self) -> None:
-        """The rounds are over, or somebody wants us to stop."""
+        """Ends the rounds, and drops every pair but the chosen one."""
         self.is_over = True
         for arrival in self._queue.values():
             self._drop(arrival, "finished")
@@ -290,13 +284,13 @@ class LastStep:
             self.held = None
 
     def adopted(self, round: int) -> None:
-        """Our own networks are now those that were held."""
+        """Logs that the held pair has replaced our networks."""
         assert self.held is not None
         self._exchanges.mixed(self.held, weight=1.0, round=round)
         self.held = None
 
     def record(self) -> None:
-        """What we have adopted, for the log."""
+        """Logs the agreement."""
         voter = self.settings.voter
         if voter is not None:
             score, origin, votes = voter.merit(voter.choice)
@@ -316,12 +310,10 @@ class LastStep:
     # -- looking in --------------------------------------------------------------------------------
 
     def held_bytes(self) -> int:
-        """Bytes of pairs in memory."""
         pairs = (*self._queue.values(), self.judging, self.held)
         return sum(len(arrival.data) for arrival in pairs if arrival is not None)
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         assert len(self._trained) <= len(self.members), "strangers have trained"
         assert all(peer == pair.peer == pair.origin for peer, pair in self._queue.items())
         pairs = (*self._queue.values(), self.judging, self.held)
@@ -331,7 +323,7 @@ class LastStep:
 
 
 def _parts(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
-    """Entries of names and numbers in parts that fit into a message each."""
+    """Splits names or votes into parts that fit into one message each."""
     part: list[Entry] = []
     size = 0
     for entry in entries:

@@ -12,7 +12,7 @@ from p2pgan.protocol.vectors.exchanges import Exchanges
 
 
 class OwnPush(Push):
-    """Sends to those that a user's draw names, and has a user's mixer take in what has come."""
+    """A push with a user's draw and mixer, which also get the round and the overlay."""
 
     __slots__ = ("_overlay", "_own", "_seen", "_told")
 
@@ -23,9 +23,9 @@ class OwnPush(Push):
         assert settings.own is not None
         self._own = settings.own
         self._overlay = self._told = settings.own.overlay
-        """As it is now, and as our shell knows it."""
+        """The current overlay, and the one last passed to the shell."""
         self._seen: object = None
-        """The members' view that went into it last."""
+        """The last `View` merged into the overlay."""
 
     def targets(
         self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
@@ -50,7 +50,7 @@ class OwnPush(Push):
         )
 
     def _overlay_with(self, peers: Sequence[str]) -> Adjacency:
-        """The overlay now. A peer may be linked with us before the members have told of it."""
+        """The current overlay, plus linked peers that the membership does not know yet."""
         view, us = self.core.view, self.core.us.node
         if view is not None and view is not self._seen:
             self._overlay, self._seen = updated(self._overlay, view.neighbors), view
@@ -60,7 +60,8 @@ class OwnPush(Push):
 
 
 def updated(overlay: Adjacency, rows: Mapping[str, Collection[str]]) -> Adjacency:
-    """An overlay with these neighbors of some nodes, new nodes last; itself, if nothing changes."""
+    """The overlay with some rows replaced and new nodes last; the same object if nothing
+    changes."""
     places = {node: place for place, node in enumerate({**overlay, **rows})}
     changed = {
         node: tuple(sorted(around, key=places.__getitem__))

@@ -1,20 +1,16 @@
-"""Asynchronous pairs (AD-PSGD, Lian et al. 2018): two peers move towards each other.
+"""Asynchronous pairwise averaging (AD-PSGD, Lian et al. 2018).
 
-A part of the peer machine. When a round is over, a node asks one neighbor, with its networks. That
-one answers at once with its own, and both mix at the end of the trainings that they are at. They
-mix by difference: what a node adds is half of what came less half of what it has sent itself (the
-base of the pair). The two changes cancel out, so that the sum of both is what it was, though both
-have trained meanwhile and neither has waited.
+After a round, a node sends its networks to one neighbor, which answers at once with its own. Each
+mixes when its current training ends, by difference: it adds half of what it received minus half of
+what it sent, the base. The two changes cancel, so the sum is kept though neither node waits.
 
-A base must not be older than the last mixing: two differences that follow from the same distance,
-one after the other, overshoot, and nodes that pair often would swing ever further apart. So who
-mixes while it waits for an answer, has waited for `PATIENCE` rounds, or has lost its connection to
-the other, gives its request up, and may ask anew. An answer that comes after all is late: it is
-averaged like any vector, which does not keep the sum, and neither does an answer that is lost.
+A base must not be older than the last mix: two steps computed from the same distance overshoot, and
+frequent partners would oscillate. So a node gives up its request when it mixes, after `PATIENCE`
+rounds, or when the connection breaks. A late answer is averaged like any vector. Late and lost
+answers do not keep the sum.
 
-A node with a request under way answers others all the same (if all asked at once, nobody would be
-free), but not the one that it has asked: the two would trade places. Of two who ask each other the
-one whose id comes first is answered.
+A node with an open request still answers others, or simultaneous requests would block all nodes. If
+two nodes ask each other, only the lower id is answered; otherwise they would trade places.
 """
 
 from collections.abc import Sequence
@@ -30,17 +26,17 @@ from p2pgan.protocol.settings import Settings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 
 PATIENCE: Final = 20
-"""Rounds that a node waits for an answer, if nothing else comes: both ways may take ten each."""
+"""Rounds to wait for an answer: ten for each direction."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Request:
-    """What we have asked and got no answer to."""
+    """An unanswered request of ours."""
 
     peer: str
     exchange: str
     rounds: int = 0
-    """That it has waited for."""
+    """Rounds waited so far."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,14 +45,14 @@ class Half:
 
     arrival: Arrival
     base: str
-    """Exchange id of what we have sent; empty: that is forgotten."""
+    """The exchange id of the vector that we sent; empty for a late answer."""
 
 
 class Pairs(Trade):
-    """Asks and answers.
+    """The exchange strategy of AD-PSGD.
 
-    Invariants: at most one request waits for its answer, one answer waits to be mixed, and one
-    request that we have answered, or will as soon as we have mixed.
+    Invariants: there is at most one open request of ours, one unmixed answer, and one unmixed
+    request of a peer.
     """
 
     __slots__ = ("_answered", "_given_up", "_held", "_is_mixing", "_request", "_round", "_taken")
@@ -66,17 +62,17 @@ class Pairs(Trade):
     ) -> None:
         super().__init__(core, settings, neighborhood, exchanges)
         self._round = 0
-        """The last one that was trained; 0: there are no networks to answer with."""
+        """The last round trained; at 0 there are no networks to answer with."""
         self._is_mixing = False
         self._held: Arrival | None = None
         """A request that came while we were mixing."""
         self._request: Request | None = None
         self._given_up: dict[str, str] = {}
-        """Of each peer the latest request of ours that we wait for no longer."""
+        """By peer, the id of the latest request that we gave up."""
         self._answered: Half | None = None
-        """A request of another."""
+        """A peer's request that we have answered."""
         self._taken: Half | None = None
-        """The answer to ours."""
+        """The answer to our request."""
 
     # -- rounds ------------------------------------------------------------------------------------
 
@@ -159,7 +155,7 @@ class Pairs(Trade):
             self._taken = Half(arrival=arrival, base="")
 
     def returned(self, out: Outgoing) -> None:
-        """Nobody will answer our request, or mix our answer."""
+        """Undoes a request or an answer that the peer has refused."""
         answered = self._answered
         if self._request is not None and self._request.exchange == out.exchange:
             self._request = None
@@ -196,6 +192,5 @@ class Pairs(Trade):
         return (*halves, *([self._held] if self._held is not None else []))
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         assert self._answered is None or self._held is None, "two requests at once"
         assert self._answered is None or self._answered.base, "an answer without a base"

@@ -1,13 +1,11 @@
-"""The peer machine: one node of a gossip run.
+"""The machine of one node in a gossip run.
 
-Theory of operation. A peer waits for its neighbors, then repeats rounds: train, send its networks
-to whoever the draw says, mix in what has arrived meanwhile. It never waits for anybody's vector.
-Now and then it saves, and a node that is started again goes on from there. One that comes to a run
-that is under way begins with a neighbor's networks (`gifts.py`). Somebody may have it pause, or
-score, amid a round; that goes on afterwards where it was cut short.
-When its iterations are made it scores, and takes the last step with the others, if there is one
-(`last_step.py`). Then, or when somebody wants it to stop, it saves and leaves, as all machines do
-(`machine.py`). `phases.TRANSITIONS` is the table of its life.
+A peer waits for its neighbors, then repeats rounds: train, send its networks to the drawn peers,
+mix what has arrived. Except for swaps, it never waits for a vector. A pause, scores or a checkpoint
+may interrupt a round, which then continues. A newcomer first fetches a neighbor's networks.
+
+After the last iteration it scores, takes the last step if there is one, saves and leaves.
+`phases.TRANSITIONS` is its transition table.
 """
 
 from collections.abc import Mapping
@@ -46,7 +44,7 @@ TRADES: Final[Mapping[str, type[Trade]]] = {
     "swap": Swaps,
     "images": Images,
 }
-"""What `Settings.exchange` stands for."""
+"""The strategy for each value of `Settings.exchange`."""
 
 
 class PeerMachine(Machine):
@@ -76,18 +74,18 @@ class PeerMachine(Machine):
         is_new = settings.around is not None and settings.around.is_new
         self._gifts = Gifts(self._core, self._neighborhood, self._exchanges, is_wanted=is_new)
         self._has_trained = False
-        """Whether our shell has networks that can be given away."""
+        """Whether there are trained networks to give to a newcomer."""
         self._is_due = False
         """Whether a round of the last step waits for the work at hand."""
         self._asked = 0
         self._patience = Patience(settings.patience)
         self._is_cut = False
-        """Whether the training at hand was told to end early."""
+        """Whether the running training was told to end early."""
         self._wants_pause = False
         self._wants_scores = False
         self._last_scores: ScoreStatistics | None = None
         self._trained = ev.TrainingDone(iterations=0)
-        """What was trained of the round so far."""
+        """The training of the current round so far."""
         self._trained_at_s = 0.0
         self._mixing: do.Mix | None = None
         if settings.state:
@@ -141,7 +139,7 @@ class PeerMachine(Machine):
             self._begin()
 
     def _begin(self) -> None:
-        """A node that had made its iterations before the start has only to take part in the end."""
+        """Starts training, or scores at once if the iterations are already complete."""
         self._gifts.end()
         if self._attachment is not None:
             self._attachment.begin()
@@ -167,7 +165,7 @@ class PeerMachine(Machine):
         elif self.phase is Phase.CONCLUDING:
             self._go_on_concluding()
 
-    # -- wishes ------------------------------------------------------------------------------------
+    # -- requests----------------------------------------------------------------------------------
 
     def _objection(self, wish: ev.Event) -> str:
         trains = isinstance(wish, ev.PauseRequested | ev.ScoresRequested)
@@ -189,7 +187,7 @@ class PeerMachine(Machine):
                 self._cut()
 
     def _cut(self) -> None:
-        """Ends the training at hand early, if there is any; the round goes on later."""
+        """Interrupts the running training or swap; the round continues later."""
         if self.phase is Phase.TRAINING and not self._is_cut:
             self._is_cut = True
             self._core.emit(do.StopTraining())
@@ -222,7 +220,7 @@ class PeerMachine(Machine):
                 raise self._impossible(event)
 
     def _train(self, cause: Cause) -> None:
-        """Trains, unless somebody wants something else."""
+        """Trains the rest of the round, unless scores or a pause are requested."""
         if self._wants_scores:
             self._score()
             return
@@ -233,7 +231,7 @@ class PeerMachine(Machine):
         self._is_cut = False
         settings = self._settings
         end = min((self._round + 1) * settings.exchange_every, settings.iterations)
-        # Less than a round, of one that was cut short: none, if it had only to be exchanged.
+        # The rest of an interrupted round may be 0, if only its exchange is missing.
         self._asked = end - self._iterations
         self._core.emit(do.Train(iterations=self._asked))
 
@@ -277,12 +275,12 @@ class PeerMachine(Machine):
             self._finish_round()
 
     def _give(self, link: Link) -> None:
-        """A newcomer wants networks, which we have once we have trained."""
+        """Answers a newcomer's `Fetch`, once we have trained."""
         if self._has_trained and not self._reason:
             self._gifts.give(link, round=self._round, iterations=self._iterations)
 
     def _gift_adopted(self) -> None:
-        """We go on where its giver was."""
+        """Continues at the giver's iteration."""
         arrival = self._gifts.adopted()
         self._core.emit(do.CancelTimer(name=GATHER_TIMER))
         settings = self._settings
@@ -296,7 +294,7 @@ class PeerMachine(Machine):
             self._begin()
 
     def _exchange(self) -> None:
-        """Sends networks as they are before mixing, if they are news to anybody."""
+        """Sends the networks before mixing, if they have moved far enough."""
         ready = self._neighborhood.ready()
         if self._settings.groups and not ready:
             self._lonely_rounds += 1
@@ -396,7 +394,6 @@ class PeerMachine(Machine):
     # -- the last step -----------------------------------------------------------------------------
 
     def _settle(self, last: LastStep) -> None:
-        """Waits for the others."""
         self._enter(Cause.LAST_STEP)
         last.settle()
         self._begin_if_settled()
@@ -419,7 +416,7 @@ class PeerMachine(Machine):
         self._go_on_concluding()
 
     def _go_on_concluding(self) -> None:
-        """The next thing that can be done: end, play a round, judge; work at hand ends first."""
+        """Ends the last step, plays a round or judges, as far as running work allows."""
         last = self._last_step
         assert last is not None
         if not self._reason:
@@ -436,7 +433,7 @@ class PeerMachine(Machine):
             self._mix(do.Mix(arrivals=arrivals) if arrivals else None)
 
     def _next_round(self) -> int:
-        """The number of the round that is played, those of the last step being numbered on."""
+        """The number of the current round; the last step continues the count."""
         return self._round + 1 + (self._last_step.round if self._last_step is not None else 0)
 
     def _judging_done(self, event: ev.JudgingDone) -> None:
@@ -520,7 +517,6 @@ class PeerMachine(Machine):
             self._last_step.discard("finished")
 
     def _hear(self, link: Link, message: Message) -> bool:
-        """News of the last step, and a newcomer's wish."""
         if isinstance(message, Fetch):
             self._give(link)
             return True
@@ -551,7 +547,7 @@ class PeerMachine(Machine):
         self._trade.spoiled(link.peer)
 
     def _unwanted(self, arrival: Arrival) -> str:
-        """Who mixes no more gives back what others count on."""
+        """Refuses vectors that the sender counts on, if we will not mix again."""
         if arrival.purpose == "gift":
             is_due = self.phase is Phase.GATHERING and not self._reason
             return self._gifts.unwanted(arrival) if is_due else "not_asked"
@@ -588,14 +584,13 @@ class PeerMachine(Machine):
         return judged + self._gifts.held_bytes() + self._trade.held_bytes()
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         super().validate()
         settings = self._settings
         assert 0 <= self._iterations <= settings.iterations, "too many iterations"
         assert self._round * settings.exchange_every < settings.iterations + settings.exchange_every
         mixes = self.phase in (Phase.MIXING, Phase.CONCLUDING)
         assert self._mixing is None or mixes, "arrivals are held without mixing"
-        assert self.phase is not Phase.PAUSED or self._wants_pause, "pauses though nobody wants it"
+        assert self.phase is not Phase.PAUSED or self._wants_pause, "paused without a request"
         self._trade.validate()
         last = self._last_step
         if last is not None:

@@ -1,12 +1,8 @@
-"""Push-sum: a node gives parts of its mass away, and none of it may be lost or come twice.
+"""Push-sum (Kempe et al. 2003; for lossy links, Hadjicostis et al. 2016).
 
-A part of the peer machine. The mass of a node is its weight, and its networks times that weight.
-Sums over all nodes stay what they were if every piece that a node parts with is merged by exactly
-one, whoever that is (Kempe et al. 2003; on lossy links Hadjicostis et al. 2016).
-
-A piece is in doubt until its receiver has decided about it (`doubts.py`). A refusal brings it back,
-and it is merged as if it had come from another. No peer is sent another piece before it has decided
-about the first.
+A node's mass is its weight, and its networks times that weight. The total mass is kept if exactly
+one node merges each piece that is sent. So a piece is retransmitted until its receiver decides, and
+a refused piece is merged back by its sender. A peer gets no second piece before it has decided.
 """
 
 from collections.abc import Sequence
@@ -23,9 +19,9 @@ from p2pgan.protocol.vectors.repeats import Doubts
 
 
 class Mass(Trade):
-    """Parts with mass, and answers for it.
+    """The exchange strategy of push-sum.
 
-    Invariants: those of `Doubts`; what came back has weight.
+    Invariants: those of `Doubts`; every refused piece has weight.
     """
 
     __slots__ = ("_doubts", "_is_leaving", "_returned", "_rule")
@@ -38,7 +34,7 @@ class Mass(Trade):
         self._rule: Weighting = settings.weighting
         self._doubts = Doubts(core, neighborhood, exchanges)
         self._returned: list[Arrival] = []
-        """What was refused, and is to be merged by us; without data, which the shell has."""
+        """Refused pieces to merge back; the shell has their bytes."""
         self._is_leaving = False
 
     def send(self, ready: Sequence[str], round: int) -> None:
@@ -92,6 +88,5 @@ class Mass(Trade):
             self._doubts.lose_unreachable()
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         self._doubts.validate()
         assert all(arrival.weight > 0 for arrival in self._returned), "nothing came back"

@@ -1,22 +1,20 @@
-"""Swaps: two neighbors give each other a network, both or neither.
+"""Swaps: two neighbors exchange a network, both or neither.
 
-A part of the peer machine. Every life of a node begins with a network of its own, and holds one at
-any time; so none is lost or doubled if no two nodes hold the same.
+Each boot of a node creates one network and always holds one. So none is lost or doubled as long as
+no two nodes hold the same.
 
-Finding each other. Who has trained its round waits, since a network that stays forgets the others'
-shards. It gives its network to a neighbor that waits for it already, if there is one; else it tells
-the one where its network should go that it is free. That one answers at once, if only to say that
-it has taken note. Who is free and has heard that goes with whoever asks. Who has not heard yet goes
-only with those whose ids come first: if all ask at once, in a circle, somebody must insist.
+Matching. A node waits after its round, since a network that stays forgets the other shards. If a
+neighbor already waits for it, it swaps with that one. Otherwise it sends `free` to its preferred
+neighbor, which answers at once, if only with `busy`. After that answer the node accepts any offer.
+Before it, it accepts only from lower ids, which breaks a cycle of simultaneous offers.
 
-The swap. Who gives first (`swap`) keeps its network until the other's comes; who takes it sends its
-own in return at once. Both vectors are repeated until they are decided about (`doubts.py`). Until
-then each is *bound*: it gives what it holds to nobody else. So if either dies, the other can keep
-what it holds, and what was lost is one network, with the dead node. If the return is refused, the
-giver has kept its own, and we take ours back.
+The swap. The first giver keeps its network until the other one arrives; the receiver sends its own
+at once. Both vectors are retransmitted until they are decided. Until then both nodes are bound, and
+swap with no third node. If one dies, the other keeps what it holds, and one network is lost with
+the dead node. If the return is refused, both go back to their own networks.
 
-Who is bound and cannot reach the other for `wait_s` takes it for dead. Where it was not, a network
-can be at both ends when they meet again.
+A bound node takes its partner for dead after `wait_s` without a connection. If the partner was
+alive, both may then hold the same network.
 """
 
 import zlib
@@ -43,14 +41,13 @@ PATIENCE_TIMER: Final = "patience"
 BOND_TIMER: Final = "bond"
 
 ASK_AGAIN_S: Final = 1.0
-"""After that, times those asked so far, the next neighbor is asked as well: the first may train for
-long."""
+"""The wait per neighbor asked before the next is asked too; the first may train for long."""
 
 MANY: Final = 3
-"""One of so many neighbors that has ended ends us, if we have made our least share."""
+"""We stop when one in this many neighbors has finished, but see `LEAST`."""
 
 LEAST: Final = 0.5
-"""Of our rounds, that we make even if others have ended, as long as somebody swaps with us."""
+"""The share of our rounds that we train in any case, as long as there is a partner."""
 
 TOGETHER: Final = 1
 """Rounds by which two nodes may differ that count as equally far."""
@@ -58,35 +55,35 @@ TOGETHER: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class Travelling:
-    """What is known of a network that changes places."""
+    """The identity and history of a swapped network."""
 
     origin: str
-    """The life of a node that it began with."""
+    """The node and boot that created it."""
     trail: tuple[int, ...]
     """Marks of the nodes that it has been at, the latest last."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Bond:
-    """A swap that we do not know the end of."""
+    """A swap whose outcome is still open."""
 
     peer: str
     boot: str
     exchange: str
-    """Of what we have sent."""
+    """The id of the vector that we sent."""
     former: Travelling | None = None
-    """What that was, if we have the other's already; `None`: we wait for it."""
+    """The network that we sent, if we already have the partner's; else `None`."""
 
 
 def mark(node: str) -> int:
-    """What stands for a node in a trail; that two have the same matters little."""
+    """A node's short hash in a trail; collisions matter little."""
     return zlib.crc32(node.encode())
 
 
 class Swaps(Trade):
-    """Averages some networks, and swaps others.
+    """The exchange strategy that swaps some networks and averages the others.
 
-    Invariants: what is in doubt is of the bond; who waits for nobody has asked nobody.
+    Invariants: only the bond's vector is in doubt; offers are open only while the round waits.
     """
 
     __slots__ = ("_asked", "_away", "_bond", "_done", "_doubts", "_held", "_is_alone", "_is_done",
@@ -105,20 +102,19 @@ class Swaps(Trade):
         self._waits = False
         self._is_alone = False
         self._next: Arrival | None = None
-        """What takes the place of the network that we have, at the next mixing."""
+        """The network that replaces ours at the next mix."""
         self._bond: Bond | None = None
         self._asked = ""
-        """Who was told that we are free, and has not answered yet."""
+        """The neighbor that has not answered our offer yet."""
         self._told: list[str] = []
-        """Who thinks that we are free, in the order in which they were told."""
+        """The neighbors that have our offer, oldest first."""
         self._suitors: dict[str, int] = {}
-        """Who is free for us, and which round each has trained."""
+        """The neighbors that offer a swap, with their rounds."""
         self._away: set[str] = set()
-        """Who does not swap for now."""
+        """The neighbors that do not swap for now."""
         self._done: set[str] = set()
-        """Who has ended."""
+        """The neighbors that have finished."""
         self._is_done = False
-        """Whether we have."""
 
     @property
     def held(self) -> Held:
@@ -152,11 +148,11 @@ class Swaps(Trade):
 
     @property
     def is_over(self) -> bool:
-        """Once it is, it stays so: we have told others that we are done.
+        """Whether to stop early. Once announced, this stays true.
 
-        The shards of those who are done are seen no more, and forgotten within a few rounds, while
-        our generator is as good as theirs: it is better to stop with a third of the neighbors. But
-        not at any time: what one node says goes around, and it may be a liar.
+        The shards of finished nodes are forgotten within a few rounds, and our generator is as good
+        as theirs, so we stop with a third of the neighbors. `LEAST` limits the harm of a false
+        `done`, which would spread.
         """
         if self._is_done or not self._done:
             return self._is_done
@@ -185,7 +181,7 @@ class Swaps(Trade):
         self.core.emit(SetTimer(name=name, at_s=self.core.now + delay_s))
 
     def _end(self) -> None:
-        """The round goes on."""
+        """Stops waiting, so that the round continues."""
         self._withdraw()
         self._waits = False
         self.core.emit(CancelTimer(name=PATIENCE_TIMER))
@@ -200,7 +196,7 @@ class Swaps(Trade):
     # -- finding each other ------------------------------------------------------------------------
 
     def _seek(self) -> None:
-        """We are free: goes with somebody who waits for us, or tells the next one."""
+        """Swaps with a waiting neighbor, or makes an offer to the next one."""
         ready = self.neighborhood.ready()
         suitors = self._last([peer for peer in ready if peer in self._suitors])
         others = [peer for peer in ready if peer not in self._away]
@@ -216,8 +212,7 @@ class Swaps(Trade):
             self._end()
 
     def _last(self, suitors: Sequence[str]) -> Sequence[str]:
-        """Those that are behind: who finishes long after the others has nobody left to swap with,
-        and forgets within a few rounds what it has learned."""
+        """The suitors furthest behind. A node that finishes late has no partner, and forgets."""
         least = min((self._suitors[peer] for peer in suitors), default=0)
         return [peer for peer in suitors if self._suitors[peer] <= least + TOGETHER]
 
@@ -227,7 +222,7 @@ class Swaps(Trade):
         return self._swap.order(trail, peers)[0]
 
     def _withdraw(self, but: str = "") -> None:
-        """We are free no longer."""
+        """Withdraws our offers."""
         for peer in self._told:
             if peer != but:
                 self._say(peer, "taken")
@@ -272,7 +267,7 @@ class Swaps(Trade):
     # -- the swap ----------------------------------------------------------------------------------
 
     def _give(self, peer: str) -> None:
-        """Gives first."""
+        """Begins a swap as the first giver."""
         self._withdraw(but=peer)
         self._send_held(peer)
 
@@ -348,7 +343,7 @@ class Swaps(Trade):
             self._end()
 
     def _part(self) -> None:
-        """A swap has come to its end."""
+        """Ends the bond."""
         self._bond = None
         self.core.emit(CancelTimer(name=BOND_TIMER))
 
@@ -357,7 +352,7 @@ class Swaps(Trade):
             self._seek()
 
     def _outlive(self, reason: str) -> None:
-        """The other is dead; we keep what we hold."""
+        """Gives up the partner, and keeps the network that we hold."""
         assert self._bond is not None
         self._doubts.lose(self._bond.peer, reason)
         self._part()
@@ -384,7 +379,7 @@ class Swaps(Trade):
             self._seek_if_free()
 
     def spoiled(self, peer: str) -> None:
-        """A vector of a peer could not be taken. If it was the return, its sender takes it back."""
+        """Ends the swap if the gate refused the return; its sender takes it back."""
         if self._bond is not None and self._bond.former is None and self._bond.peer == peer:
             self._outlive("late")
 
@@ -416,9 +411,8 @@ class Swaps(Trade):
         return len(self._next.data) if self._next is not None else 0
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         self._doubts.validate()
         bound = {self._bond.exchange} if self._bond is not None else set()
         doubted = {doubt.out.exchange for doubt in self._doubts.by_peer.values()}
         assert doubted <= bound, "a network is in doubt without a swap"
-        assert self._waits or not self._told, "somebody waits for us in vain"
+        assert self._waits or not self._told, "an offer is open though the round goes on"

@@ -1,8 +1,6 @@
-"""How a peer exchanges networks while it trains: to whom they go, and what comes into the mixture.
+"""Exchange strategies: to which peers a node sends after a round, and which arrivals it mixes.
 
-A part of the peer machine. A `Trade` is asked for its turn after every round's training: it sends,
-and says what of all that has come is to be mixed now. `Push` is gossip as it is, `Images` the same
-without networks; `mass` and `pairing` have the others.
+Here are the interface and the kinds of push; `push_sum`, `pairs` and `swaps` have the others.
 """
 
 from abc import ABC, abstractmethod
@@ -20,18 +18,18 @@ from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 
 
 class Held(NamedTuple):
-    """What a node holds of networks that change places."""
+    """The swapped network that a node holds."""
 
     origin: str = ""
-    """The life of a node that it began with; empty: none changes places."""
+    """The node and boot that created it; empty in a run without swaps."""
     partner: str = ""
-    """With whom it is being swapped; empty: with nobody."""
+    """The partner of an open swap, if there is one."""
     is_certain: bool = True
     """Whether it can only be here: the partner may have kept it, if it refuses ours."""
 
 
 class Trade(ABC):
-    """What a peer does with its neighbors between two trainings."""
+    """A peer's way to exchange. Each round calls `send`, `take`, `mixed` and `go_on`."""
 
     __slots__ = ("core", "exchanges", "neighborhood", "settings")
 
@@ -42,61 +40,53 @@ class Trade(ABC):
         self.neighborhood, self.exchanges = neighborhood, exchanges
 
     def drawn(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
-        """Whom to send to; `ready` are those who may be drawn, one at least."""
+        """Draws receivers from `ready`, which is not empty."""
         peers = self.settings.targets(ready, taken)
         assert {*peers} <= {*ready}, f"the draw chose {peers}, some of whom are not ready"
         return peers
 
     def send(self, ready: Sequence[str], round: int) -> None:
-        """A round is trained: sends networks as they are before mixing, if some peer is ready."""
+        """Sends after training and before mixing. Called only if a peer is ready."""
         del ready, round
 
     @property
     def held(self) -> Held:
-        """Of networks that change places, the one that is ours now."""
         return Held()
 
     @property
     def is_waiting(self) -> bool:
-        """Whether a round must not go on yet, for what was begun with `send`."""
+        """Whether the round must wait for an exchange that `send` began."""
         return False
 
     @property
     def is_alone(self) -> bool:
-        """Whether the round at hand has waited for nothing."""
+        """Whether the current round has waited in vain."""
         return False
 
     @property
     def is_over(self) -> bool:
-        """Whether all who could be traded with have made their iterations, and to train on alone
-        would do harm."""
+        """Whether to stop early, since the partners have finished and training alone does harm."""
         return False
 
     def finish(self) -> None:
-        """Our iterations are made."""
+        """Our training is complete."""
         return
 
     def hurry(self) -> None:
-        """Somebody wants something else of the node: it is to wait no longer than it must."""
+        """The operator has a request: ends the wait as soon as that is safe."""
         return
 
     def hear(self, link: Link, message: Readiness, *, is_away: bool) -> bool:
-        """A peer says whether it would swap; `False`: that is nothing to us.
-
-        Args:
-            link: leads to it.
-            message: what it says.
-            is_away: whether we train no more, or not for now.
-        """
+        """Handles a swap offer; `False` if unexpected. `is_away`: we are paused or finished."""
         del link, message, is_away
         return False
 
     @abstractmethod
     def take(self, round: int) -> Mix | None:
-        """What is to be mixed in that round; `None`: nothing has come."""
+        """The mix for this round; `None` if nothing has arrived."""
 
     def mixed(self, mix: Mix) -> None:
-        """What was taken is in our own networks."""
+        """The mix from `take` is complete."""
         del mix
 
     def go_on(self, ready: Sequence[str], round: int) -> None:
@@ -104,12 +94,12 @@ class Trade(ABC):
         del ready, round
 
     def unwanted(self, arrival: Arrival) -> str:
-        """Why an arrival is not taken now, by somebody who will mix again; empty: it is."""
+        """The reason to refuse a valid vector for now, or an empty string."""
         del arrival
         return ""
 
     def keep(self, arrival: Arrival) -> None:
-        """Takes an arrival."""
+        """Stores an accepted vector until the next mix."""
         self.exchanges.keep(arrival)
 
     def accepted(self, out: Outgoing) -> None:
@@ -129,7 +119,7 @@ class Trade(ABC):
         del peer
 
     def spoiled(self, peer: str) -> None:
-        """A vector of a peer could not be taken."""
+        """The gate refused a peer's vector."""
         del peer
 
     def fired(self, name: str) -> None:
@@ -141,11 +131,10 @@ class Trade(ABC):
         del now
 
     def held_bytes(self) -> int:
-        """Bytes of vectors in hand, beside those in the inbox."""
+        """Bytes of vectors held outside the inbox."""
         return 0
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         return
 
 
@@ -179,7 +168,7 @@ class Push(Trade):
 
 
 class Images(Push):
-    """Sends generated images, once we have made some that are worth it, and no networks."""
+    """Sends generated images instead of networks, from round `rounds_alone` on."""
 
     __slots__ = ()
 

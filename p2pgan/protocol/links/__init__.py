@@ -1,1 +1,1 @@
-"""One neighbor, all neighbors, and who they are now."""
+"""Connections to neighbors: the handshake, joining a run, and links that follow the overlay."""

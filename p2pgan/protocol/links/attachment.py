@@ -1,11 +1,9 @@
-"""Whom a node is joined with: what is known of members, turned into links.
+"""Rewires a node's links when members join, leave or die.
 
-A part of the machine. The overlay is a function of the members that are there
-(`Around.overlay_of`), so that all who know of the same members have the same overlay, and nobody
-has to decide. A connection is made where an edge appears. Where one goes, the peer is chosen no
-more; our connection to it is closed as soon as nothing of ours is on its way there, and what still
-comes from there is taken for a while (`links.DETACHED_S`). A connection to a member that is dead
-stays: its next sign of life may come over it, as when a partition heals. So does one to an anchor.
+The overlay is a function of the member table, so nodes with equal tables agree on it without a
+leader. A new edge is dialled. When an edge goes, the peer is no longer drawn, our connection closes
+once its vectors are answered, and the peer's vectors are taken for `links.DETACHED_S` more.
+Connections to anchors stay open, and so do those to dead members, in case a partition heals.
 """
 
 import math
@@ -27,15 +25,14 @@ from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.record import schema
 
 NEVER_MET_S: Final = 30.0
-"""How long after our beginning a neighbor that has never started is missed: nodes that are started
-by hand, one after the other, are all there by then."""
+"""The wait before a neighbor that never started is suspected; enough to start nodes by hand."""
 
 GONE: Final = ("dead", "left")
 """States of members that the overlay does without."""
 
 
 class Attachment:
-    """The links that a node has now.
+    """Keeps the links equal to the node's edges in the current overlay.
 
     Invariants: every neighbor in the overlay has a link; links to others are not attached, and what
     is attached is dialled, as far as its address is known.
@@ -51,13 +48,13 @@ class Attachment:
         self._neighborhood, self._exchanges = neighborhood, exchanges
         known = {row.node: row.address for row in around.membership.members}
         self._dialled = {peer: known.get(peer, "") for peer in neighborhood.links}
-        """Peers that our shell keeps a connection to, or tries to, and where."""
+        """The address of each peer that the shell connects to."""
         self._loose: set[str] = set()
-        """Those among them that the overlay does not join us with."""
+        """Dialled peers that are not neighbors in the overlay."""
         self.membership = Membership(core, around.membership, self)
         self._view = core.view = around.overlay_of(self.membership.rows())
         self._miss_at_s = math.inf
-        """When neighbors that nobody has met are missed."""
+        """When to suspect the neighbors that never started."""
         self._has_left = False
         neighborhood.own = lambda: self.membership.own
         neighborhood.invitation = self._invitation
@@ -65,12 +62,11 @@ class Attachment:
     # -- what the membership asks ------------------------------------------------------------------
 
     def say(self, peer: str, message: Talk) -> bool:
-        """Over whatever connection stands; `False`: none."""
+        """Sends over any open connection; `False` if there is none."""
         link = self._neighborhood.links.get(peer)
         return link is not None and self._neighborhood.say(link, message)
 
     def neighbors(self) -> Sequence[str]:
-        """Whom we are joined with."""
         return [peer for peer, link in self._neighborhood.links.items() if link.is_attached]
 
     def is_dialled(self, peer: str) -> bool:
@@ -84,7 +80,8 @@ class Attachment:
     # -- what happens ------------------------------------------------------------------------------
 
     def start(self, address: str) -> None:
-        """We are up, and listen there; others may have to reach us elsewhere."""
+        """Starts the membership and dials the anchors. An advertised address overrides
+        `address`."""
         self.membership.start(self.membership.own.address or address)
         for peer in self._around.anchors:
             row = self.membership.row(peer)
@@ -95,12 +92,12 @@ class Attachment:
                 self._loose.add(peer)
 
     def begin(self) -> None:
-        """We wait no longer for those that have not started; before long they are missed."""
+        """Training begins: starts the wait of `NEVER_MET_S`."""
         if self._miss_at_s == math.inf:
             self._miss_at_s = self._core.now + NEVER_MET_S
 
     def _miss(self) -> None:
-        """The overlay is to do without those that have never started, until they do."""
+        """Suspects the neighbors that never started, so that the overlay closes around them."""
         self._miss_at_s = -math.inf
         for peer, link in self._neighborhood.links.items():
             row = self.membership.row(peer)
@@ -112,18 +109,16 @@ class Attachment:
         self._core.emit(Reply(route=route, message=self._invitation(inquire)))
 
     def _invitation(self, inquire: Inquire) -> Message:
-        """What somebody is told who wants to know what run this is, perhaps to come."""
         charter = self._around.charter(self.membership.rows())
         return answer(inquire, charter, self._core.tick()) if charter else closed(self._core)
 
     def called(self, route: bytes, hello: Hello) -> None:
-        """A caller that agrees with us is a member; one that we thought gone is told so, and will
-        contradict."""
+        """Enters a compatible caller as a member. If our row says otherwise, it may refute that."""
         us = self._core.us
         link = self._neighborhood.links.get(hello.node)
         if link is None and (hello.node == us.node or disagreement(hello, us) is not None):
             return
-        # Somebody else's id, as long as we are connected with that one, changes nothing.
+        # A caller that claims the id of a connected peer changes nothing.
         if link is not None and (link.is_gone(hello.boot) or check_hello(hello, us, link)):
             return
         row = Member(
@@ -138,8 +133,8 @@ class Attachment:
         self.follow()
         is_member = self.membership.row(hello.node) is not None
         if is_member and hello.node not in self._neighborhood.links:
-            # It knows of an edge that we have not heard of yet, or no more: it may call, and what
-            # it sends is taken, but not for long; nothing is sent there.
+            # Its overlay has an edge that ours lacks. We take its vectors for a while,
+            # and send none.
             self._meet(hello.node)
             self._neighborhood.attach(hello.node, False)
 
@@ -150,7 +145,7 @@ class Attachment:
             self._core.emit(Reply(route=route, message=message))
 
     def welcomed(self, link: Link, welcome: Welcome) -> None:
-        """A peer that we called answers for itself."""
+        """Updates a peer's row from its `Welcome`."""
         ours = self.membership.row(link.peer)
         row = Member(
             node=link.peer,
@@ -162,21 +157,20 @@ class Attachment:
             self._neighborhood.say(link, Rumors(clock=self._core.tick(), rows=(ours,)))
 
     def hear(self, peer: str, message: Talk) -> None:
-        """A peer says something of members."""
         self.membership.hear(peer, message)
 
     def lost(self, peer: str) -> None:
-        """Our connection to a peer broke: it may be gone, or be elsewhere."""
+        """Probes a peer whose connection broke, and dials its new address if it has one."""
         self.membership.lost(peer)
         self._redial(peer)
 
     def leave(self) -> None:
-        """We are about to stop: nobody's coming and going matters to us any more."""
+        """Announces our leave, and stops rewiring."""
         self._has_left = True
         self.membership.leave()
 
     def follow(self) -> None:
-        """Has the links follow the members, if some have come or gone."""
+        """Applies the changes of membership since the last call."""
         if -math.inf < self._miss_at_s <= self._core.now:
             self._miss()
         changes = self.membership.take_changes()
@@ -188,8 +182,7 @@ class Attachment:
             self._rejoin()
 
     def tidy(self) -> None:
-        """Closes connections that the overlay needs no more, unless something is on its way there;
-        a peer that leaves closes them itself, once it has heard all that it waits for."""
+        """Closes idle connections that the overlay no longer needs. A leaving peer closes first."""
         for peer in sorted(self._loose and self._loose.difference(self._around.anchors)):
             row, link = self.membership.row(peer), self._neighborhood.links[peer]
             state = row.state if row is not None else "alive"
@@ -203,15 +196,14 @@ class Attachment:
     # -- links -------------------------------------------------------------------------------------
 
     def _note(self, change: Change) -> None:
-        """A member has gone, or is reached elsewhere."""
+        """Logs a member's death, and follows a change of address."""
         before, after = change.before, change.after
         if after.state == "dead" and (before is None or before.state not in GONE):
             self._core.log(schema.PeerLost(peer=after.node, reason="silent"))
         self._redial(after.node)
 
     def _redial(self, peer: str) -> None:
-        """Follows a peer that is reached elsewhere now. Where our connection stands, whoever it
-        leads to is the one; another process that goes by its name does not make us leave it."""
+        """Dials a peer's new address. A working connection stays, so an impostor cannot end it."""
         row, at = self.membership.row(peer), self._dialled.get(peer)
         if row is None or at is None or row.address in ("", at) or self._has_left:
             return
@@ -220,7 +212,7 @@ class Attachment:
             self._dial(row)
 
     def _rejoin(self) -> None:
-        """Members have come or gone: the overlay is another."""
+        """Recomputes the overlay, and attaches, detaches and dials accordingly."""
         before = self._view
         rows = self.membership.rows()
         self._view = self._core.view = self._around.overlay_of(rows)
@@ -234,7 +226,7 @@ class Attachment:
             self._meet(peer)
         for peer in sorted({*ours} - self._dialled.keys()):
             row = self.membership.row(peer)
-            assert row is not None, f"{peer} is in the overlay, and nobody knows it"
+            assert row is not None, f"{peer} is in the overlay, but no member"
             self._dial(row)
         self._loose = self._dialled.keys() - {*ours}
         self._core.log(
@@ -246,19 +238,16 @@ class Attachment:
         )
 
     def _meet(self, peer: str) -> None:
-        """We have to do with a peer for the first time."""
         self._neighborhood.add(peer)
         self._exchanges.meet(peer)
 
     def _dial(self, row: Member) -> None:
-        """Has our shell connect to a member, once it is known where it is."""
         if row.address:
             self._dialled[row.node] = row.address
             self._core.emit(Dial(peer=row.node, address=row.address))
 
     def believed(self, peer: str) -> str:
-        """What is believed of a peer, if it is not just there: `suspect`, `dead`, `left`,
-        `degraded`; or `detached`, where the overlay joins us no more."""
+        """A peer's unusual state (`suspect`, `dead`, `left`, `degraded`, `detached`), or empty."""
         row = self.membership.row(peer)
         if row is not None and row.state != "alive":
             return row.state
@@ -267,7 +256,6 @@ class Attachment:
         return "degraded" if peer in self.membership.degraded else ""
 
     def statistics(self) -> MemberStatistics:
-        """For status pages."""
         membership = self.membership
         states = Counter(row.state for row in membership.rows())
         return MemberStatistics(
@@ -279,21 +267,19 @@ class Attachment:
         )
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         self.membership.validate()
 
     def validate_all(self) -> None:
-        """Asserts them for every member and link."""
         self.membership.validate_all()
         if self._has_left:
             return
         ours, links = self.around(self._core.us.node), self._neighborhood.links
         attached = {peer for peer, link in links.items() if link.is_attached}
         assert attached == {*ours}, f"joined with {sorted(attached)}, not {sorted(ours)}"
-        assert self._loose == self._dialled.keys() - attached, "connections that nobody closes"
+        assert self._loose == self._dialled.keys() - attached, "connections stay open"
 
 
 def _alters(change: Change) -> bool:
-    """Whether the overlay may be another for it."""
+    """Whether a change adds a node to the overlay or removes one."""
     was_there = change.before is not None and change.before.state not in GONE
     return was_there != (change.after.state not in GONE)

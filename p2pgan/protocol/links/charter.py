@@ -1,7 +1,6 @@
-"""What a newcomer has to know of a run, and how a member tells it in parts.
+"""The charter: the settings, overlay and members that a newcomer needs to join a run.
 
-Anybody is told who can reach a member: neither configuration nor overlay is a secret. Members
-answer from what they have and remember nothing of who asks.
+Any caller that can reach a member may read it, part by part. Members keep no state per caller.
 """
 
 import hashlib
@@ -24,10 +23,10 @@ from p2pgan.protocol.messages import (
 )
 
 MAX_CHARTER_BYTES: Final = 2**24
-"""A configuration, an overlay of thousands of nodes and their addresses are a twentieth of it."""
+"""Twenty times the charter of a run with thousands of nodes."""
 
 MAX_CHARTER_MEMBERS: Final = 65_536
-"""As many as an overlay can have that fits beside them."""
+"""The largest overlay that fits into a charter."""
 
 AT: Final = "what a member says of its run"
 
@@ -39,17 +38,16 @@ class Charter(msgspec.Struct, frozen=True, kw_only=True):
     config: str
     """The shared settings, TOML."""
     overlay: str
-    """Where the overlay began, node-link JSON."""
+    """The initial overlay, node-link JSON."""
     members: Annotated[tuple[Member, ...], msgspec.Meta(max_length=MAX_CHARTER_MEMBERS)]
-    """Everybody that was ever there."""
+    """All members, past and present."""
 
     def encode(self) -> bytes:
-        """To be cut into parts."""
         return msgspec.msgpack.encode(self)
 
 
 def closed(core: Core, why: str = "") -> Refuse:
-    """The answer to whoever would come to a run that nobody can come to, or not by this way."""
+    """The answer of a node that admits no newcomers."""
     text = f"run `{core.us.run}` admits nobody{why and f': {why}'}"
     return Refuse(clock=core.tick(), node=core.us.node, code="closed", text=text)
 
@@ -73,12 +71,10 @@ def answer(inquire: Inquire, charter: bytes, clock: int) -> Invitation:
 
 
 def read(ask: Callable[[Inquire], Invitation]) -> Charter:
-    """The whole of it, part by part.
+    """Fetches all parts from one member through `ask`.
 
-    Args:
-        ask: asks one member, and returns its answer.
     Raises:
-        RemoteProtocolError: if that is of another version, or no charter, or changes all the time.
+        RemoteProtocolError: if the answer is of another version, malformed, or keeps changing.
     """
     for _ in range(_TRIES):
         parts = _parts(ask)

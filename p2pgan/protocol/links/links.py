@@ -1,9 +1,8 @@
-"""One neighbor as a peer machine sees it, and the rules of the handshake.
+"""The link to one neighbor, and the rules of the handshake.
 
-Theory of operation. Two connections join two neighbors, one in each direction: we call them (the
-`outward` side, over which our vectors go) and they call us (the `inward` side, known by a `route`,
-over which theirs come). Each side begins with a `Hello` of the caller. The two live and die apart;
-what ties them together is the boot id that the neighbor gives in both.
+Neighbors have two connections: ours (`outward`), which carries our vectors, and theirs, known by
+its `route`. Each begins with the caller's `Hello`, and each can break alone. The boot id ties them
+together.
 
     outward:  DOWN --LinkUp, Hello--> GREETED --Welcome--> READY
                                               --Refuse---> REFUSED      LinkDown: back to DOWN
@@ -11,24 +10,17 @@ what ties them together is the boot id that the neighbor gives in both.
               REFUSED --a minute later, Hello again--> GREETED
     inward:   no route --Hello that agrees--> route --next Hello--> another route
 
-An identity is taken while our own connection to that neighbor stands and was welcomed by another
-boot. Until then, and as soon as that connection breaks, it is free: whoever held it is gone or will
-say hello again. If a caller and the one who answers at the neighbor's address disagree about the
-boot, the address is right and the caller is refused. Once another boot of a neighbor was met, a
-`Hello` of the former one is not heard any more: it was on its way for long. Only the address can
-bring that boot back.
+Identity. An id is taken while our connection to that neighbor is ready with another boot. If a
+caller and the node at the neighbor's address differ in their boot, the address wins. A late `Hello`
+of an earlier boot is ignored; only the address can bring that boot back.
 
-Where nodes have keys, an id belongs to a key: whoever gives another name in its `Hello` than its
-key has is refused, whether or not the owner of that name is there; and what comes over a route is
-heard only if the key is that of the neighbor behind it, since others can claim a route that was
-given up.
+Keys. If nodes have keys, a `Hello` must name the owner of its key. Each later message must have
+that key too, since another caller can claim an abandoned route.
 
-Faults leak: a whole vector takes one away, and a refusal ends after `REFUSED_S`, when the two greet
-each other again with a clean slate. So a peer on a bad link is heard as long as less goes wrong
-than comes whole, and again after every minute in which more goes wrong. A peer that sends nothing
-but rubbish makes `MAX_FAULTS` faults, each a line of the log, in every such minute, and one more
-for each whole vector that it sends. A vector that a later one has overtaken is no fault, but a line
-as well: each number once, and a thousand at most for each that comes next.
+Faults. They are a leaky bucket: each good vector cancels one, and at `MAX_FAULTS` the peer is
+refused for `REFUSED_S`. So a peer on a bad link is heard while most of its vectors are good, and an
+attacker adds only `MAX_FAULTS` lines a minute to our log, plus one per good vector. An overtaken
+vector is logged without a fault, once per id in the replay window.
 """
 
 import hashlib
@@ -49,29 +41,27 @@ from p2pgan.protocol.messages import (
 from p2pgan.user_code import one_line
 
 LINE_HASH_BYTES: Final = 2
-"""They find a line for people; `architecture` is what keeps other networks out."""
+"""Only locates a difference for the error text; `architecture` keeps other networks out."""
 
 OTHER_NETWORKS: Final = "the networks differ"
 """Begins the text of a refusal that says more than its code, and so goes to the log."""
 
 MAX_FAULTS: Final = 8
-"""Malformed messages and unusable vectors, less whole ones, after which a peer is refused. On a
-connection that loses nothing an honest peer of our version makes none, but for a diverged one,
-whose every vector has a NaN."""
+"""Faults, less good vectors, at which a peer is refused. On a lossless connection an honest peer
+makes none, unless its networks have diverged."""
 
 FORMER_BOOTS: Final = 8
-"""Boots of a neighbor that are remembered as gone; what an earlier one has sent has long come."""
+"""Earlier boots remembered per neighbor; messages of older ones have long arrived."""
 
 
 DETACHED_S: Final = 60.0
-"""How long vectors are taken from a member that the overlay does not join us with, from when the
-edge went or it first called. By then what was on its way has come, and news of members, which may
-have reached it before us, has gone round. Without an end one liar could send to everybody, and
-rules of mixing that withstand liars count on few of them among neighbors."""
+"""How long a member without an edge to us may send vectors: enough for vectors in flight and for
+news of members. Robust mixing assumes few attackers among the neighbors, so one attacker must not
+reach all nodes for ever."""
 
 
 class Outward(Enum):
-    """Where our own connection to a neighbor stands."""
+    """The state of our own connection to a neighbor."""
 
     DOWN = "down"
     GREETED = "greeted"
@@ -94,17 +84,16 @@ class Link:
     left: bool = False
     """It said `Leave`: it still answers, but is chosen no more."""
     is_attached: bool = True
-    """Whether the overlay as it is now joins the two; else it is kept for what is on its way, or
-    for a peer that may come back."""
+    """Whether the current overlay has this edge. Links stay for late vectors and returns."""
     detached_s: float = 0.0
-    """Since when it does not."""
+    """When the edge was removed."""
     faults: int = 0
     patience_s: float = 0.0
     """How long the next hello waits for an answer."""
     refusal: str = ""
     """Why it has refused us last, a `RefusalCode`."""
     scorer: str = ""
-    """By whose features it shares statistics, as its `Hello` said; empty: it shares none."""
+    """As in its `Hello`."""
     round: int = 0
     """The neighbor's round, as its `Welcome` said."""
 
@@ -125,12 +114,12 @@ class Link:
         return met or gone or self.outward is Outward.REFUSED
 
     def is_gone(self, boot: str) -> bool:
-        """Whether that boot is a former one, as far as is known without the address's word. It is
-        not answered: a refusal might end a process that the address leads to after all."""
+        """Whether a `Hello` is of an earlier boot. It gets no answer, since a refusal could stop
+        the process that turns out to own the address."""
         return boot in self.former and self.outward is not Outward.READY
 
     def meet(self, boot: str) -> None:
-        """Takes note of the boot id; a new one is a new start, and forgives the old one."""
+        """Notes the boot id. A new boot starts without faults."""
         if boot == self.boot:
             return
         if boot in self.former:  # the address says so: the one in between was another process
@@ -142,23 +131,20 @@ class Link:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Identity:
-    """What a node says of itself in a handshake."""
+    """A node's side of the handshake. The fields are those of `Hello`."""
 
     node: str
     run: str
     architecture: str
     boot: str
     images: str = ""
-    """As in `Hello`, and so are `classes`."""
     classes: str = ""
     scorer: str = ""
-    """By whose features it shares statistics of test images; empty: it shares none."""
     outline: tuple[str, ...] = ()
     """Lines that describe its user's code: steps and tensors of the networks."""
 
     @property
     def outline_hashes(self) -> bytes:
-        """As in `Hello`."""
         return _hashes(self.outline)
 
 
@@ -170,20 +156,14 @@ def _hashes(lines: tuple[str, ...]) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Refusal:
-    """Why a handshake fails, for machines and for people."""
+    """Why a handshake fails, as a code and in words."""
 
     code: RefusalCode
     text: str
 
 
 def check_hello(hello: Hello, us: Identity, link: Link | None) -> Refusal | None:
-    """Whether a caller may send us vectors; `None` means yes.
-
-    Args:
-        hello: what the caller says.
-        us: what we are.
-        link: what is known of the neighbor it claims to be; `None` if there is no such neighbor.
-    """
+    """The reason to refuse a caller, if any. `link` is `None` if it names no neighbor."""
     unlike = disagreement(hello, us)
     if unlike is not None:
         return unlike
@@ -201,14 +181,14 @@ def check_hello(hello: Hello, us: Identity, link: Link | None) -> Refusal | None
 
 
 def check_welcome(welcome: Welcome, link: Link) -> Refusal | None:
-    """Whether the node that answers at a neighbor's address is that neighbor; `None` means yes."""
+    """A refusal if another node answers at a neighbor's address."""
     if welcome.node != link.peer:
         return Refusal(code="wrong_node", text=f"`{welcome.node}` answers for `{link.peer}`")
     return None
 
 
 def wrong_key(hello: Hello, caller: str) -> Refusal:
-    """The refusal of a caller that says to be another node than its key does."""
+    """The refusal of a caller whose key belongs to another id."""
     return Refusal(code="wrong_key", text=f"its key is that of `{caller}`, not of `{hello.node}`")
 
 
@@ -228,7 +208,7 @@ def leaving(node: str) -> Refusal:
 
 
 def disagreement(hello: Hello, us: Identity) -> Refusal | None:
-    """What keeps two nodes from being of one run; `None`: nothing."""
+    """A refusal if the two nodes cannot be in one run."""
     if hello.protocol != PROTOCOL_VERSION:
         return Refusal(
             code="protocol", text=f"protocol {PROTOCOL_VERSION} here, {hello.protocol} there"

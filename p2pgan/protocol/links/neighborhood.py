@@ -1,7 +1,4 @@
-"""Who may talk to us and to whom we may talk: links, routes and handshakes.
-
-A part of the peer machine; `links` explains the rules.
-"""
+"""The links to all neighbors: handshakes, routes and faults, by the rules of `links`."""
 
 from collections.abc import Callable, Collection
 from typing import Final, Literal
@@ -42,12 +39,6 @@ from p2pgan.protocol.statistics import OTHER
 from p2pgan.protocol.timers import Alarms
 from p2pgan.record import schema
 
-# --------------------------------------------------------------------------------------------------
-# When a neighbor is to be greeted again: one timer for all of them.
-#
-# A part of the peer machine. An answer may be lost on its way (ZeroMQ drops what a full queue
-# does not take), and a handshake that waits for it would wait for ever.
-
 GREET_TIMER: Final = "greet"
 
 GREET_AGAIN_S: Final = 1.0
@@ -57,12 +48,11 @@ GREET_AGAIN_MAX_S: Final = 16.0
 """The wait doubles up to this, about the time after which heartbeats end a dead connection."""
 
 REFUSED_S: Final = 60.0
-"""How long a refusal lasts before the two try again: long against what a hostile peer could do in a
-try, short against a run."""
+"""How long a refusal lasts: long enough to throttle an attacker, and short against a run."""
 
 
 class Greetings(Alarms[str]):
-    """Peers that are to be greeted, and when."""
+    """The times to repeat a `Hello`. ZeroMQ drops answers when a queue is full."""
 
     __slots__ = ()
 
@@ -71,21 +61,21 @@ class Greetings(Alarms[str]):
 
 
 NOT_YET_S: Final = 5.0
-"""Until we greet somebody again that knows of no edge between us: news may be on its way to it."""
+"""The wait before we greet a peer again that does not know of our edge yet."""
 
 MAX_REFUSALS_RECORDED: Final = 256
-"""Different refusals that go to the log; a stranger that knocks for ever does not fill the disk."""
+"""Distinct refusals logged, so that a persistent stranger cannot fill the disk."""
 
 NOBODY: Final = "(unknown)"
-"""What stands in the log for a caller that has not said who it is."""
+"""The name of an unidentified caller in the log."""
 
 
 class Neighborhood:
     """The links to all neighbors.
 
-    Invariants: every route belongs to exactly one link, and that link knows it; a link with a route
-    or a welcome knows its boot; a link with too many faults has no route and is not ready; whoever
-    has not answered our hello, or is refused, will be greeted again.
+    Invariants: routes and links match one to one; a link with a route or a welcome has a boot; a
+    link with too many faults has no route and is not ready; an unanswered or refused `Hello` will
+    be repeated.
     """
 
     __slots__ = ("_changed", "_core", "_greetings", "_ready", "_recorded", "_sorted", "_unsettled",
@@ -98,12 +88,12 @@ class Neighborhood:
         self.links = {peer: Link(peer=peer) for peer in core.settings.neighbors}
         self.routes: dict[bytes, str] = {}
         self.routes_lost = False
-        """Whether a route was given up; whoever has seen to what came over it says no again."""
+        """Whether a route was closed; the machine drops its vectors and resets this."""
         self.is_disputed = False
-        """Whether a neighbor has refused us, and it is open what that means: see `disowned_by`."""
+        """Whether a refusal has yet to be weighed by `disowned_by`."""
         self._ready: set[str] = set()
         self._sorted: tuple[str, ...] | None = ()
-        """The same in order; `None`: not known yet."""
+        """The cache of `ready`."""
         self._unsettled = {*self.links}
         self._changed: set[str] = set()
         """Links that have changed since they were last validated."""
@@ -113,20 +103,19 @@ class Neighborhood:
         """Messages from callers that were not welcomed."""
         self._recorded: set[tuple[str, str, str]] = set()
         self.own: Callable[[], Member] = lambda: Member(node=core.us.node, boot=core.us.boot)
-        """What we say of ourselves."""
+        """Returns our own member row."""
         self.invitation: Callable[[Inquire], Message] = lambda inquire: closed(core)
-        """What somebody is told who wants to know what run this is, perhaps to come."""
+        """Answers an `Inquire`."""
         self.knocks: Callable[[Hello], bool] = lambda hello: True
-        """Told of every hello before it is answered, and may add a link for it; `False`: it is not
-        answered yet, and will come again."""
+        """Sees each `Hello` first, and may add a link. `False` leaves it unanswered for now."""
 
     def add(self, peer: str) -> None:
-        """The overlay joins us with a peer that we had no link to."""
+        """Adds a link for a new neighbor."""
         link = self.links[peer] = Link(peer=peer)
         self._note(link)
 
     def attach(self, peer: str, is_attached: bool) -> None:
-        """The overlay joins us with a peer that we have a link to, or does no more."""
+        """Sets whether the overlay has the edge to a linked peer."""
         link = self.links[peer]
         link.is_attached, link.detached_s = is_attached, self._core.now
         self._note(link)
@@ -146,7 +135,7 @@ class Neighborhood:
         return self.links[peer]
 
     def is_itself(self, call: Received) -> bool:
-        """Whether a caller is who it says, by its key; who is not is refused, or not heard."""
+        """Whether a caller's key matches the node that it claims to be. Refuses a false `Hello`."""
         if call.caller is None:
             return True
         if isinstance(call.message, Hello):
@@ -157,7 +146,7 @@ class Neighborhood:
         return self._has_kept(call.route, call.caller)
 
     def _has_kept(self, route: bytes, caller: str | None) -> bool:
-        """Whether a route, if it is a neighbor's, still is."""
+        """Whether a neighbor's route is still used with that neighbor's key."""
         if caller is None or self.routes.get(route, caller) == caller:
             return True
         self.strangers += 1
@@ -170,11 +159,11 @@ class Neighborhood:
         return self._sorted
 
     def is_settled(self) -> bool:
-        """Whether nobody is left to wait for."""
+        """Whether no neighbor is left to wait for."""
         return not self._unsettled
 
     def _note(self, link: Link) -> None:
-        """Takes note of a link that has changed, so that nobody has to look at all of them."""
+        """Updates the indexes after a link has changed."""
         peer = link.peer
         self._changed.add(peer)
         if link.is_ready != (peer in self._ready):
@@ -183,13 +172,13 @@ class Neighborhood:
         (self._unsettled.discard if link.is_settled else self._unsettled.add)(peer)
 
     def greet(self, peer: str) -> None:
-        """Our connection stands: say who we are."""
+        """Begins the handshake on a new connection."""
         link = self.link_of(peer)
         link.patience_s = GREET_AGAIN_S
         self._say_hello(link)
 
     def greet_again(self) -> None:
-        """The timer of greetings has fired: some have not answered, or were refused long ago."""
+        """Repeats the `Hello` where an answer is overdue or a refusal has expired."""
         for peer in self._greetings.take():
             link = self.links[peer]
             if link.faults >= MAX_FAULTS:
@@ -198,12 +187,12 @@ class Neighborhood:
                 self._say_hello(link)
 
     def introduce(self, link: Link) -> None:
-        """A neighbor that welcomed us does not know us any more, and its refusal was lost."""
+        """Greets a neighbor that has dropped our route, but whose refusal was lost."""
         if link.outward is Outward.READY:
             self._emit_hello(link)
 
     def _say_hello(self, link: Link) -> None:
-        """And again, if no answer comes; whoever is refused has its own time."""
+        """Greets, and schedules a repetition with backoff unless the peer is refused."""
         link.outward = Outward.GREETED
         self._note(link)
         self._emit_hello(link)
@@ -231,7 +220,7 @@ class Neighborhood:
         self._core.emit(Send(peer=link.peer, message=hello))
 
     def lose(self, peer: str, reason: str = "disconnected") -> None:
-        """Our connection broke, or is closed. The caller's side, if it stands, is left alone."""
+        """Marks our connection as down. The peer's connection to us stays."""
         link = self.link_of(peer)
         if link.outward is Outward.READY:
             told = "left" if link.left else reason
@@ -244,11 +233,10 @@ class Neighborhood:
     def answer_hello(
         self, route: bytes, hello: Hello, *, round: int, is_leaving: bool
     ) -> Link | None:
-        """Welcomes or refuses a caller. A stranger's clock moves ours no more than its word.
+        """Welcomes or refuses a caller. A refused caller's clock is ignored.
 
         Returns:
-            The neighbor, if it calls anew; a hello that came twice, or whose answer was lost, is
-            answered again and changes nothing.
+            The link, if route or boot are new. A repeated `Hello` is only answered again.
         """
         if not is_leaving and not self.knocks(hello):
             return None
@@ -285,8 +273,8 @@ class Neighborhood:
         return link if is_new else None
 
     def welcomed(self, link: Link, welcome: Welcome) -> bool:
-        """Whether a neighbor takes our vectors from now on. If a caller under its name turns out to
-        be another process, that one is shown the door."""
+        """Handles a `Welcome`, and returns whether the link became ready. A caller with the same id
+        and another boot is refused."""
         if link.outward is not Outward.GREETED:
             return False
         refusal = check_welcome(welcome, link)
@@ -308,13 +296,7 @@ class Neighborhood:
         return is_taken
 
     def refused(self, link: Link, refuse: Refuse, *, is_new: bool = False) -> None:
-        """A neighbor does not take our vectors.
-
-        Args:
-            link: to that neighbor.
-            refuse: what it says.
-            is_new: whether it may take us for what we were before, and so for somebody else.
-        """
+        """Handles a `Refuse`. With `is_new`, the neighbor may still know our previous boot."""
         if link.outward is Outward.DOWN:
             return
         is_greeted, is_again = link.outward is Outward.GREETED, self._core.settings.is_again
@@ -331,13 +313,10 @@ class Neighborhood:
         self.is_disputed = True
 
     def disowned_by(self, awaited: Collection[Outward]) -> str:
-        """A neighbor that says somebody else goes by our id, if that is to be believed; else empty.
+        """A neighbor that credibly says another process has our id, or an empty string.
 
-        It is if more neighbors say so than take us for its owner, and none is still to answer: the
-        word of one alone could end any node, and that of the first to answer any that starts.
-
-        Args:
-            awaited: where connections stand to those that are still to answer.
+        More neighbors must say so than accept us, and no link may be in an `awaited` state.
+        Otherwise one hostile neighbor could stop any node.
         """
         links = self.links.values()
         self.is_disputed = any(link.outward in awaited and not link.is_settled for link in links)
@@ -346,7 +325,7 @@ class Neighborhood:
         return deny[-1] if not self.is_disputed and len(deny) > len(self._ready) else ""
 
     def forgive(self, link: Link) -> None:
-        """A whole vector came, which makes up for a fault."""
+        """Cancels one fault for a good vector."""
         link.faults = max(0, link.faults - 1)
 
     def leaves(self, link: Link) -> None:
@@ -355,7 +334,7 @@ class Neighborhood:
         self._note(link)
 
     def _give_up(self, link: Link) -> None:
-        """Our vectors do not go there for now."""
+        """Marks a link as refused for `REFUSED_S`."""
         if link.outward is not Outward.DOWN:
             link.outward = Outward.REFUSED
         link.patience_s = GREET_AGAIN_S
@@ -375,7 +354,7 @@ class Neighborhood:
         self._give_up(link)
 
     def malformed(self, event: Malformed) -> None:
-        """Counts a fault of whoever sent no message: over our own link, or as a caller."""
+        """Counts a fault for the sender of undecodable bytes."""
         link = None
         if event.peer is not None:
             link = self.link_of(event.peer)
@@ -385,7 +364,7 @@ class Neighborhood:
             self.blame(link)
 
     def flooded(self, event: Flooded) -> None:
-        """Refuses at once whoever has filled our memory, if anybody knows who that was."""
+        """Refuses a flooding peer at once, if it can be identified."""
         peer = event.peer or event.caller or self.routes.get(event.route or b"", NOBODY)
         self._record_refusal(peer, "flood", "us")
         link = self.links.get(peer)
@@ -402,7 +381,8 @@ class Neighborhood:
         self.say(link, LeaveAck(clock=self._core.tick()))
 
     def say(self, link: Link, message: Message) -> bool:
-        """Over our own connection, behind our vectors; else, having sent none, as an answer."""
+        """Sends over our own connection, behind our vectors, or else over the peer's. Returns
+        whether there was a connection."""
         if link.outward is Outward.READY:
             self._core.emit(Send(peer=link.peer, message=message))
         elif link.route is not None:
@@ -412,8 +392,7 @@ class Neighborhood:
         return True
 
     def _bind(self, link: Link, route: bytes) -> None:
-        """One route per link, one link per route: a caller that says hello again, even as somebody
-        else, gives up what it was."""
+        """Gives a route to a link, and releases what either was bound to."""
         self._unbind(link)
         former = self.routes.get(route)
         if former is not None:
@@ -447,7 +426,7 @@ class Neighborhood:
             self._core.log(schema.PeerRefused(peer=node, reason=code, by=by, detail=detail))
 
     def validate(self) -> None:
-        """Asserts the invariants of the class, for all links that have changed."""
+        """Asserts the invariants for the links that have changed."""
         if not self._changed:
             return
         for peer in self._changed:
@@ -456,7 +435,6 @@ class Neighborhood:
         self._changed.clear()
 
     def validate_all(self) -> None:
-        """Asserts them for every link, and that nothing changed unnoticed."""
         bound = {link.route: peer for peer, link in self.links.items() if link.route is not None}
         assert bound == self.routes, "routes and links disagree"
         self._changed |= self.links.keys()

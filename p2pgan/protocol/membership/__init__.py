@@ -1,1 +1,1 @@
-"""Who is there: probes, suspicion and rumors among the members of a run (SWIM with Lifeguard)."""
+"""Failure detection and the member table: SWIM with Lifeguard."""

@@ -1,20 +1,16 @@
-"""Who is a member of the run, and who of them is there: SWIM with Lifeguard, along the overlay.
+"""Detects failed members: SWIM with Lifeguard, along the edges of the overlay.
 
-Theory of operation. Every node has a table with a row for each member. A neighbor that answers no
-probe, neither to us nor to helpers, becomes a suspect; news of it goes round, to itself as well. A
-member that hears of itself what is not so outbids it: it raises its incarnation, which nobody else
-may, and that goes round in turn. A suspect that does not do so in time is dead.
+Every node has a table with a row per member. A neighbor that answers neither direct nor indirect
+probes becomes a suspect, and the rumor spreads, also to the suspect. A member refutes a false row
+by raising its incarnation. A suspect that does not refute in time is dead.
 
     alive --silent--> suspect --not refuted in time--> dead
     alive, suspect --says that it goes--> left
     suspect, dead, left --a higher incarnation of its own--> alive
 
-Nobody talks to strangers: probes and news go along the overlay's links only. Whatever is lost on
-the way is repaired by comparing digests (`news`).
-
-Deviations from memberlist: probes along links instead of to anybody; news goes to all neighbors
-once instead of to some several times; who suspects is told by name, so that confirmations count
-whichever way they come. Sources: Das, Gupta, Motivala 2002 (SWIM); Dadgar, Phillips, Currey 2018
+Deviations from memberlist: probes and rumors follow the overlay's edges; a rumor goes to all
+neighbors once, and digests repair losses; rows name the suspecting nodes, so that confirmations
+count over any path. Sources: Das, Gupta, Motivala 2002 (SWIM); Dadgar, Phillips, Currey 2018
 (Lifeguard); hashicorp/memberlist.
 """
 
@@ -43,24 +39,21 @@ TIMERS: Final = frozenset({PROBE_TIMER, ANSWER_TIMER, SUSPICION_TIMER, RUMOR_TIM
 """Names of all timers of the membership."""
 
 MAX_JUMP: Final = 2**32
-"""How far a row may raise an incarnation; what is above counts as that much. Honest ones go up by
-one; a hostile peer would need 2^30 messages to use up those of a member, who could then refute
-nothing any more."""
+"""How far one row may raise an incarnation. Honest rows add one; an attacker needs 2^30 messages to
+exhaust a member's incarnations, and so its refutations."""
 
 MAX_PLACES: Final = 4096
-"""How far behind the last that came a newcomer may be: as many may come at once, and nobody can use
-the places up."""
+"""How far `since` may exceed the latest known value, so that an attacker cannot exhaust it."""
 
 MAX_HERD: Final = 16
-"""Neighbors of a suspect up to which each of them probes it out of turn, to confirm or refute; of
-more, enough probe it in their turn."""
+"""The largest degree at which all neighbors of a suspect probe it out of turn. Above it, the
+regular probes suffice."""
 
 
 class Membership:
-    """The table, and how it is kept.
+    """Keeps the member table up to date.
 
-    Invariants: our own row is what we say of ourselves; every suspect has a time after which it is
-    dead; those of the parts.
+    Invariants: only we change our own row; every suspect has a deadline; those of the parts.
     """
 
     __slots__ = ("_changes", "_core", "_degraded", "_greeting", "_is_degraded", "_is_leaving",
@@ -81,23 +74,21 @@ class Membership:
         self._is_running = False
         self._is_leaving = False
         self._greeting: dict[str, None] = {}
-        """Whom we have just met, and probe with the next news: digests tell what each has missed.
-        """
+        """Peers just met. They are probed soon, to compare digests."""
         self._touched: set[str] = set()
         """Members whose rows have changed since they were last validated."""
         self.refused = 0
-        """Rows of strangers that were not let in, and what they said."""
+        """The number of ignored rows and messages of strangers."""
         assert self._table.row(core.us.node) is not None, "we are no member"
 
     # -- what others see ---------------------------------------------------------------------------
 
     @property
     def own(self) -> Member:
-        """What we say of ourselves."""
+        """Our own row."""
         return self._known(self._core.us.node)
 
     def row(self, node: str) -> Member | None:
-        """What is known of a member; `None`: it is none."""
         return self._table.row(node)
 
     def rows(self) -> Sequence[Member]:
@@ -106,12 +97,12 @@ class Membership:
 
     @property
     def degraded(self) -> frozenset[str]:
-        """Neighbors that answer and do not get on."""
+        """Neighbors that answer, but whose training has stalled."""
         return frozenset(self._degraded)
 
     @property
     def health(self) -> int:
-        """Lifeguard's score of our own senses, from 0, the best, to 8."""
+        """Lifeguard's local health, from 0 (best) to 8."""
         return self._probes.health.score
 
     @property
@@ -132,7 +123,7 @@ class Membership:
     # -- what the machine tells --------------------------------------------------------------------
 
     def start(self, address: str) -> None:
-        """We are up, and others reach us there."""
+        """Starts probing, and announces our address."""
         self._is_running = True
         self._probes.begin()
         for row in self._table.rows():
@@ -142,7 +133,6 @@ class Membership:
         self._put(replace(self.own, boot=self._core.us.boot, address=address, state="alive", by=()))
 
     def fired(self, name: str) -> None:
-        """One of our timers is over."""
         if not self._is_running:
             return
         if name == PROBE_TIMER:
@@ -160,30 +150,30 @@ class Membership:
             self._news.flush()
 
     def set_degraded(self, is_degraded: bool) -> None:
-        """Whether our own training gets on; answers to probes say so."""
+        """Sets whether our answers to probes report stalled training."""
         self._is_degraded = is_degraded
 
     def heard(self, peer: str) -> None:
-        """Anything came from a peer."""
+        """Counts any message of a peer as a sign of life."""
         self._probes.heard(peer)
 
     def lost(self, peer: str) -> None:
-        """A connection to a peer broke: it may be gone."""
+        """Probes a peer whose connection broke."""
         if self._is_running and not self._is_leaving:
             self._greeting.pop(peer, None)
             self._probes.rescue(peer)
 
     def miss(self, peer: str) -> None:
-        """A neighbor that nobody has met should be there by now."""
+        """Suspects a neighbor that has never started."""
         if self._is_running and not self._is_leaving:
             self._suspect(peer)
 
     def met(self, row: Member) -> bool:
-        """A peer says of itself, as it calls or answers our call, who it is.
+        """Merges the row that a peer gives in a handshake.
 
         Returns:
-            Whether it is a member and alive. If not, and it is one, our row outbids what it says;
-            it is told, and if it is there it will outbid that in turn.
+            Whether it is a live member. If our row overrides its own, it must be told, to refute
+                that.
         """
         known = self._table.row(row.node)
         if not self._is_running or row.node == self._core.us.node:
@@ -201,7 +191,7 @@ class Membership:
         return after.state == "alive" and after.boot == row.boot
 
     def leave(self) -> None:
-        """We are about to stop in good order; all who can be reached hear it now."""
+        """Announces a graceful leave at once."""
         if self._is_running and not self._is_leaving:
             self._is_leaving = True
             self._probes.rest()
@@ -209,7 +199,6 @@ class Membership:
             self._news.flush()
 
     def stop(self) -> None:
-        """The machine closes."""
         if self._is_running:
             self._is_running = False
             self._news.stop()
@@ -219,7 +208,7 @@ class Membership:
     # -- what members say --------------------------------------------------------------------------
 
     def hear(self, peer: str, message: Talk) -> None:
-        """A member says something; from others nothing is taken."""
+        """Handles a member's message, and ignores a stranger's."""
         if not self._is_running or peer == self._core.us.node:
             return
         if self._table.row(peer) is None:
@@ -264,7 +253,7 @@ class Membership:
     # -- rows --------------------------------------------------------------------------------------
 
     def _take(self, told: Member, teller: str, *, is_table: bool = False) -> None:
-        """Somebody says something of a member: joins it with what we know, and tells it on."""
+        """Merges a row into the table, and forwards the change."""
         before = self._table.row(told.node)
         if before is None and not self._may_come(told):
             self.refused += 1
@@ -275,7 +264,7 @@ class Membership:
             incarnation=min(told.incarnation, highest),
             since=min(told.since, self._table.latest + MAX_PLACES),
         )
-        row = joined(row, row)  # as everybody writes it
+        row = joined(row, row)  # canonical form
         if told.node == self._core.us.node:
             self._hear_of_us(row)
         else:
@@ -295,7 +284,7 @@ class Membership:
         return is_let_in and has_room and self._settings.knows(stranger.node)
 
     def _hear_of_us(self, told: Member) -> None:
-        """Whoever says what is not so is outbid, and so is a former process of ours."""
+        """Refutes a false row about us, or one of our previous boot, by a higher incarnation."""
         own = self.own
         is_true = joined(own, told) == own
         if is_true or self._is_leaving or told.incarnation >= MAX_COUNT:
@@ -314,7 +303,7 @@ class Membership:
                 self._put(after)
 
     def _put(self, after: Member, teller: str = "") -> None:
-        """A row is new, by what `teller` said; empty: by our own word."""
+        """Stores and spreads a changed row. `teller` is its source, or empty for ourselves."""
         node = after.node
         before = self._table.row(node)
         self._table.put(after)
@@ -326,7 +315,7 @@ class Membership:
             self._follow(before, after, teller)
 
     def _follow(self, before: Member | None, after: Member, teller: str) -> None:
-        """What comes of another's new row."""
+        """Starts or ends the suspicion of a member whose row has changed."""
         node = after.node
         was = "alive" if before is None else before.state
         if after.state == "suspect":
@@ -345,7 +334,7 @@ class Membership:
             self._core.log(schema.PeerRecovered(peer=node, state=was))
 
     def _weigh(self, row: Member, *, is_heard: bool) -> None:
-        """How long a suspect has left; if we only hear of it, we look ourselves."""
+        """Sets a suspect's deadline, and probes it if the suspicion is hearsay."""
         around = self._voice.around(row.node)
         self._suspicions.weigh(
             row.node, doubters=len(row.by), around=len(around), members=self._table.there
@@ -361,7 +350,7 @@ class Membership:
     # -- checks ------------------------------------------------------------------------------------
 
     def validate(self) -> None:
-        """Asserts the invariants of the class, for all members whose rows have changed."""
+        """Asserts the invariants for the rows that have changed."""
         self._news.validate()
         self._probes.validate()
         for node in self._touched:
@@ -369,11 +358,10 @@ class Membership:
         self._touched.clear()
 
     def validate_all(self) -> None:
-        """Asserts them for everybody."""
         self._table.validate_all()
         self._news.validate_all()
         self._probes.validate_all()
-        self._touched.update(self._table.nodes())
+        self._touched.update(self._table.suspects(), self._suspicions.nodes())
         self.validate()
 
     def _validate(self, node: str) -> None:
@@ -383,10 +371,10 @@ class Membership:
 
 
 def _shown(row: Member) -> tuple[str, str, str]:
-    """What of a row others are told of."""
+    """The fields whose change is reported as a `Change`."""
     return row.state, row.boot, row.address
 
 
 def _doubted(told: Member, teller: str) -> Member:
-    """A row in a table: whoever is dead there may have come back here, and is given the time."""
+    """Weakens `dead` in a full table to `suspect`, since the member may have returned."""
     return replace(told, state="suspect", by=(teller,)) if told.state == "dead" else told

@@ -1,13 +1,11 @@
-"""What is told to whom: rumors, and tables where rumors were lost.
+"""Spreads changes of the member table: rumors, and anti-entropy for lost rumors.
 
-Theory of operation. A row that changes is news, and is told to every neighbor once: along with a
-probe or an answer if one goes there first, else in a message of its own, no sooner than `rumor_s`
-after the last ones. It is not told to whom it came from, and of those who are linked with that one
-only to `SPARE`: they hear it from there.
+A changed row goes to every neighbor once: piggybacked on a probe or an answer, or else in a
+`Rumors` message, at most every `rumor_s`. It skips its source, and all but `SPARE` of the source's
+own neighbors.
 
-What gets lost is found by digests. Probes and answers carry one of the whole table; where it is
-another's than ours and nothing is left to tell, both give each other their tables, row by row and a
-few messages at a time. A row in a table is no news: whoever is dead there may have come back here.
+Probes and answers carry a digest of the table. If digests differ and no rumor is pending, the two
+nodes exchange their tables, a few messages at a time.
 """
 
 import math
@@ -22,31 +20,29 @@ from p2pgan.protocol.settings import MembershipSettings
 RUMOR_TIMER: Final = "member-rumor"
 
 SPARE: Final = 3
-"""Neighbors that are told though they are linked with the teller; memberlist gossips to so many.
-Where all are linked with all, news would else be told n * n times."""
+"""Neighbors of the source that get a rumor anyway; memberlist's fan-out. Without a limit, a
+complete graph would send n * n messages."""
 
 PARTS_AT_ONCE: Final = 4
-"""Messages of a kind to one neighbor at a time: they do not fill the queue of a connection."""
+"""Messages per neighbor and flush, so that they do not fill its queue."""
 
 RESTLESS_PROBES: Final = 10
-"""Probe intervals between two tables to the same neighbor, and before the first, while ours changes
-within each."""
+"""Probe intervals between table exchanges while our table keeps changing."""
 
 MAX_ROWS_BYTES: Final = 4_096
-"""Of all rows in a message: half a header. The longest row alone takes less."""
+"""The rows of one message: half a header, and more than the longest row."""
 
 ROW_BYTES: Final = 64
-"""Of a row without its texts, at most."""
+"""The largest size of a row without its texts."""
 
 Queue = dict[str, None]
-"""Ids of members in the order in which their rows are told."""
+"""An ordered set of member ids."""
 
 
 class News:
-    """What each neighbor has still to be told.
+    """The rows that each neighbor has yet to be sent.
 
-    Invariants: all rows that are to be told are in the table; while there are any, the timer is
-    set.
+    Invariants: queued rows are in the table; while there are any, the timer is set.
     """
 
     __slots__ = ("_changed_s", "_core", "_is_armed", "_last_s", "_news", "_order",
@@ -63,11 +59,11 @@ class News:
         self._table = table
         self._news: dict[str, Queue] = {}
         self._tables: dict[str, Queue] = {}
-        """Rows of our table that are on their way to somebody."""
+        """By peer, the queued rows of a table exchange."""
         self._wanting: set[str] = set()
-        """Whose table we want in return for ours."""
+        """The peers whose table we want in return."""
         self._synced_s: dict[str, float] = {}
-        """When somebody was last given our table."""
+        """When each peer last got our table."""
         self._changed_s = -math.inf
         self._restless_s = -math.inf
         """Since when our table has changed at least once in every probe interval."""
@@ -78,7 +74,7 @@ class News:
     # -- what is to be told ------------------------------------------------------------------------
 
     def tell(self, node: str, teller: str = "") -> None:
-        """A member's row has changed, by what `teller` said; empty: by our own word."""
+        """Queues a changed row. `teller` is its source, or empty for ourselves."""
         quiet_s = self._core.now - self._changed_s
         if quiet_s >= self._timing.probe_s:
             self._restless_s = self._core.now
@@ -92,27 +88,27 @@ class News:
         if teller:
             near = frozenset(self._voice.around(teller))
             spare = [peer for peer in peers if peer in near and peer != node]
-            skipped = self._order(spare)[SPARE:] if len(spare) > SPARE else ()
-            peers = [peer for peer in peers if peer not in {*skipped}]
+            skipped = set(self._order(spare)[SPARE:] if len(spare) > SPARE else ())
+            peers = [peer for peer in peers if peer not in skipped]
         for peer in peers:
             self._news.setdefault(peer, {})[node] = None
         if peers:
             self.arm()
 
     def knows(self, peer: str, node: str) -> None:
-        """A peer has the same row as we."""
+        """Unqueues a row that the peer already has."""
         for queues in (self._news, self._tables):
             queue = queues.get(peer)
             if queue is not None:
                 queue.pop(node, None)
 
     def owe(self, peer: str, node: str) -> None:
-        """A peer has an older row."""
+        """Queues a row of which the peer has an older version."""
         self._tables.setdefault(peer, {})[node] = None
         self.arm()
 
     def forget(self, peer: str) -> None:
-        """Nothing leads to a peer: digests will tell what it has missed."""
+        """Clears a peer's queues; digests will reveal any loss."""
         self._news.pop(peer, None)
         self._tables.pop(peer, None)
         self._wanting.discard(peer)
@@ -120,7 +116,7 @@ class News:
     # -- tables ------------------------------------------------------------------------------------
 
     def compare(self, peer: str, digest: bytes) -> None:
-        """A peer has told its digest: gives it our table, and wants its own, where they differ."""
+        """Begins a table exchange if the peer's digest differs."""
         if digest == self._table.digest:
             self.forget(peer)
         elif not self._news.get(peer) and self._may_give(peer) and not self._is_restless(peer):
@@ -137,7 +133,7 @@ class News:
         return since_s >= self._timing.probe_s
 
     def _is_restless(self, peer: str) -> bool:
-        """Whether differences are mostly news under way: not for ever, if it never ends."""
+        """Whether to postpone a table exchange, since rumors in flight explain the difference."""
         probe_s, now = self._timing.probe_s, self._core.now
         last_s = max(self._restless_s, self._synced_s.get(peer, -math.inf))
         return now - self._changed_s < probe_s and now - last_s < RESTLESS_PROBES * probe_s
@@ -150,22 +146,21 @@ class News:
     # -- telling -----------------------------------------------------------------------------------
 
     def take(self, peer: str) -> tuple[Member, ...]:
-        """News that goes along with another message; a peer that is not taken for alive hears that
-        first, so that it can refute it."""
+        """Rows to piggyback. A suspected peer gets its own row first, so that it can refute it."""
         if self._table.state(peer) not in ("alive", None):
             self._news[peer] = {peer: None} | self._news.get(peer, {})
         queue = self._news.get(peer)
         return self._cut(queue) if queue else ()
 
     def arm(self) -> None:
-        """The timer is to fire as soon as it may."""
+        """Schedules the next flush."""
         if not self._is_armed:
             self._is_armed = True
             at_s = max(self._core.now, self._last_s + self._timing.rumor_s)
             self._core.emit(SetTimer(name=RUMOR_TIMER, at_s=at_s))
 
     def flush(self) -> None:
-        """The timer has fired: tells everybody what is to be told, a few messages each."""
+        """Sends queued rows, a few messages per peer."""
         self._is_armed = False
         self._last_s = self._core.now
         for peer in [*self._news]:
@@ -199,7 +194,7 @@ class News:
         size = 0
         for node in queue:
             row = self._table.row(node)
-            assert row is not None, f"{node}: news of nobody"
+            assert row is not None, f"{node}: a queued row is not in the table"
             size += _bytes_of(row)
             if len(rows) == MAX_RUMORS or (rows and size > MAX_ROWS_BYTES):
                 break
@@ -209,7 +204,6 @@ class News:
         return tuple(rows)
 
     def stop(self) -> None:
-        """Nothing is told any more."""
         self._news.clear()
         self._tables.clear()
         self._wanting.clear()
@@ -220,15 +214,13 @@ class News:
     # -- checks ------------------------------------------------------------------------------------
 
     def validate(self) -> None:
-        """Asserts that whatever is to be told will be."""
         waits = any(self._news.values()) or any(self._tables.values())
         assert self._is_armed or not waits, "news that is never told"
 
     def validate_all(self) -> None:
-        """Asserts the invariants of the class."""
         self.validate()
-        for queue in (*self._news.values(), *self._tables.values()):
-            assert all(self._table.row(node) is not None for node in queue), "news of nobody"
+        queued = set[str]().union(*self._news.values(), *self._tables.values())
+        assert not queued or queued.issubset(self._table.nodes()), "a queued row is unknown"
 
 
 def _bytes_of(row: Member) -> int:

@@ -1,19 +1,17 @@
-"""Who is asked whether it is there, and who else is asked if no answer comes.
+"""Direct and indirect probes of neighbors.
 
-Theory of operation. One neighbor after the other is probed, in an order that is drawn anew each
-time round; out of turn whoever seems to be in trouble. A probe goes through
+Neighbors are probed in turn, in a new random order each pass, and suspects out of turn:
 
     pinged --no answer in time--> helped, pinged again --still none--> silent
     pinged --answer, or any message--> over
     helped --answer to us or to a helper, or any message--> over
 
-and begins with helpers where no connection stands. Helpers are neighbors that the subject has in
-common with us; they ping it themselves and tell what came of it, an answer or none.
+Helpers are common neighbors; they ping the subject and report the result. Without a connection, a
+probe begins with them.
 
-How long an answer may take is told from the answers of that neighbor so far. Whatever else comes
-from it is a sign of life as well: on a slow link answers wait behind vectors. Late answers count
-among those that the usual is told from, but end no probe. A neighbor that nobody has met since we
-are up is not probed: it may not have started yet.
+The timeout adapts to each neighbor's response times, including late ones. Any message is a sign of
+life, since answers queue behind vectors on a slow link. A neighbor that we have not met since our
+start is not probed: it may not be up yet.
 """
 
 from dataclasses import dataclass
@@ -27,22 +25,16 @@ from p2pgan.protocol.messages import Ask, Ping, Pong
 from p2pgan.protocol.settings import MembershipSettings
 from p2pgan.protocol.timers import Alarms, Deadline, DeadlineSettings
 
-# --------------------------------------------------------------------------------------------------
-# Lifeguard's local health: how much a node trusts its own senses.
-#
-# A node that is starved of processor time reads answers late, and would suspect everybody else.
-# Its score rises when probes get no answer at all, and when it has to refute that it is gone; the
-# higher it is, the slower the node probes and the longer it waits (Dadgar, Phillips, Currey 2018;
-# memberlist `awareness.go`).
-
 HEALTH_MAX: Final = 8
 """At the worst a node probes nine times as slowly as at its best; memberlist's score ends at 7."""
 
 
 class Health:
-    """The score: 0 is best.
+    """Lifeguard's local health, from 0 (best) to `HEALTH_MAX`.
 
-    Invariant: it is in [0, `HEALTH_MAX`].
+    A node short of processor time reads answers late, and would suspect all its peers. With a
+    higher score it probes less often and waits longer (Dadgar, Phillips, Currey 2018; memberlist
+    `awareness.go`).
     """
 
     __slots__ = ("score",)
@@ -55,12 +47,12 @@ class Health:
         self.score = max(0, self.score - 1)
 
     def worse(self) -> None:
-        """Nobody at all has answered, or others have not heard from us."""
+        """Neither a peer nor its helpers answered, or we had to refute a suspicion."""
         self.score = min(HEALTH_MAX, self.score + 1)
 
     @property
     def factor(self) -> int:
-        """Times that all waits are longer."""
+        """The multiplier of all waits."""
         return 1 + self.score
 
 
@@ -68,31 +60,31 @@ PROBE_TIMER: Final = "member-probe"
 ANSWER_TIMER: Final = "member-answer"
 
 HELP_TIMES: Final = 1.5
-"""Times the wait for an answer that helpers have: theirs, and the two ways between us."""
+"""The timeout of an indirect probe, in direct timeouts: it adds a round trip to the helper."""
 
 MAX_TIMES: Final = 6
-"""Times `timeout_s` that an answer is waited for at most, however late others have come."""
+"""The longest adaptive timeout, in multiples of `timeout_s`."""
 
 MAX_FAVOURS: Final = 64
-"""Probes for others at a time; who asks for more gets no answer."""
+"""Concurrent probes on behalf of others; further requests are ignored."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Probe:
-    """One that is under way."""
+    """An open probe."""
 
     peer: str
     sent_s: float
     is_pinged: bool = False
     """Whether a ping of ours has set out."""
     helpers: tuple[str, ...] | None = None
-    """Who was asked to help; `None`: nobody yet."""
+    """The peers asked for an indirect probe; `None` before that stage."""
     is_answered: bool = False
-    """Whether at least a helper has said that it got no answer either."""
+    """Whether any helper has replied."""
     asker: str = ""
-    """For whom we probe; empty: for ourselves."""
+    """The peer that requested this probe; empty for our own."""
     number: int = 0
-    """Of the asker's own probe."""
+    """The number of the asker's probe."""
 
 
 class Probes:
@@ -123,17 +115,16 @@ class Probes:
         self._pinged: dict[str, tuple[int, float]] = {}
         """Number and time of the last ping to a peer, until it is answered, however late."""
         self._heard_s: dict[str, float] = {}
-        """When something came from a peer last; who is missing here was not met."""
+        """The time of each peer's last message; peers never met are missing."""
         self._deadlines: dict[str, Deadline] = {}
         self._round: list[str] = []
-        """Who is still to be probed this time round, the next one last."""
+        """The peers left in this pass, the next one last."""
         self._soon: dict[str, None] = {}
-        """Who is probed before them."""
+        """The peers to probe out of turn."""
 
     # -- turns -------------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """The machine is up."""
         self._set_timer()
 
     def turn(self) -> None:
@@ -176,14 +167,14 @@ class Probes:
     # -- a probe -----------------------------------------------------------------------------------
 
     def probe(self, peer: str) -> None:
-        """Asks a neighbor whether it is there; by helpers if nothing leads there."""
+        """Probes a neighbor, indirectly if there is no connection."""
         if self._is_due(peer):
             number = self._begin(peer)
             if not self._open[number].is_pinged:
                 self._seek_help(number)
 
     def greet(self, peer: str) -> None:
-        """Asks a peer that we have just met; if nothing leads there yet, that says nothing."""
+        """Probes a peer just met. A missing connection raises no suspicion yet."""
         if peer in self._voice.neighbors() and self._is_due(peer):
             number = self._begin(peer)
             if not self._open[number].is_pinged:
@@ -202,7 +193,7 @@ class Probes:
             self._seek_help(number)
 
     def favour(self, asker: str, ask: Ask) -> None:
-        """Somebody wants us to probe a neighbor of ours."""
+        """Probes a neighbor on behalf of `asker`."""
         favours = len(self._open) - len(self._under)
         if ask.subject in self._voice.neighbors() and favours < MAX_FAVOURS:
             sent_s = self._core.now
@@ -257,7 +248,7 @@ class Probes:
         return usual_s * self.health.factor
 
     def silent(self) -> list[str]:
-        """The timer of answers has fired: neighbors of which nobody has heard anything."""
+        """Advances the probes that have timed out. Returns the neighbors to suspect."""
         found = []
         for number in self._alarms.take():
             probe = self._open[number]
@@ -286,11 +277,11 @@ class Probes:
     # -- answers -----------------------------------------------------------------------------------
 
     def heard(self, peer: str) -> None:
-        """Anything came from a peer."""
+        """Counts any message of a peer as a sign of life."""
         self._heard_s[peer] = self._core.now
 
     def answered(self, peer: str, pong: Pong) -> None:
-        """A peer says that it is there, or whether another is."""
+        """Handles the answer to a direct or an indirect probe."""
         probe = self._open.get(pong.number)
         if pong.subject in ("", peer):
             self._observe(peer, pong.number)
@@ -331,7 +322,7 @@ class Probes:
     # -- ends --------------------------------------------------------------------------------------
 
     def gone(self, peer: str) -> None:
-        """A member is gone: whoever comes back under its name is another."""
+        """Forgets a member that is gone; if it returns, it is another process."""
         number = self._under.get(peer)
         if number is not None:
             self._close(number)
@@ -341,22 +332,19 @@ class Probes:
         self._soon.pop(peer, None)
 
     def rest(self) -> None:
-        """We probe no more, but for others."""
+        """Stops our own probes, but still probes for others."""
         self._core.emit(CancelTimer(name=PROBE_TIMER))
 
     def stop(self) -> None:
-        """Nobody is probed any more."""
         self.rest()
         self._alarms.clear()
         self._open.clear()
         self._under.clear()
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         assert len(self._under) <= len(self._open), "a probe that is not under way"
 
     def validate_all(self) -> None:
-        """Asserts them for every probe."""
         self.validate()
         for number in self._open:
             assert self._alarms.has(number), f"probe {number} never ends"

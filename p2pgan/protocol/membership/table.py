@@ -1,9 +1,8 @@
-"""The table of members: one row each, and the order by which the newer of two rows is told.
+"""The member table, the merge of its rows, and the deadlines of suspects.
 
-Rows of one member join: of two incarnations the higher counts; within one, every field takes the
-larger value, whoever says it and in whatever order it comes. The place in the order of arrival is
-the member's whatever its incarnation. So all who have heard the same have the same table, and equal
-digests say so.
+Of two rows the higher incarnation wins. Within one incarnation each field takes the larger value,
+and `since` does so across incarnations. The merge does not depend on order, so nodes that have
+heard the same rows have equal tables and digests.
 """
 
 import hashlib
@@ -12,6 +11,8 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache, reduce
+from operator import xor
 from typing import Final, Protocol
 
 import msgspec
@@ -33,16 +34,16 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Change:
-    """The state, boot or address of a member is another."""
+    """A change of a member's state, boot or address."""
 
     node: str
     before: Member | None
-    """`None`: nobody knew it."""
+    """`None` for a new member."""
     after: Member
 
 
 def joined(a: Member, b: Member) -> Member:
-    """What is known of a member by two rows."""
+    """Merges two rows of one member."""
     if a.incarnation != b.incarnation:
         newer = max(a, b, key=lambda row: row.incarnation)
         return joined(newer, replace(newer, since=max(a.since, b.since)))
@@ -71,10 +72,9 @@ class Table:
         self._rows: dict[str, Member] = {}
         self._hashes: dict[str, int] = {}
         self._order: list[str] = []
-        """Ids in their order."""
         self._digest = 0
         self.latest = 0
-        """Place of the last that came."""
+        """The highest `since`."""
         self._counts: Counter[MemberState] = Counter()
         for row in members:
             self.put(row)
@@ -83,29 +83,29 @@ class Table:
         return len(self._rows)
 
     def row(self, node: str) -> Member | None:
-        """What is known of a member; `None`: it is none."""
         return self._rows.get(node)
 
     def state(self, node: str) -> MemberState | None:
-        """What is believed of a member; `None`: it is none."""
         row = self._rows.get(node)
         return None if row is None else row.state
 
     def rows(self) -> Sequence[Member]:
-        """All of them in order of ids."""
+        """All rows, sorted by id."""
         return [self._rows[node] for node in self._order]
 
     def nodes(self) -> Sequence[str]:
-        """Ids of all in their order."""
+        """All ids, sorted."""
         return self._order
 
+    def suspects(self) -> list[str]:
+        return [node for node, row in self._rows.items() if row.state == "suspect"]
+
     def count(self, state: MemberState) -> int:
-        """Members of which that is believed."""
         return self._counts[state]
 
     @property
     def there(self) -> int:
-        """Members that are not gone."""
+        """The number of live and suspected members."""
         return self._counts["alive"] + self._counts["suspect"]
 
     @property
@@ -114,7 +114,6 @@ class Table:
         return self._digest.to_bytes(TABLE_DIGEST_BYTES)
 
     def put(self, row: Member) -> None:
-        """A member's row is this one from now on."""
         before = self._rows.get(row.node)
         if before is None:
             self._order.insert(bisect_left(self._order, row.node), row.node)
@@ -128,43 +127,37 @@ class Table:
         self._hashes[row.node] = after
 
     def validate_all(self) -> None:
-        """Asserts the invariants of the class."""
-        fresh = Table(self._rows.values())
-        assert (fresh._digest, fresh._order) == (self._digest, self._order), "a stale digest"
-        assert +fresh._counts == +self._counts, "stale counts"
+        rows = self._rows.values()
+        assert reduce(xor, map(_hash, rows), 0) == self._digest, "a stale digest"
+        assert sorted(self._rows) == self._order, "a stale order"
+        states = [row.state for row in rows]
+        assert all(states.count(state) == self._counts[state] for state in RANKS), "stale counts"
 
 
+@lru_cache(maxsize=MAX_MEMBERS)  # the nodes of a simulation hash the same rows
 def _hash(row: Member) -> int:
     packed = hashlib.blake2b(_encode(row), digest_size=TABLE_DIGEST_BYTES)
     return int.from_bytes(packed.digest())
 
 
-# --------------------------------------------------------------------------------------------------
-# How long a suspect may refute: the fewer confirm the suspicion, the longer.
-#
-# The formulas are memberlist's (`suspicion.go`, `util.go`), after Lifeguard: a suspicion of one
-# observer may be that observer's own fault.
-
 SUSPICION_TIMER: Final = "member-suspicion"
 
 MAX_FACTOR: Final = 6
-"""A suspicion that nobody confirms lasts so many times as long; memberlist's number."""
+"""How many times longer an unconfirmed suspicion lasts; memberlist's number."""
 
 
 def least_s(timing: Timing, members: int) -> float:
-    """Shortest time to refute: what news takes to go round grows with the logarithm."""
+    """The shortest time to refute; a rumor needs logarithmic time to reach all members."""
     return timing.suspicion * max(1.0, math.log10(max(1, members))) * timing.probe_s
 
 
 def remaining_s(confirmations: int, expected: int, elapsed_s: float, min_s: float) -> float:
-    """Time left to a suspect, 0 or more.
+    """The time left to a suspect, as memberlist's `remainingSuspicionTime`.
 
     Args:
-        confirmations: others than the first who suspect it, each on its own.
-        expected: so many that the shortest time is enough; 0: it is at once.
-        elapsed_s: time since it is suspected.
-        min_s: the shortest time; the longest is `MAX_FACTOR` times that.
-    Source: memberlist `remainingSuspicionTime`.
+        confirmations: independent suspicions after the first.
+        expected: the confirmations at which the timeout falls to `min_s`.
+        min_s: the shortest timeout; the longest is `MAX_FACTOR` times that.
     """
     if expected < 1:
         return max(0.0, min_s - elapsed_s)
@@ -174,7 +167,11 @@ def remaining_s(confirmations: int, expected: int, elapsed_s: float, min_s: floa
 
 
 class Suspicions:
-    """Suspects, and when each is taken for dead."""
+    """The deadlines after which suspects count as dead.
+
+    Confirmations shorten a deadline, since a single observer may itself be at fault (Lifeguard;
+    memberlist `suspicion.go`).
+    """
 
     __slots__ = ("_alarms", "_core", "_since_s", "_timing")
 
@@ -185,52 +182,47 @@ class Suspicions:
         self._since_s: dict[str, float] = {}
 
     def begin(self, node: str) -> None:
-        """A member is suspected as from now; `weigh` has to follow."""
+        """Starts a suspicion. Call `weigh` afterwards."""
         self._since_s[node] = self._core.now
 
     def weigh(self, node: str, *, doubters: int, around: int, members: int) -> None:
-        """So many suspect a member with so many neighbors, in a run of so many members."""
+        """Sets the deadline from the numbers of suspecting nodes, neighbors and members."""
         expected = min(MAX_DOUBTERS - 1, around - 1)
         elapsed_s = self._core.now - self._since_s[node]
         min_s = least_s(self._timing, members)
         self._alarms.put(node, remaining_s(max(0, doubters - 1), expected, elapsed_s, min_s))
 
     def end(self, node: str) -> None:
-        """It has refuted, or is gone."""
         if self._since_s.pop(node, None) is not None:
             self._alarms.drop(node)
 
     def take(self) -> list[str]:
-        """The timer has fired: those whose time is over."""
+        """The suspects whose deadlines have passed."""
         return self._alarms.take()
 
     def stop(self) -> None:
-        """Nobody is suspected any more."""
         self._since_s.clear()
         self._alarms.clear()
 
+    def nodes(self) -> set[str]:
+        return {*self._since_s, *self._alarms.pending()}
+
     def has(self, node: str) -> bool:
-        """Whether a member is suspected, and its time runs."""
         return self._alarms.has(node)
 
     def validate(self, node: str) -> None:
-        """Asserts that a suspect's time ends."""
         assert (node in self._since_s) == self._alarms.has(node), f"{node}: suspected for ever"
         self._alarms.validate(node)
 
 
-# --------------------------------------------------------------------------------------------------
-# What the machine lends its membership: a voice, and eyes for the overlay.
-
-
 class Voice(Protocol):
-    """Given by the machine."""
+    """The membership's access to connections and overlay."""
 
     def say(self, peer: str, message: Talk) -> bool:
-        """Over whatever connection stands; `False`: none does."""
+        """Sends over any open connection; `False` if there is none."""
 
     def neighbors(self) -> Sequence[str]:
-        """Whom we are linked with; they are probed."""
+        """Our neighbors, which we probe."""
 
     def around(self, member: str) -> Collection[str]:
         """A member's neighbors in the overlay as it is now."""

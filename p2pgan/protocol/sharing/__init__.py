@@ -1,1 +1,1 @@
-"""How nodes add up statistics of test images that only one of them has."""
+"""The secure sum of statistics over the nodes' private test images."""

@@ -1,26 +1,20 @@
-"""The common sum: peers add up statistics of their test images, and nobody sees those of another.
+"""The common sum: nodes add up statistics of their test images without revealing their own.
 
-A part of the peer machine. What hides a node's sums, and why each tells one key only, stands in
-`p2pgan.mixing.common_sum`; here is who is in a sum, and how its parts get to everybody.
+`mixing.common_sum` has the masks, and explains why a node reveals only one key. This module chooses
+the participants and spreads the parts.
 
-Rows. Every node says of itself whether it takes part, for which roster it has masked its sums, and
-in the end the key of its own mask. Rows are passed on from neighbor to neighbor; the latest of a
-node counts, and one with a key is the last.
+Each node floods a row: whether it takes part, the roster that it has masked its sums for, and
+finally the key of its self-mask. The latest row wins, and a row with a key is final. No step
+depends on a single message:
 
-A sum is made in three steps, none of which waits for a message that may be lost:
+- Once the roster is stable and ready, each participant masks its sums and floods them.
+- A node reveals its key when it has the whole roster's sums, or sees another key of that roster.
+- All sums and keys give the total, which replaces the parts for later nodes.
 
-- Nobody has come or gone for a while, and all are ready: whoever takes part masks its sums for the
-  roster of all, and gives them to its neighbors, which pass them on.
-- Who has those of the whole roster tells its key; so does who sees a key of a roster that it is in.
-- Who has all sums and keys has the total. For those that come later it takes the place of the
-  parts.
-
-If somebody comes or goes before the first key is told, all begin anew with another roster. Who
-comes after it waits until there are `SUMMANDS_MIN` such nodes, which make a sum of their own: a
-total with one node more would tell that node's sums. So sums have no node in common.
-
-Who hears of the others through a single neighbor takes no part: that one could make them up. Only
-where there is a coordinator it does.
+A change of roster before the first key restarts the sum. Later nodes wait until `SUMMANDS_MIN` of
+them can make a sum of their own, since a total with one more node would reveal that node's sums. A
+node with a single neighbor takes no part, as that neighbor could invent the others; only a
+coordinator is trusted in that position.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -45,18 +39,17 @@ SUM_TIMER: Final = "sum"
 
 AGAIN_S: Final = 5.0
 AGAIN_MAX_S: Final = 300.0
-"""All is told once more after so long: messages may be lost. The wait doubles while there is
-nothing new, up to this."""
+"""All rows are repeated against losses. Without news, the interval doubles up to this."""
 
 ROSTERS_MAX: Final = 8
-"""For which we remember to have masked our sums; who tells a key for an older one does so alone."""
+"""Rosters remembered; we reveal no key for an older one."""
 
 
 class Known(msgspec.Struct, frozen=True, kw_only=True):
-    """What a node goes on from when it is started again."""
+    """The state of the common sum in a checkpoint."""
 
     rows: tuple[Summand, ...] = ()
-    """Those with keys."""
+    """The rows with keys."""
     totals: dict[int, Total] = {}
     """By the number of the roster."""
 
@@ -82,7 +75,7 @@ class Node(Protocol):
     """What a `CommonSum` asks of its machine."""
 
     def members(self) -> Sequence[Member]:
-        """Everybody who was ever there; empty where members do not watch each other."""
+        """All members, past and present; empty without membership."""
 
     @property
     def is_past_half(self) -> bool:
@@ -114,17 +107,17 @@ class CommonSum:
         self._alarms: Alarms[str] = Alarms(core, SUM_TIMER)
         self._rows = {core.us.node: Summand(node=core.us.node, boot=core.us.boot)}
         self._former: Summand | None = None
-        """What an earlier life of ours has said last, if it had masked its sums."""
+        """The last row of our previous boot, if that had masked its sums."""
         self._number = 0
-        """Of our own latest row."""
+        """The version of our own row."""
         self._sums = b""
-        """Our own; empty: we do not know them yet."""
+        """Our own sums, once they are computed."""
         self._planned = 0
         """Number of the roster that we are about to mask our sums for."""
         self._rosters: dict[int, Mapping[str, bytes]] = {}
-        """Those that we have masked our sums for."""
+        """The rosters that we have masked our sums for."""
         self._parts: dict[int, MaskedSums] = {}
-        """By their numbers."""
+        """Masked sums by `part_of`."""
         self.totals: dict[int, Total] = {}
         """By the number of the roster."""
         self._has: dict[str, set[int]] = {}
@@ -133,18 +126,17 @@ class CommonSum:
         self._again_s = AGAIN_S
         self._is_over = False
         self.is_describing = False
-        """Whether our own statistics are being found out."""
+        """Whether our own sums are being computed."""
 
     # -- our own life ------------------------------------------------------------------------------
 
     def recall(self, known: Known) -> None:
-        """Goes on from what an earlier start of the node knew."""
+        """Restores the state from a checkpoint."""
         self._rows |= {row.node: row for row in known.rows}
         self.totals = dict(known.totals)
 
     @property
     def known(self) -> Known:
-        """What the next start is to know."""
         rows = tuple(row for row in self._rows.values() if row.key)
         return Known(rows=rows, totals=self.totals)
 
@@ -153,13 +145,13 @@ class CommonSum:
         return self._rows[self._core.us.node]
 
     def start(self) -> None:
-        """The node is up; if it may add its sums to those of others, it has to know them."""
+        """Starts the timer, and sets `is_describing` if we still have to contribute."""
         self.is_describing = self._settings.gives and not self._own.key
         self._consider()
         self._alarms.put("again", self._again_s)
 
     def begin(self, sums: bytes) -> None:
-        """Our own sums are there; they stay the same for this life."""
+        """Takes our own sums, which are fixed for this boot."""
         assert not self._sums, "masks would be used for two things"
         self._sums, self.is_describing = sums, False
         if not self._is_over:
@@ -167,14 +159,14 @@ class CommonSum:
             self._go_on()
 
     def _consider(self) -> None:
-        """Whether to wait for members that have never come."""
+        """Announces whether we wait for members that have never started."""
         own, awaits = self._own, not self._is_complete(self._machine.members())
         is_pressing = self._machine.is_past_half
         if (awaits, is_pressing) != (own.awaits, own.is_pressing) and not own.key:
             self._say(awaits=awaits, is_pressing=is_pressing)
 
     def end(self) -> None:
-        """The node leaves; who has told no key takes its sums along."""
+        """Stops, and withdraws our sums unless our key is revealed."""
         if not self._is_over and self._own.public and not self._own.key:
             self._say(public=b"", roster=0)
         self._is_over = True
@@ -183,14 +175,14 @@ class CommonSum:
         self._sending.clear()
 
     def _say(self, **changes: object) -> None:
-        """Says something new of ourselves."""
+        """Updates and announces our own row."""
         self._number += 1
         row = msgspec.structs.replace(self._own, number=self._number, **changes)
         self._rows[row.node] = row
         self._tell(self._sharing(), [row])
 
     def _take_part(self) -> None:
-        """Or no more."""
+        """Joins or leaves the sum, by the number of neighbors that share statistics."""
         if self._settings.gives and not self._own.key:
             takes_part = len(self._sharing()) >= self._settings.ways
             if takes_part != bool(self._own.public):
@@ -199,12 +191,12 @@ class CommonSum:
     # -- neighbors ---------------------------------------------------------------------------------
 
     def _sharing(self) -> list[str]:
-        """Neighbors that take part, or pass on at least."""
+        """The ready neighbors that contribute or forward."""
         links = self._neighborhood.links
         return [peer for peer in self._neighborhood.ready() if links[peer].scorer]
 
     def met(self, link: Link) -> None:
-        """A neighbor has said hello, or takes our vectors; once it is both, it is told all."""
+        """Sends all rows to a neighbor once both handshakes are complete."""
         if link.scorer and link.is_ready and not self._is_over:
             self._tell([link.peer], self._rows.values(), asks=True)
             self._take_part()
@@ -223,13 +215,13 @@ class CommonSum:
             self._go_on()
 
     def hear(self, link: Link, message: Summing) -> bool:
-        """A neighbor tells news; `False`: it has said that it shares none."""
+        """Handles a neighbor's rows; `False` if its `Hello` said that it shares nothing."""
         if not link.scorer or self._is_over:
             return bool(link.scorer)
         news = [row for row in message.rows if self._learn(row, link.peer)]
         self._has[link.peer] = {*message.held}
         under_way = self._sending.get(link.peer)
-        # Who answers a question that went behind sums, and has not got them, never will.
+        # An answer to a request sent after the sums shows that they have arrived or are lost.
         if under_way is not None and under_way.clock < message.answers:
             del self._sending[link.peer]
         if news:
@@ -240,7 +232,7 @@ class CommonSum:
         return True
 
     def _learn(self, row: Summand, sender: str) -> bool:
-        """Whether a row is news. Of a neighbor that we hear ourselves others tell no other key."""
+        """Stores a row if it is news. Third parties cannot change a neighbor's public key."""
         if row.node == self._core.us.node:
             self._learn_of_us(row)
             return False
@@ -258,7 +250,7 @@ class CommonSum:
         return True
 
     def _learn_of_us(self, row: Summand) -> None:
-        """What others know of us, perhaps of an earlier life. A key that was told stays told."""
+        """Handles a row about us, perhaps of an earlier boot. A revealed key stays revealed."""
         if self._own.key:
             return
         if row.key:
@@ -277,7 +269,7 @@ class CommonSum:
         asks: bool = False,
         answers: int = 0,
     ) -> None:
-        """Some rows, and which sums we have. Who asks does so with the last message."""
+        """Sends rows, and the ids of the sums that we hold. Only the last message `asks`."""
         held, told = (*self.totals, *self._parts), list(rows)
         parts = [told[k : k + MAX_RUMORS] for k in range(0, len(told), MAX_RUMORS)] or [[]]
         for peer in peers:
@@ -294,7 +286,7 @@ class CommonSum:
     # -- who is in it ------------------------------------------------------------------------------
 
     def _roster(self) -> dict[str, bytes]:
-        """Of the next sum; empty: it is not time for one."""
+        """The roster of the next sum; empty if none is due."""
         members = self._machine.members()
         gone = {row.node for row in members if row.state in ("dead", "left")}
         there = [row for row in self._rows.values() if row.node not in gone]
@@ -304,13 +296,12 @@ class CommonSum:
         return {row.node: row.public for row in rows} if is_due else {}
 
     def _is_complete(self, members: Collection[Member]) -> bool:
-        """Whether everybody has come whom the overlay file has."""
+        """Whether every node of the overlay file has started."""
         if members:
             return all(row.boot or row.since for row in members)
         return all(link.boot is not None for link in self._neighborhood.links.values())
 
     def fired(self) -> None:
-        """The timer has fired."""
         if self._is_over:
             return
         self._consider()
@@ -337,7 +328,7 @@ class CommonSum:
     # -- making it ---------------------------------------------------------------------------------
 
     def _go_on(self) -> None:
-        """Does all that can be done by what is known now."""
+        """Takes every step that is possible now."""
         before = (*self.totals, *self._parts), self._own
         self._consider()
         roster = self._roster()
@@ -358,7 +349,7 @@ class CommonSum:
             self._serve(peer)
 
     def _made(self) -> dict[int, dict[str, Summand]]:
-        """Rows of those whose sums are masked, by the number of their roster, totals apart."""
+        """The rows of each roster that has masked sums, but no total yet."""
         made: dict[int, dict[str, Summand]] = {}
         for row in self._rows.values():
             if row.roster and row.roster not in self.totals:
@@ -366,7 +357,7 @@ class CommonSum:
         return made
 
     def _hold(self, made: Mapping[int, Mapping[str, Summand]]) -> None:
-        """Our own part, and no parts that nobody needs any more."""
+        """Adds our own masked sums, and drops obsolete ones."""
         told = {number for number, rows in made.items() if any(row.key for row in rows.values())}
         needed = {part_of(number, node) for number, rows in made.items() for node in rows}
         self._parts = {
@@ -386,7 +377,7 @@ class CommonSum:
         return is_whole and all(part_of(number, node) in self._parts for node in rows)
 
     def _give(self, made: Mapping[int, Mapping[str, Summand]]) -> None:
-        """Tells our key, once and for all."""
+        """Reveals our key when it is due."""
         ours = self._own
         if self._former is not None and not ours.key:
             self._give_formerly(self._former, made.get(self._former.roster, {}))
@@ -402,7 +393,7 @@ class CommonSum:
                 return
 
     def _give_formerly(self, former: Summand, rows: Mapping[str, Summand]) -> None:
-        """Others wait for the key of our earlier life: it would have told it by now."""
+        """Reveals the key of our previous boot, if its roster waits for it."""
         roster = {row.node: row.public for row in (*rows.values(), former)}
         if any(row.key for row in rows.values()) and number_of(roster) == former.roster:
             key = self._settings.masks.key(roster, former.boot)
@@ -410,7 +401,7 @@ class CommonSum:
             self._say(**told, key=key)
 
     def _finish(self, made: Mapping[int, Mapping[str, Summand]]) -> None:
-        """Adds up what can be added up."""
+        """Computes the total of every complete roster."""
         for number, rows in made.items():
             if all(row.key for row in rows.values()) and self._has_all(number, rows):
                 parts = [(self._parts[part_of(number, n)].data, row.key) for n, row in rows.items()]
@@ -425,7 +416,7 @@ class CommonSum:
     # -- sums on their way -------------------------------------------------------------------------
 
     def _wanted(self) -> dict[int, tuple[int, str]]:
-        """Sums that we lack: roster and node of each, no node where it is that of all."""
+        """Roster and node of each missing sum; the node is empty for a total."""
         wanted = {}
         for number, rows in self._made().items():
             publics = {node: row.public for node, row in rows.items()}
@@ -438,7 +429,7 @@ class CommonSum:
         return wanted
 
     def take(self, arrival: Arrival) -> None:
-        """Sums have come; another neighbor may have sent them before."""
+        """Stores arriving sums, unless we have them already."""
         self._has.setdefault(arrival.peer, set()).add(arrival.number)
         roster, node = self._wanted().get(arrival.number, (0, ""))
         if not roster or self._is_over:
@@ -466,7 +457,7 @@ class CommonSum:
                 return
 
     def _nodes_of(self, number: int) -> Collection[str]:
-        """Who is in a roster, as far as we know."""
+        """The known nodes of a roster."""
         return [node for node, row in self._rows.items() if row.roster == number]
 
     def answered(self, out: Outgoing) -> None:
@@ -478,24 +469,23 @@ class CommonSum:
             self._serve(out.peer)
 
     def held_bytes(self) -> int:
-        """Bytes of sums in hand, those of all together apart."""
+        """Bytes of masked sums, without the totals."""
         return sum(len(part.data) for part in self._parts.values())
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         nodes = [node for total in self.totals.values() for node in total.nodes]
         assert len(nodes) == len({*nodes}), "a node is in two totals"
         assert all(len(total.nodes) >= SUMMANDS_MIN for total in self.totals.values())
 
 
 def number_of(roster: Mapping[str, bytes]) -> int:
-    """By which a roster is known."""
+    """The id of a roster."""
     told = [part for node, public in sorted(roster.items()) for part in (node.encode(), public)]
     return _hashed(told)
 
 
 def part_of(roster: int, node: str) -> int:
-    """By which a node's masked sums are known."""
+    """The id of a node's masked sums."""
     return _hashed([roster.to_bytes(8), node.encode()])
 
 

@@ -1,8 +1,7 @@
-"""Machines of all kinds that share statistics of test images (`common_sum.py`).
+"""Mixins that add the common sum to the machine of any role.
 
-A node finds out its own while it waits for the others; the rest goes on beside its work, which
-waits for nothing of it. A coordinator gives none: it passes on what its workers say, and learns the
-sum as they do.
+A node computes its own sums while it waits for its peers; the rest runs beside the training. A
+coordinator contributes nothing, but forwards its workers' messages and learns the total.
 """
 
 from functools import cache
@@ -26,23 +25,20 @@ from p2pgan.protocol.vectors.gate import Expected, check_header
 
 
 class Remembered(msgspec.Struct, frozen=True, kw_only=True):
-    """What is added to a machine's own state."""
+    """The field that the common sum adds to a machine's saved state."""
 
     common: Known = Known()
 
 
 class Sharing(Machine):
-    """A part in the common sum, for a machine of any kind that this comes before.
-
-    Invariants, beside those of that machine: those of `CommonSum`.
-    """
+    """Routes the events of the common sum to a `CommonSum`, and all others to the role."""
 
     __slots__ = ()
 
     _common: CommonSum
 
     def share(self) -> None:
-        """Begins with it, when the rest of the machine is there."""
+        """Creates the `CommonSum`, after the role's `__init__`."""
         settings = self._core.settings
         assert settings.common is not None, "statistics are not shared"
         parts = self._neighborhood, self._exchanges
@@ -52,11 +48,9 @@ class Sharing(Machine):
 
     @property
     def is_past_half(self) -> bool:
-        """Whether half of its iterations are made."""
         return 2 * self._iterations >= self._core.settings.iterations
 
     def totals(self) -> tuple[do.Total, ...]:
-        """Statistics of everybody's test images, as far as they are known."""
         return tuple(self._common.totals.values())
 
     def _gather(self) -> None:
@@ -73,7 +67,7 @@ class Sharing(Machine):
             super()._work_done(event)  # type: ignore[safe-super]
 
     def _described(self) -> None:
-        """Its own statistics are found out: it can go on with whatever waits for that."""
+        """Our own sums are computed: resumes the work that waited for them."""
 
     def _timer(self, name: str) -> None:
         if name == SUM_TIMER:
@@ -136,13 +130,12 @@ class Sharing(Machine):
         return msgspec.msgpack.encode({**fields, "common": self._common.known})
 
     def validate(self) -> None:
-        """Asserts the invariants of the class."""
         super().validate()
         self._common.validate()
 
 
 class SharingPeer(Sharing, PeerMachine):
-    """A peer with a part in the common sum; its training begins when its own is known."""
+    """A peer with a part in the common sum. It trains once its own sums are computed."""
 
     __slots__ = ("_begins",)
 
@@ -172,7 +165,6 @@ class SharingInStar(Sharing):
     __slots__ = ()
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """As in `exchanges.Gate`."""
         common = self._core.settings.common
         if chunk.purpose != "sums" or common is None:
             size: int = super().admit(link, chunk)  # type: ignore[misc]
@@ -180,7 +172,7 @@ class SharingInStar(Sharing):
         return check_header(link.peer, chunk, Expected("sums", [()], common.bytes))
 
     def _go_on(self) -> None:
-        """One piece of work at a time: it begins with what it is asked for when this is over."""
+        """Starts no other job while our own sums are computed."""
         if not self._common.is_describing:
             super()._go_on()
 
@@ -196,7 +188,6 @@ class SharingInStar(Sharing):
 
 @cache
 def _in_star(kind: type[Machine]) -> Any:
-    """A machine of that kind with a part in the common sum."""
     return type(f"Sharing{kind.__name__}", (SharingInStar, kind), {"__slots__": ()})
 
 

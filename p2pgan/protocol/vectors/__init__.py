@@ -1,0 +1,1 @@
+"""Vectors in flight: their accounts, the gate that checks arrivals, and retransmission."""

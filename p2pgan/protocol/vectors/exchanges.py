@@ -1,7 +1,6 @@
-"""Vectors on their way: those we sent and have no answer for, those that come in, those that wait.
+"""The accounts of vectors: sent and unanswered, accepted and waiting, mixed or dropped.
 
-A part of the peer machine. Every vector that is recorded as sent ends in exactly one of: an
-acknowledgment (its receiver has recorded it), or a `vector_dropped` with a reason.
+Every vector logged as sent ends in exactly one acknowledgment or one `vector_dropped` record.
 """
 
 import math
@@ -21,26 +20,25 @@ from p2pgan.record import schema
 from p2pgan.types import Net
 
 QUIET: Final[frozenset[Purpose]] = frozenset({"batches", "feedback", "relay", "shares"})
-"""What is sent in every iteration, or about masks. Only a refusal is recorded, or told to the
-sender; else the answer is the next message."""
+"""Frequent vectors. Only a refusal is logged and answered; the next message implies success."""
 
 UNTOLD: Final[frozenset[Purpose]] = frozenset({"sums"})
-"""What is answered for, and not recorded: it has its end with its receiver."""
+"""Vectors that are acknowledged but not logged."""
 
 KEPT: Final[frozenset[Purpose]] = LASTING | {"pair", "answer"}
-"""What its sender needs again."""
+"""Vectors whose bytes the sender needs again."""
 
 NAMED: Final[frozenset[Purpose]] = KEPT | {
     *("gift", "model", "update", "masked", "move", "images", "sums", *QUIET)
 }
-"""What records name; all else is the usual traffic of gossip."""
+"""Purposes that appear in records; the others are ordinary gossip."""
 
 UNDECIDED: Final = "not_welcomed"
-"""The answer to a vector that came over a connection without a welcome: its receiver knows nothing
-of us, and may have accepted it when it still did."""
+"""The answer to a vector over an unwelcomed connection. It decides nothing: the receiver may have
+accepted the same vector earlier."""
 
 MAX_UNACKNOWLEDGED: Final = 1024
-"""Vectors to one peer without an answer; an honest one that is slow has a hundred on its way."""
+"""Unanswered vectors per peer; a slow honest peer has about a hundred in flight."""
 
 
 class Outgoing(Value, frozen=True, kw_only=True):
@@ -56,7 +54,7 @@ class Outgoing(Value, frozen=True, kw_only=True):
 
 
 class Parcel(Value, frozen=True, kw_only=True):
-    """What a vector is sent for, and what goes with it."""
+    """The purpose, further header fields (see `Chunk`) and payload of a vector to send."""
 
     PAYLOAD = "data"
 
@@ -76,14 +74,10 @@ OWN: Final = Parcel()
 
 
 class Gate(Protocol):
-    """Which vectors are taken, and how large they are."""
+    """The vectors that a role takes and sends."""
 
     def admit(self, link: Link, chunk: Chunk) -> int:
-        """The size of the vector that a chunk begins.
-
-        Raises:
-            VectorError: it is not taken from there, or not now.
-        """
+        """Calls `gate.check_header` with the role's expectations, and returns the size."""
 
     def bytes_of(self, nets: Nets) -> int:
         """Size of our own networks, as they are sent."""
@@ -106,57 +100,49 @@ class Exchanges:
         unwanted: Look = lambda arrival: "",
         inspect: Look = lambda arrival: "",
     ) -> None:
-        """Without any vectors.
-
-        Args:
-            core: of the machine.
-            gate: which vectors are taken at all.
-            unwanted: why one that makes sense is not taken now.
-            inspect: why one makes no sense, by its numbers; that is a fault.
-        """
+        """`inspect` finds faults in a vector's numbers; `unwanted` declines a valid vector."""
         self._core, self._bytes_of, self._unwanted = core, gate.bytes_of, unwanted
         self._gate = VectorGate(gate.admit, inspect, core.settings.new_digest)
         self._counter = 0
         self._prefix = id_prefix(core.us.node, core.us.boot)
         self.outstanding: dict[str, Outgoing] = {}
         self._unanswered: dict[str, dict[str, Outgoing]] = {p: {} for p in core.settings.neighbors}
-        """Those that do not last, by peer, the oldest first."""
+        """Outstanding vectors that are not `LASTING`, by peer, oldest first."""
         self.inbox: dict[tuple[str, Nets, Purpose], Arrival] = {}
         self.traffic: dict[str, Traffic] = {peer: Traffic() for peer in core.settings.neighbors}
         self._quiet: dict[str, Outgoing] = {}
-        """The latest to each peer of what is not acknowledged."""
+        """The latest `QUIET` vector to each peer."""
         self._begun: list[str] = []
         """Vectors sent since the last validation."""
 
     def recall(self, sent: int, met: Mapping[str, Met], decided: Mapping[str, Latest]) -> None:
-        """Goes on where an earlier start of the node stood."""
+        """Restores `sent`, `met` and `decided` from a checkpoint."""
         self._counter = sent
         self._gate.windows = {peer: Window.of(of_peer) for peer, of_peer in met.items()}
         self._gate.decisions = Decisions(dict(decided))
 
     @property
     def life(self) -> str:
-        """What ids of our vectors begin with."""
+        """Node and boot, as our exchange ids begin."""
         return self._prefix[:-1]
 
     @property
     def sent(self) -> int:
-        """Vectors that were sent, by earlier starts as well."""
+        """The number of vectors sent, by all boots."""
         return self._counter
 
     @property
     def met(self) -> dict[str, Met]:
-        """Which vectors of each sender have come."""
+        """The replay window of each sender."""
         return {peer: window.met for peer, window in self._gate.windows.items()}
 
     @property
     def decided(self) -> dict[str, Latest]:
-        """What was said about those that their senders repeat."""
+        """The latest answers to each sender's `LASTING` vectors."""
         return self._gate.decisions.latest
 
     def send(self, peer: str, nets: Nets, *, round: int, parcel: Parcel = OWN) -> str:
-        """Sends our own networks to a ready peer, to be mixed, or whatever the parcel says; the
-        exchange id."""
+        """Sends a vector to a ready peer, and returns its exchange id."""
         self._counter += 1
         exchange = f"{self._prefix}{self._counter}"
         size = len(parcel.data) or self._bytes_of(nets)
@@ -201,33 +187,32 @@ class Exchanges:
         return exchange
 
     def _limit_outstanding(self, peer: str) -> None:
-        """Gives up the oldest vector to a peer that takes all and answers nothing."""
+        """Drops the oldest vector to a peer that does not answer."""
         unanswered = self._unanswered[peer]
         if len(unanswered) >= MAX_UNACKNOWLEDGED:
             self._drop(self._end(peer, next(iter(unanswered))), "unacknowledged")
 
     def _end(self, peer: str, exchange: str) -> Outgoing:
-        """A vector to that peer is not waited for any more."""
         self._unanswered[peer].pop(exchange, None)
         return self.outstanding.pop(exchange)
 
     def meet(self, peer: str) -> None:
-        """The overlay joins us with a peer that we never had to do with."""
+        """Opens the accounts of a new peer."""
         self._unanswered.setdefault(peer, {})
         self.traffic.setdefault(peer, Traffic())
 
     def owes(self, peer: str) -> bool:
-        """Whether a vector of ours to that peer has no answer yet."""
+        """Whether any vector to that peer is unanswered."""
         return any(out.peer == peer for out in self.outstanding.values()) or peer in self._quiet
 
     def awaits(self, peer: str, exchange: str) -> bool:
-        """Whether a vector to that peer has no answer yet."""
+        """Whether this vector to that peer is unanswered."""
         out = self.outstanding.get(exchange) or self._quiet.get(peer)
         return out is not None and (out.peer, out.exchange) == (peer, exchange)
 
     def acknowledged(self, peer: str, ack: VectorAck) -> Outgoing | None:
-        """A receiver has decided about a vector; the vector. Answers to vectors given up are
-        ignored, and so is one that decides nothing about what lasts."""
+        """Settles a sent vector and returns it; `None` if the answer is stale or decides
+        nothing."""
         out = self.outstanding.get(ack.exchange)
         if out is not None and out.peer == peer:
             if out.purpose in LASTING and ack.reason == UNDECIDED:
@@ -243,38 +228,37 @@ class Exchanges:
         return out
 
     def replaced(self, peer: str, exchange: str) -> None:
-        """The shell put a newer vector in the place of one that was not on its way yet."""
+        """Drops a vector that a newer one replaced in the send queue."""
         if exchange in self._unanswered[peer]:
             self._drop(self._end(peer, exchange), "superseded")
 
     def lose(self, peer: str) -> None:
-        """Our connection to a peer broke: what it has not acknowledged may not have come."""
+        """Drops the unanswered vectors of a broken connection, except `LASTING` ones."""
         self._quiet.pop(peer, None)
         for exchange in list(self._unanswered[peer]):
             self._drop(self._end(peer, exchange), "peer_lost")
 
     def give_up(self, out: Outgoing, reason: str) -> None:
-        """Waits no more for the answer to a vector."""
+        """Drops an unanswered vector."""
         self._drop(self._end(out.peer, out.exchange), reason)
 
     def take(self, purpose: Purpose | None = None) -> tuple[Arrival, ...]:
-        """Empties the inbox, in order of senders; with a purpose, takes only what came for it.
+        """Removes the arrivals for one purpose, or all, in order of senders.
 
-        What a peer sends while it trains does not belong into the averages of those that have
-        trained, nor theirs into its training: with `train.ema` they are not even of one kind.
+        Vectors of the training and of the last step must not be mixed together: with `train.ema`
+        they hold different networks.
         """
         keys = [key for key in sorted(self.inbox) if purpose in (None, key[2])]
         return tuple(self.inbox.pop(key) for key in keys)
 
     def judged(self, arrival: Arrival, *, score: float) -> None:
-        """An arrival was scored on our own shard."""
+        """Logs the score of an arrival on our shard."""
         self.traffic[arrival.peer].judged += 1
         about = _about(arrival.peer, arrival)
         self._log(schema.VectorJudged(**about, bytes=len(arrival.data), score=score))
 
     def mixed(self, arrival: Arrival, *, weight: float, round: int, base: str = "") -> None:
-        """An arrival went into our own networks in `round`; with a base, by difference. Or one of
-        ours did that has come back: it has no data."""
+        """Logs a mixed arrival. One without data is a refused vector of ours, merged back."""
         about, staleness = _about(arrival.peer, arrival), round - arrival.round
         share = None if math.isnan(weight) else weight  # NaN: a user's mixer made no mean
         if not arrival.data:
@@ -292,12 +276,12 @@ class Exchanges:
         )
 
     def discard(self, arrivals: tuple[Arrival, ...], reason: str) -> None:
-        """Arrivals that were received, but will not be mixed."""
+        """Drops accepted arrivals that will not be mixed."""
         for arrival in arrivals:
             self._drop(arrival, reason)
 
     def refuse(self, link: Link, arrival: Arrival, reason: str) -> None:
-        """An arrival is of no use, or not now; its sender is told."""
+        """Drops an arrival, and tells its sender."""
         self._drop(arrival, reason)
         self._answer(link, arrival, reason)
 
@@ -410,7 +394,7 @@ class Exchanges:
         return waiting + self._gate.held_bytes()
 
     def validate(self, routes: dict[bytes, str]) -> None:
-        """Asserts the invariants of the class, for what has changed since the last time."""
+        """Asserts the invariants for everything that changed since the last call."""
         for exchange in self._begun:
             if exchange in self.outstanding:
                 self._validate_sent(exchange)
@@ -418,7 +402,6 @@ class Exchanges:
         self._gate.validate(routes)
 
     def validate_all(self, routes: dict[bytes, str]) -> None:
-        """Asserts them for every vector."""
         unanswered = [out for outs in self._unanswered.values() for out in outs.values()]
         passing = [e for e, out in self.outstanding.items() if out.purpose not in LASTING]
         assert sorted(out.exchange for out in unanswered) == sorted(passing)

@@ -25,15 +25,15 @@ from p2pgan.types import LEAST_WEIGHT
 
 FAULTS: Final[Mapping[str, str]] = {
     "nets": "it carries other networks than agreed on, or is for something that is not done here",
-    "origin": "it says that somebody has trained it who may not have",
+    "origin": "it names an origin that is not allowed",
     "weight": "it has a weight where none travels, or none where one must",
     "answers": "it answers nothing, where it must, or something, where it must not",
     "round": "it is for a round that the run does not have",
     "slot": "it is for a discriminator that is not there",
-    "unasked": "it answers what nobody has asked",
-    "exchange": "its id is none of its sender, or of a former boot",
+    "unasked": "it answers no request",
+    "exchange": "its id is not of its sender's present boot",
     "repeated": "it has come before, or is too old to tell",
-    "size": "it has not the exact size of what is expected, or a part has not the size it says",
+    "size": "the vector or one of its parts has the wrong size",
     "changed": "its parts contradict each other",
     "order": "a part is missing, or comes twice",
     "digest": "its bytes are not those that were announced",
@@ -41,15 +41,15 @@ FAULTS: Final[Mapping[str, str]] = {
     "norm": "a part of it is many times as large as usual",
     "positions": "feedback names places that an image does not have",
 }
-"""What no honest peer sends, over a connection that loses and changes nothing; from `size` to
-`not_finite`, a bad line or a training that has diverged will do."""
+"""Reasons that count against the sender. An honest peer causes only `size` to `not_finite`, through
+a bad line or diverged training."""
 
 ACCIDENTS: Final[Mapping[str, str]] = {
     "overtaken": "a later vector of its sender has come before",
     "incomplete": "its rest has not come",
     "busy": "another is being dealt with",
-    "late": "nobody waits for it any more",
-    "not_asked": "a gift for somebody who has networks by now",
+    "late": "its receiver no longer waits for it",
+    "not_asked": "initial networks for a node that has some by now",
     "finished": "its receiver mixes no more",
     "stale": "a discriminator of an earlier round than the expected one",
     "void": "a model of a former boot of the coordinator",
@@ -65,13 +65,12 @@ ACCIDENTS: Final[Mapping[str, str]] = {
     "no_sum": "its round has no sum that can be used, and is played again",
     "unanswerable": "a question about masks that must not be answered",
 }
-"""What happens to honest peers."""
+"""Reasons that do not count against the sender."""
 
 MEANINGS: Final[Mapping[str, str]] = {**FAULTS, **ACCIDENTS}
-"""What every reason means, for people."""
 
 OTHER: Final = "other"
-"""Stands for every reason that is not listed: of a node that stops, or of a peer's own making."""
+"""Stands for every unlisted reason, so that a peer cannot create new counters."""
 
 UNASKED: Final = "unasked"
 WRONG_SLOT: Final = "slot"
@@ -87,7 +86,7 @@ Look = Callable[[Arrival], str]
 
 
 def reason_of(told: str) -> str:
-    """The reason that stands for what a log or a peer says."""
+    """The listed reason under which a log's or a peer's text is counted."""
     return told if told in FAULTS or told in ACCIDENTS else OTHER
 
 

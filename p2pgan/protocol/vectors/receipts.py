@@ -1,9 +1,4 @@
-"""Which vectors of a sender have come before: a window over its latest numbers, as in IPsec.
-
-A vector that a later one has overtaken is late, which a link may do to an honest peer; one that
-comes twice would count twice, and its sender is to blame. To tell them apart takes a bit for each
-number (RFC 4303, section 3.4.3).
-"""
+"""Exchange ids, and the gate's memory of them."""
 
 from dataclasses import dataclass, field
 from typing import Final
@@ -11,14 +6,11 @@ from typing import Final
 import msgspec
 
 SPAN: Final = 1024
-"""Numbers that are remembered, as many as a sender may have without an answer: what is older was
-given up."""
+"""The size of a replay window. A sender has no more unanswered vectors than this."""
 
 OVERTAKEN: Final = "overtaken"
-"""Why a vector is dropped that a later one of the same sender has overtaken."""
 
 REPEATED: Final = "repeated"
-"""Why a vector is dropped that has come before, or may have."""
 
 
 def id_prefix(node: str, boot: str | None) -> str:
@@ -34,7 +26,7 @@ def id_counter(exchange: str, prefix: str) -> int | None:
 
 
 class Met(msgspec.Struct, frozen=True, kw_only=True):
-    """A window, as it is kept."""
+    """A `Window` in a checkpoint."""
 
     prefix: str
     latest: int
@@ -44,10 +36,12 @@ class Met(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True)
 class Window:
-    """The numbers of one life of a sender."""
+    """The replay window for one boot of a sender, as in IPsec (RFC 4303, section 3.4.3).
+
+    A bit per counter tells an overtaken vector, which is an accident, from a repeated one, a fault.
+    """
 
     prefix: str
-    """What ids of that life begin with."""
     latest: int = 0
     """The highest number so far; those of senders begin at 1."""
     _met: int = 1
@@ -55,24 +49,22 @@ class Window:
 
     @property
     def met(self) -> Met:
-        """All that is known of it."""
         size = (self._met.bit_length() + 7) // 8
         bits = self._met.to_bytes(size, "little")
         return Met(prefix=self.prefix, latest=self.latest, bits=bits)
 
     @classmethod
     def of(cls, met: Met) -> "Window":
-        """A window that was kept."""
         bits = int.from_bytes(met.bits[: SPAN // 8], "little")
         return cls(met.prefix, met.latest, bits | 1)
 
     def has(self, number: int) -> bool:
-        """Whether a number has come, or is too old for anybody to know."""
+        """Whether a counter was seen, or is too old to tell."""
         age = self.latest - number
         return age >= SPAN or (age >= 0 and bool(self._met >> age & 1))
 
     def meet(self, number: int) -> str:
-        """Takes note of a number; why its vector is not to be taken, empty if it is."""
+        """Marks a counter as seen. Returns the reason to refuse its vector, or an empty string."""
         if self.has(number):
             return REPEATED
         ahead = number - self.latest
@@ -85,19 +77,11 @@ class Window:
         return ""
 
 
-# --------------------------------------------------------------------------------------------------
-# What was decided about vectors that their senders repeat until somebody answers.
-#
-# An answer may be lost, and the question comes again. Who says yes to one and no to the other
-# leaves both with the same mass, or neither; so whatever was answered first is answered for ever.
-
-
 @dataclass(slots=True)
 class Latest:
-    """Of one life of a peer."""
+    """The latest decisions for one boot of a sender."""
 
     prefix: str
-    """What ids of that life begin with."""
     accepted: int = 0
     """Counter of the latest vector that was accepted."""
     refused: int = 0
@@ -107,22 +91,16 @@ class Latest:
 
 @dataclass(slots=True)
 class Decisions:
-    """The latest decisions about each peer's vectors.
+    """The answers to retransmitted vectors.
 
-    A peer repeats one vector at a time, and begins the next one when that is settled: no more has
-    to be remembered.
+    An answer may be lost, and a different second answer would double or lose the mass. So the first
+    answer is final. A peer retransmits one vector at a time, so the latest answers suffice.
     """
 
     latest: dict[str, Latest] = field(default_factory=dict)
 
     def of(self, peer: str, prefix: str, counter: int) -> str | None:
-        """Why a vector was refused; empty: it was accepted; `None`: it is new.
-
-        Args:
-            peer: its sender.
-            prefix: what ids of the sender's present life begin with.
-            counter: its own number in that life.
-        """
+        """Why a vector was refused; empty if it was accepted, `None` if it is new."""
         latest = self.latest.get(peer)
         if latest is None or latest.prefix != prefix:
             return None
@@ -134,7 +112,7 @@ class Decisions:
         return REPEATED if counter < max(latest.accepted, latest.refused) else None
 
     def decide(self, peer: str, prefix: str, counter: int, reason: str) -> None:
-        """Remembers why a vector was refused; an empty reason: that it was accepted."""
+        """Remembers an answer; an empty reason accepts the vector."""
         latest = self.latest.get(peer)
         if latest is None or latest.prefix != prefix:
             latest = self.latest[peer] = Latest(prefix)

@@ -74,11 +74,10 @@ class Masses(Party):
         member.vector = {"G": merged[:2], "D": merged[2:]}
         return {a.exchange: w / total for a, w in zip(order.arrivals, order.weights, strict=True)}
 
-    def mass(self) -> tuple[np.ndarray, float]:
+    def mass(self) -> tuple[list[float], float]:
         """The sum of weighted networks and the sum of weights, wherever they are."""
-        found = self._masses()
-        total = np.sum([weight * values for weight, values in found], 0)
-        return total, math.fsum(weight for weight, _ in found)
+        weights, values = zip(*self._masses(), strict=True)
+        return np.dot(weights, values).tolist(), math.fsum(weights)
 
     def _masses(self) -> list[tuple[float, np.ndarray]]:
         found = []
@@ -103,7 +102,8 @@ class Masses(Party):
     def check_mass(self) -> None:
         total, weight = self.mass()
         assert abs(weight - self.weight) < 1e-12, "weight came from nowhere or went there"
-        np.testing.assert_allclose(total, self.total, rtol=1e-12, atol=1e-12)
+        for now, first in zip(total, self.total, strict=True):
+            assert abs(now - first) <= 1e-12 * (1 + abs(first)), "mass was made or lost"
         for member in self.members.values():
             machine: Any = member.machine
             needed = [doubt.out.exchange for doubt in machine._trade._doubts.by_peer.values()]

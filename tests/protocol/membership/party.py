@@ -107,6 +107,8 @@ class Party:
         self.sent: Counter[str] = Counter()
         self.rows_sent: Counter[str] = Counter()
         self._heap: list[tuple[float, int, tuple[str, ...], Any]] = []
+        self._timers: list[tuple[float, str, str]] = []
+        """A heap of time, name and node; stale entries are skipped."""
         self._number = 0
         for a, b in edges:
             self.adjacent.setdefault(a, []).append(b)
@@ -196,6 +198,8 @@ class Party:
         self.frozen[node] = []
 
     def thaw(self, node: str) -> None:
+        for name, at_s in self.nodes[node].timers.items():
+            heapq.heappush(self._timers, (at_s, name, node))
         for what, load in self.frozen.pop(node):
             self._happen(what, load)
 
@@ -205,13 +209,7 @@ class Party:
         """Lets so much time pass."""
         end_s = self.now + seconds
         while True:
-            timers = [
-                (at_s, name, node)
-                for node, at in self.nodes.items()
-                for name, at_s in at.timers.items()
-                if node not in self.frozen
-            ]
-            next_timer = min(timers, default=(np.inf, "", ""))
+            next_timer = self._next_timer()
             next_message = self._heap[0][0] if self._heap else np.inf
             if min(next_timer[0], next_message) > end_s:
                 break
@@ -225,6 +223,14 @@ class Party:
                 self._do(node, lambda m: m.fired(name))  # noqa: B023
         self.now = end_s
         return self
+
+    def _next_timer(self) -> tuple[float, str, str]:
+        while self._timers:
+            at_s, name, node = self._timers[0]
+            if node not in self.frozen and self.nodes[node].timers.get(name) == at_s:
+                return at_s, name, node
+            heapq.heappop(self._timers)
+        return np.inf, "", ""
 
     def _happen(self, what: tuple[str, ...], load: Any) -> None:
         kind, a, b = what
@@ -252,6 +258,7 @@ class Party:
                     assert instruction.name in TIMERS
                     assert instruction.at_s >= self.now
                     at.timers[instruction.name] = instruction.at_s
+                    heapq.heappush(self._timers, (instruction.at_s, instruction.name, node))
                 case do.CancelTimer():
                     at.timers.pop(instruction.name, None)
                 case do.Record():
