@@ -187,7 +187,10 @@ class Party:
         """Nodes whose work takes so many times longer."""
 
     def _draw(self, ready: Sequence[str]) -> Sequence[str]:
-        return [ready[int(self.rng.integers(len(ready)))]]
+        return [self._any_of(ready)]
+
+    def _any_of(self, choices: Sequence[Any]) -> Any:
+        return choices[self.rng.integers(len(choices)) if len(choices) > 1 else 0]
 
     def start(self, *nodes: str) -> None:
         for node in nodes or self.members:
@@ -382,7 +385,7 @@ class Party:
                 return
             steps = self.steps()
             if steps:
-                step = choose(steps) if choose else steps[int(self.rng.integers(len(steps)))]
+                step = choose(steps) if choose else self._any_of(steps)
             elif self._pass_time():
                 continue
             elif timers := self.timers():

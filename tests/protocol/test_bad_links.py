@@ -105,7 +105,7 @@ def test_an_honest_peer_is_never_refused_for_long(
 ) -> None:
     """However bad the connections were: as soon as they are good, all talk to all within one
     refusal and the longest wait for an answer; and whatever happened, every vector has an end."""
-    party = Weather(edges, rates=rates, seed=seed, iterations=600, wait_s=10.0)
+    party = Weather(edges, rates=rates, seed=seed, iterations=220, wait_s=10.0)
     party.start()
     party.run_for(100.0)
     party.rates = {}

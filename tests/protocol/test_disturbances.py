@@ -1,6 +1,7 @@
 """Runs with a coordinator in which much goes wrong, in any order."""
 
 from collections.abc import Callable
+from itertools import product
 from typing import Any
 
 import msgspec
@@ -130,8 +131,8 @@ chunks = st.builds(
         clock=1, begin=0, end=size, total_bytes=size, digest=digest_of(bytes(size)), **said
     ),
     size=st.sampled_from(SIZES),
-    exchange=st.sampled_from(["w1.*.", "coordinator.*."]).flatmap(
-        lambda stem: st.integers(1, 99).map(lambda counter: f"{stem}{counter}")
+    exchange=st.builds(
+        "{}.*.{}".format, st.sampled_from(["w1", "coordinator"]), st.integers(1, 99)
     ),
     nets=st.sampled_from([(), ("D",), ("G", "D")]),
     round=st.one_of(small, st.just(2**62)),
@@ -166,22 +167,22 @@ messages = st.one_of(
 )
 
 
-@pytest.mark.parametrize("system", ["fl", "sync", "async"])
-@pytest.mark.parametrize("target", ["coordinator", "w0"])
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
-@given(data=st.data())
-def test_nothing_that_a_peer_says_raises(
-    star_of: StarOf, system: str, target: str, data: st.DataObject
-) -> None:
+@given(
+    seed=st.integers(0, 99),
+    lead=st.integers(0, 60),
+    talk=st.lists(st.tuples(messages, st.booleans(), st.integers(0, 3)), max_size=40),
+)
+def test_nothing_that_a_peer_says_raises(star_of: StarOf, seed: int, lead: int, talk: Any) -> None:
     """Out of turn, contradicting itself, in the name of others; what is held stays bounded."""
-    star = star_of(2, system, seed=data.draw(st.integers(0, 99)), iterations=40)
-    star.start()
-    quiet_steps(star, data.draw(st.integers(0, 60)))
-    talk = data.draw(st.lists(st.tuples(messages, st.booleans(), st.integers(0, 3)), max_size=40))
-    for message, is_answer, pause in talk:
-        say(star, target, message, is_answer=is_answer)
-        quiet_steps(star, pause)
-        assert star.members[target].machine.statistics().held_bytes <= 40 * max(SIZES)
+    for system, target in product(["fl", "sync", "async"], ["coordinator", "w0"]):
+        star = star_of(2, system, seed=seed, iterations=40)
+        star.start()
+        quiet_steps(star, lead)
+        for message, is_answer, pause in talk:
+            say(star, target, message, is_answer=is_answer)
+            quiet_steps(star, pause)
+            assert star.members[target].machine.statistics().held_bytes <= 40 * max(SIZES)
 
 
 def say(star: Any, target: str, message: Message, *, is_answer: bool) -> None:

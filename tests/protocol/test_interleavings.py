@@ -1,10 +1,8 @@
 """Any order of what can happen, and anything that a peer may say."""
 
 from collections.abc import Callable
-from dataclasses import asdict
 from typing import Any, get_args
 
-import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -140,17 +138,17 @@ messages = st.one_of(
         max_size=60,
     )
 )
-@pytest.mark.parametrize(
-    ("name", "way"),
-    [
-        *((None, "push"), ("agree", "push"), ("average", "push")),
-        *((None, "mass"), (None, "pair"), (None, "swap")),
-    ],
-)
 def test_nothing_that_a_peer_says_raises(
-    party_of: Callable[..., Any], last_step: Any, name: str | None, way: str, talk: Any
+    party_of: Callable[..., Any], last_step: Any, talk: Any
 ) -> None:
     """Also out of turn, contradicting itself, under other names; and the accounts stay bounded."""
+    for name in ("agree", "average"):
+        listen(party_of, last_step, name, "push", talk)
+    for way in ("push", "mass", "pair", "swap"):
+        listen(party_of, last_step, None, way, talk)
+
+
+def listen(party_of: Any, last_step: Any, name: str | None, way: str, talk: Any) -> None:
     steps = {} if name is None else {"last_step": last_step(name, PAIR, rounds=5)}
     if way == "mass":
         steps["weighting"] = SumWeights(conserves=True)
@@ -167,4 +165,4 @@ def test_nothing_that_a_peer_says_raises(
                 route=source.encode(), message=message, payload=payload, finite=finite
             )
         machine.handle(event, 0.0)
-        assert asdict(machine.statistics())["held_bytes"] <= 4 * 2 * 32
+        assert machine.statistics().held_bytes <= 4 * 2 * 32

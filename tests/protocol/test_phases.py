@@ -6,7 +6,7 @@ import pytest
 
 from p2pgan.protocol.phases import TABLES, Cause, Phase, Table, diagram
 
-PAGE = Path(__file__).parents[2] / "docs" / "concepts" / "protocol.md"
+PAGE = Path(__file__).parents[2] / "docs" / "internals" / "protocol.md"
 
 every_table = pytest.mark.parametrize("table", TABLES.values(), ids=TABLES.keys())
 

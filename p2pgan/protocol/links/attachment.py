@@ -2,7 +2,7 @@
 
 The overlay is a function of the member table, so nodes with equal tables agree on it without a
 leader. A new edge is dialled. When an edge goes, the peer is no longer drawn, our connection closes
-once its vectors are answered, and the peer's vectors are taken for `links.DETACHED_S` more.
+once its vectors are answered, and the peer's vectors are taken for `handshake.DETACHED_S` more.
 Connections to anchors stay open, and so do those to dead members, in case a partition heals.
 """
 

@@ -1,4 +1,4 @@
-"""The links to all neighbors: handshakes, routes and faults, by the rules of `links`."""
+"""The links to all neighbors: handshakes, routes and faults, by the rules of `handshake`."""
 
 from collections.abc import Callable, Collection
 from typing import Final, Literal

@@ -1,6 +1,6 @@
 """The gate: every check of an arriving vector, in order, and the reasons for dropping one.
 
-1. Sender: only a welcomed caller has a `Link` and gets here (`links.check_hello`).
+1. Sender: only a welcomed caller has a `Link` and gets here (`handshake.check_hello`).
 2. Header: `frames.decode` checks checksum and bounds, `check_header` the fields against what the
    node's role expects.
 3. Freshness: `check_new`, and `check_neighbor` for an edge that the overlay has lost.
@@ -133,7 +133,7 @@ def check_new(peer: str, chunk: Chunk, window: Window) -> None:
         raise _refusal("exchange", peer, chunk)
     reason = window.meet(counter)
     if reason and chunk.purpose not in LASTING:
-        raise _refusal(reason, peer, chunk)
+        raise _refusal(reason, peer, chunk, (f"more than {window.latest}", counter))
 
 
 def check_neighbor(link: Link, chunk: Chunk, now: float) -> None:
@@ -145,7 +145,7 @@ def check_neighbor(link: Link, chunk: Chunk, now: float) -> None:
 def check_size(peer: str, chunk: Chunk, expected_bytes: int) -> None:
     """The announced size is exactly that of our own layout."""
     if chunk.total_bytes != expected_bytes:
-        raise _refusal("size", peer, chunk)
+        raise _refusal("size", peer, chunk, (f"{expected_bytes} bytes", chunk.total_bytes))
 
 
 def check_continues(vector: "Assembler", chunk: Chunk, payload_bytes: int) -> None:
@@ -154,7 +154,7 @@ def check_continues(vector: "Assembler", chunk: Chunk, payload_bytes: int) -> No
     if head != replace(chunk, clock=head.clock, asks=head.asks, begin=head.begin, end=head.end):
         raise _refusal("changed", vector.peer, head)
     if chunk.begin != vector.held_bytes:
-        raise _refusal("order", vector.peer, head)
+        raise _refusal("order", vector.peer, head, (f"byte {vector.held_bytes}", chunk.begin))
     is_whole = 0 < payload_bytes == chunk.end - chunk.begin and not payload_bytes % NET_WORD_BYTES
     if not is_whole or chunk.end > head.total_bytes:
         raise _refusal("size", vector.peer, head)
@@ -178,10 +178,12 @@ def check_norms(arrival: Arrival, inspect: Look) -> None:
         raise _refusal(reason, arrival.peer, arrival)
 
 
-def _refusal(reason: str, peer: str, vector: Chunk | Arrival) -> VectorError:
-    got = f"one that does not: {MEANINGS.get(reason, reason)}"
+def _refusal(
+    reason: str, peer: str, vector: Chunk | Arrival, mismatch: tuple[str, object] | None = None
+) -> VectorError:
+    expected, got = mismatch or ("a valid vector", f"`{reason}`: {MEANINGS.get(reason, OTHER)}")
     at = f"peer `{peer}`, exchange `{vector.exchange}`"
-    return VectorError(reason, expected="a vector that passes the gate", got=got, at=at)
+    return VectorError(reason, expected=expected, got=str(got), at=at)
 
 
 class Assembler:
@@ -299,8 +301,9 @@ class VectorGate:
         size = self._admit(link, chunk)
         check_new(link.peer, chunk, self._window(link))
         check_neighbor(link, chunk, now)
-        if _key(link, chunk) in self._unfinished:
-            raise _refusal("order", link.peer, chunk)
+        if (former := self._unfinished.get(_key(link, chunk))) is not None:
+            mismatch = f"the rest of `{former.exchange}`", f"byte {chunk.begin} of another vector"
+            raise _refusal("order", link.peer, chunk, mismatch)
         return Assembler(link.peer, chunk, expected_bytes=size, digest=self._new_digest())
 
     def _continued_by(self, link: Link, chunk: Chunk) -> Assembler | None:

@@ -1,6 +1,5 @@
 """Swaps between machines: whatever happens, each network is somewhere, once."""
 
-from collections import Counter
 from functools import partial
 from typing import Any
 
@@ -70,8 +69,8 @@ class Swapping(Party):
     def check_held(self) -> None:
         """Who is certain of its discriminator has it alone."""
         held = [machine._trade.held for machine in self.living().values()]
-        certain = Counter(one.origin for one in held if one.is_certain)
-        assert not certain or max(certain.values()) == 1, f"a discriminator is doubled: {held}"
+        certain = [one.origin for one in held if one.is_certain]
+        assert len(certain) == len({*certain}), f"a discriminator is doubled: {held}"
 
     def check_settled(self) -> None:
         """All that live hold one each, and it is the one that they think it is."""

@@ -10,13 +10,16 @@ from p2pgan.protocol.core import Core
 from p2pgan.protocol.events import Flooded
 from p2pgan.protocol.links.links import FORMER_BOOTS, MAX_FAULTS, Identity, Outward
 from p2pgan.protocol.links.neighborhood import (
+    GREET_TIMER,
     MAX_REFUSALS_RECORDED,
     NOBODY,
     REFUSED_S,
+    Greetings,
     Neighborhood,
 )
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, Refuse, Welcome
 from p2pgan.protocol.settings import Settings
+from tests.protocol.test_timers import new_core
 
 
 @pytest.fixture
@@ -332,3 +335,11 @@ def test_a_stranger_that_fills_our_memory_is_told_of(
     (record,) = core.take()
     assert isinstance(record, do.Record)
     assert record.fields == {"peer": NOBODY, "reason": "flood", "by": "us"}
+
+
+def test_greetings_have_their_own_timer() -> None:
+    core = new_core()
+    greetings = Greetings(core)
+    greetings.put("B", 3.0)
+    assert core.take() == [do.SetTimer(name=GREET_TIMER, at_s=3.0)]
+    assert greetings.has("B")

@@ -6,7 +6,7 @@ import pytest
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.membership.news import News
-from p2pgan.protocol.membership.probes import MAX_FAVOURS, MAX_TIMES, Probes
+from p2pgan.protocol.membership.probes import HEALTH_MAX, MAX_FAVOURS, MAX_TIMES, Health, Probes
 from p2pgan.protocol.membership.table import Table
 from p2pgan.protocol.messages import Ask, Member, Ping, Pong, Talk
 from p2pgan.protocol.settings import PRESETS, MembershipSettings
@@ -165,3 +165,14 @@ def test_all_neighbors_have_their_turn(desk: Desk) -> None:
     desk.probes.soon("n003")
     desk.probes.turn()
     assert desk.take(Ping)[0][0] == "n003"
+
+
+def test_the_score_stays_within_its_bounds() -> None:
+    health = Health()
+    health.better()
+    assert (health.score, health.factor) == (0, 1)
+    for _ in range(20):
+        health.worse()
+    assert (health.score, health.factor) == (HEALTH_MAX, HEALTH_MAX + 1)
+    health.better()
+    assert health.score == HEALTH_MAX - 1

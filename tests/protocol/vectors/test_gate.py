@@ -1,21 +1,27 @@
-"""What hostile neighbors send, to a whole machine: nothing of it comes to be mixed."""
+"""The checks of arriving vectors, alone and in a whole machine with hostile neighbors."""
 
+import ast
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 import pytest
 
+import p2pgan.protocol
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.frames import Arrival, split
+from p2pgan.protocol.frames import Arrival, VectorError, split
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.links.links import MAX_FAULTS, Identity
 from p2pgan.protocol.links.neighborhood import REFUSED_S
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello
 from p2pgan.protocol.settings import Settings
+from p2pgan.protocol.statistics import Traffic
+from p2pgan.protocol.vectors.gate import ACCIDENTS, FAULTS, OTHER, Expected, check_header, reason_of
 
 REPLAYS: Final = 10_000
 
@@ -177,3 +183,56 @@ def test_whoever_keeps_sending_rubbish_is_dropped_and_nothing_is_mixed(
     assert statistics.peers[0].dropped_reasons == {reason: MAX_FAULTS}
     assert statistics.refusals == {"faults": 1}
     assert node.mixed() == [], "so our own networks stay as they are, to the byte"
+
+
+def test_the_first_wrong_field_of_a_header_names_the_reason() -> None:
+    """The order of the checks is that of `FAULTS`, and so of the manual."""
+    expected = Expected("mix", [("G", "D")], 120, rounds=[1, 2], slots=[0], questions=[(1, 0)])
+    good = exchange(GOOD)[0].message
+    wrong = {"nets": ("G",), "origin": "B", "weight": 1.0, "answers": "A.1", "round": 3, "slot": 1}
+    assert [*wrong, "unasked"] == [*FAULTS][:7]
+    for reason in [*FAULTS][:7]:
+        with pytest.raises(VectorError) as refused:
+            check_header("B", msgspec.structs.replace(good, **{"round": 2, **wrong}), expected)
+        assert refused.value.reason == reason
+        assert FAULTS[reason] in str(refused.value)
+        wrong.pop(reason, None)
+    assert check_header("B", good, expected) == 120
+
+
+FOLDER = Path(p2pgan.protocol.__file__).parent
+TABLES = Path(__file__).parents[3] / "docs" / "internals" / "protocol.md"
+
+
+def test_a_reason_is_a_fault_or_an_accident() -> None:
+    assert not FAULTS.keys() & ACCIDENTS.keys()
+    assert all(reason_of(reason) == reason for reason in (*FAULTS, *ACCIDENTS))
+
+
+def test_a_peer_cannot_make_up_reasons() -> None:
+    traffic = Traffic()
+    for number in range(1000):
+        traffic.drop(f"reason {number}")
+    traffic.drop("norm")
+    assert traffic.dropped == 1001
+    assert traffic.dropped_reasons == {OTHER: 1000, "norm": 1}
+
+
+def test_every_error_about_a_vector_has_a_reason_of_the_set() -> None:
+    """What `VectorError` is raised with, as far as it is written out."""
+    found = {
+        call.args[0].value
+        for path in FOLDER.rglob("*.py")
+        for call in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+        if isinstance(call, ast.Call)
+        and ast.unparse(call.func) in ("VectorError", "_refusal")
+        and isinstance(call.args[0], ast.Constant)
+    }
+    assert len(found) > 10
+    assert found <= FAULTS.keys()
+
+
+@pytest.mark.parametrize("reason", [*FAULTS, *ACCIDENTS])
+def test_every_reason_is_documented(reason: str) -> None:
+    meaning = {**FAULTS, **ACCIDENTS}[reason]
+    assert f"| `{reason}` | {meaning} |" in TABLES.read_text(encoding="utf-8")
