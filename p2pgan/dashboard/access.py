@@ -1,4 +1,4 @@
-"""How browsers reach the dashboard. Token and ports are kept, so that links outlast a restart."""
+"""The dashboard's token, ports and host names, stored so that links survive a restart."""
 
 import os
 import re
@@ -15,7 +15,7 @@ import msgspec
 from p2pgan.errors import ConfigError
 
 PORTS_MAX: Final = 16
-"""Dashboards of one user, side by side, that find their ports again."""
+"""Ports remembered for one user's concurrent dashboards."""
 
 _NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*")
 
@@ -31,7 +31,7 @@ class _Kept(msgspec.Struct):
 
 @dataclass(kw_only=True)
 class Access:
-    """What an address of the dashboard is made of."""
+    """The parts of the dashboard's URL."""
 
     token: str = field(default_factory=_new_token)
     ports: list[int] = field(default_factory=list)
@@ -45,7 +45,7 @@ class Access:
     warn: Callable[[str], None] = lambda line: None
 
     def recall(self, *, renew: bool = False) -> None:
-        """Takes ports and token from the file; the token only if it is still a secret."""
+        """Loads the ports, and the token unless other users could read the file."""
         if self.file is None:
             return
         try:
@@ -86,7 +86,7 @@ def _is_private(file: Path) -> bool:
 
 
 def host_names(given: Iterable[str]) -> frozenset[str]:
-    """Names as requests have them.
+    """Validates and normalizes the values of `--allow-host`.
 
     Raises:
         ConfigError: for anything but a host name, or `*.` and a domain.

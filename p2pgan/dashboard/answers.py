@@ -1,4 +1,4 @@
-"""What all routes share: numbers in a query, and JSON in an answer."""
+"""Helpers of all routes: numeric query parameters and JSON responses."""
 
 from contextlib import suppress
 from typing import Any

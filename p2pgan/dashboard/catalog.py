@@ -1,4 +1,4 @@
-"""The runs and comparisons at some paths. Finding them reads no log."""
+"""Finds the runs and comparisons below some paths, without reading their logs."""
 
 import os
 from collections.abc import Iterable, Iterator, Mapping
@@ -13,7 +13,7 @@ from p2pgan.errors import RecordError
 from p2pgan.record.rundir import Log, RunDirectory, open_log
 
 RUNS: Final = Path("runs")
-"""Where commands put runs; it may be watched before it is there."""
+"""The default output folder; it may be watched before it exists."""
 
 DEPTH_MAX: Final = 3
 """Levels of folders that are searched."""
@@ -22,7 +22,7 @@ ENTRIES_MAX: Final = 50_000
 """Files and folders, outside of runs, that one search passes."""
 
 OPEN_MAX: Final = 6
-"""Runs whose logs stay in memory: those that were asked for last."""
+"""Most recently used runs that stay in memory."""
 
 Stamp = tuple[tuple[int, int, int], ...]
 _Found = Iterator[tuple[tuple[str, ...], Path, Log | ComparisonDirectory]]
@@ -94,7 +94,7 @@ class Catalog(Mapping[str, WatchedRun]):
         return run
 
     def search(self) -> None:
-        """Finds what has come and gone.
+        """Rescans the paths for added and removed runs.
 
         Raises:
             RecordError: if a folder holds too much else.

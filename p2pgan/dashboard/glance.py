@@ -1,4 +1,4 @@
-"""A run at one glance: whether it learns, which nodes are in trouble, and how long it takes."""
+"""The status strip: whether a run learns, which nodes are in trouble, and the time left."""
 
 import math
 import time
@@ -27,13 +27,13 @@ from p2pgan.types import COORDINATOR
 Mask = npt.NDArray[np.bool_]
 
 STUCK_ROUNDS: Final = 10
-"""A node is stuck that has finished no round in the time of so many of its own."""
+"""A node is stuck after this many of its round times without finishing a round."""
 
 STUCK_S: Final = 60.0
-"""And for so long, where time is real: scores and checkpoints take their time as well."""
+"""In real time it must also be silent this long, since scoring and saving take time."""
 
 STEPS: Final = 10
-"""Parts of the run whose mean FIDs make its trend."""
+"""Segments of the run whose mean FIDs give its trend."""
 
 VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
     "unknown": ("Too early to say", "Too few scores to say"),
@@ -43,7 +43,7 @@ VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
     "worse": ("Getting worse", "It got worse"),
     "diverged": ("It has diverged", "It has diverged"),
 }
-"""While the run goes on, and once it is over."""
+"""The wording of each trend during the run and after it."""
 
 
 class Ranked(msgspec.Struct, frozen=True):
@@ -54,7 +54,7 @@ class Ranked(msgspec.Struct, frozen=True):
 
 
 class Glance(msgspec.Struct, frozen=True, kw_only=True):
-    """Of one moment. `None`: not known."""
+    """A run's status at one moment; `None` stands for unknown."""
 
     standing: Standing
     title: str
@@ -65,7 +65,7 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     """Real seconds, as `left_s`; without the pauses of a run that was resumed."""
     left_s: float | None
     time: str
-    """Both in words."""
+    """Time spent or left, in words."""
     time_note: str
     trend: Trend
     verdict: str
@@ -76,21 +76,21 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     real_fid: float | None
     best: Ranked | None
     worst: Ranked | None
-    """Neither is named where there is only one generator."""
+    """`best` and `worst` are `None` where there is only one generator."""
     is_shared: bool
     """Whether a coordinator has the one generator."""
     nodes: int
-    """The coordinator not counted."""
+    """The node count without the coordinator."""
     troubles: dict[str, list[str]]
     """Nodes that are `dead`, `diverged`, `stuck` or `suspect`."""
     finished: list[str] = []
-    """Nodes that have stopped at their end, not before."""
+    """Nodes that completed their training."""
     warnings: list[str]
-    """Of the summary, at the end."""
+    """The warnings of the summary, once the run is over."""
 
 
 def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = time.time) -> Glance:
-    """A run at a moment; `None`: now, by the wall `clock`."""
+    """The status at `at_s`; `None`: now, by the wall `clock`."""
     look = _Look(run, at_s, clock())
     fids, ranked, is_over = look.fids(), look.ranked(), look.standing != "running"
     tendency = "diverged" if "diverged" in look.troubles else trend(fids, look.real_fid())
@@ -129,7 +129,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
 
 
 class _Look:
-    """The latest row of each node in the tables of a run, and what follows from them."""
+    """Derives the status from each node's latest rows in the timeline."""
 
     def __init__(self, run: WatchedRun, at_s: float | None, now_s: float) -> None:
         self._run, timeline = run, run.timeline
@@ -138,7 +138,7 @@ class _Look:
         self._end = end = timeline.number_at(self._at_s)
         self._is_last = end == timeline.count and not run.is_live
         self._silent_s = 0.0
-        """Since the last record of a live run."""
+        """Time since the last record of a live run."""
         if at_s is None and end and not self._is_last:
             self._silent_s = max(now_s - timeline.wall.timestamp(), 0.0)
         count = timeline.known(end)
@@ -170,7 +170,7 @@ class _Look:
 
     @cached_property
     def _at_work(self) -> Mask:
-        """Nodes that others alone tell of have their logs elsewhere."""
+        """Running nodes, without those whose logs are elsewhere."""
         told = np.array([node in self._timeline.started for node in self.ids], dtype=bool)
         return self._are("up", "degraded", "suspect") & (told | (self._rounds["record"] >= 0))
 
@@ -188,7 +188,7 @@ class _Look:
 
     @cached_property
     def _dead(self) -> Mask:
-        """Also nodes that have never stopped, in a run that the others have ended."""
+        """Dead nodes, including those that never stopped in a run that has ended."""
         return self._are("dead") | (self._at_work & (self.standing in ("finished", "stopped")))
 
     @cached_property
@@ -235,7 +235,7 @@ class _Look:
 
     @cached_property
     def total(self) -> int:
-        """Daemons that are trained on have their new total in `run.toml` alone."""
+        """The planned iterations; for extended daemon runs only `run.toml` has them."""
         starts = self._timeline.starts
         configs = [start.config for record, start in starts if record < max(self._end, 1)]
         total = figure_in(configs[-1], "iterations") if configs else 0
@@ -262,7 +262,7 @@ class _Look:
 
     @cached_property
     def left_s(self) -> float | None:
-        """By the slowest node that gets on; in virtual time one machine does the work of all."""
+        """Estimated from the slowest advancing node; in virtual time from overall progress."""
         if self.standing != "running" or not self.total:
             return None
         if self._timeline.is_virtual:
@@ -293,7 +293,7 @@ class _Look:
         return is_sound & self._honest & ~self._dead
 
     def ranked(self) -> list[Ranked]:
-        """The best first."""
+        """The scored nodes, best first."""
         nodes = map(Ranked, self.ids[self._scored], self._scores["fid"][self._scored].tolist())
         return sorted(nodes, key=lambda one: one.fid)
 

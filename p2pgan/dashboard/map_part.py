@@ -1,4 +1,7 @@
-"""The overlay of a saved card. Places and sizes are the page's, in its pixels."""
+"""The overlay map.
+
+Positions and sizes are the page's, in its pixels.
+"""
 
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -35,7 +38,7 @@ class Node(msgspec.Struct, frozen=True):
     radius: Length
     state: str
     corners: list[tuple[float, float]] | None = None
-    """Of the state's shape at radius 1; `None`: a disc."""
+    """The polygon of the state's symbol at radius 1; `None`: a disc."""
     hollow: bool = False
     trouble: str | None = None
     """Such as `dead`, `stuck` or `diverged`."""
@@ -65,7 +68,7 @@ class Map(CardPart, frozen=True):
     edges: list[tuple[float, float, float, float, float, float]]
     """Quadratic curves: start, control point and end."""
     links: list[tuple[int, int]]
-    """Neighbors, by their places in `nodes`."""
+    """Edges as pairs of indices into `nodes`."""
     by: str | None = None
     span: tuple[float, float] | None = None
     """The values at the best and the worst end of the scale."""

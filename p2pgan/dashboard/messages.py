@@ -26,7 +26,7 @@ def totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
 
 
 def flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]:
-    """As `moment.flights`; one flight stands for all messages of a kind over an edge."""
+    """As `flights`; one flight stands for all messages of a kind over an edge."""
     rows, senders, receivers = _spokes(timeline, first, end)
     ways = np.unique(np.column_stack([senders, receivers, rows["kind"]]), axis=0)
     shown = ways[thinned(len(ways), FLIGHTS_MAX)].tolist()

@@ -1,4 +1,4 @@
-"""What each node holds: its images by class, as far as its log tells."""
+"""The class mix card: each node's image counts by class, as far as its log has them."""
 
 from typing import Any, Final
 
@@ -11,10 +11,10 @@ from p2pgan.dashboard.timeline import Timeline
 from p2pgan.dashboard.watched import WatchedRun
 
 UNEVEN_SHARE: Final = 0.1
-"""Of all images, that would have to change class beyond chance for all nodes to have one mix."""
+"""Shards are uneven if equalizing them would relabel this share of images, beyond chance."""
 
 UNEVEN_SIZE: Final = 2
-"""The largest shard over the smallest."""
+"""Shards are also uneven above this ratio of the largest to the smallest."""
 
 
 def mix_of(timeline: Timeline) -> dict[str, Any]:

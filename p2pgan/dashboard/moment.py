@@ -1,7 +1,6 @@
-"""How a run stands after some of its records, and what differs between two such moments.
+"""Frames: a run's state after some of its records, and the changes between two of them.
 
-A page that shows a moment goes on by the differences to the next one, whether the run is live or
-played again; what it has missed is in the next difference.
+The page advances by differences, both live and in playback, so a slow page loses nothing.
 """
 
 from collections.abc import Mapping
@@ -40,7 +39,7 @@ FIGURES: Final[Mapping[str, Any]] = {
     "discarded": 0,
     "dropped": 0,
 }
-"""What is known of each node, and what it is before anything was heard."""
+"""The per-node values, with their defaults."""
 
 TOTALS: Final = {
     "sent": SENT,
@@ -60,19 +59,14 @@ AXES: Final = ("scored", "trained", "compared")
 """Curves of the iterations at the points of scores, of losses, and of the consensus distance."""
 
 FLIGHTS_MAX: Final = 200
-"""Vectors that are shown on their way in one frame."""
+"""Most vectors, and most other messages, animated in one frame."""
 
 POINTS_MAX: Final = 200
-"""Points of a curve."""
+"""Most points of a curve."""
 
 
 class Frame:
-    """The figures of all nodes after the first `record` records of a run.
-
-    Args:
-        timeline: the run.
-        record: how many records.
-    """
+    """The values of all nodes after the first `record` records of a run."""
 
     def __init__(self, timeline: Timeline, record: int = 0) -> None:
         self._timeline = timeline
@@ -90,7 +84,7 @@ class Frame:
         return self._timeline.at_s(self.record - 1) if self.record else 0.0
 
     def advance(self, end: int) -> None:
-        """Takes the records up to the first `end`."""
+        """Applies the records before `end`."""
         run, first = self._timeline, self.record
         count = run.known(end)
         self._grow(count)
@@ -127,14 +121,13 @@ class Frame:
                 self.figures[name] = np.concatenate([values, more])
 
     def copy(self) -> "Frame":
-        """The same moment, to go on from by itself."""
         other = Frame(self._timeline)
         other.record, other.totals = self.record, dict(self.totals)
         other.figures = {name: values.copy() for name, values in self.figures.items()}
         return other
 
     def changes(self, before: "Frame") -> dict[int, dict[str, Any]]:
-        """The figures that are others than before, by index of the node."""
+        """The values that differ from `before`, by node index."""
         changed: dict[int, dict[str, Any]] = {}
         before._grow(self.known)
         for name, values in self.figures.items():
@@ -146,14 +139,13 @@ class Frame:
 
     @property
     def iterations(self) -> float:
-        """How far the run is."""
+        """The run's progress: the mean over the nodes that set its pace."""
         made_N = self.figures["iterations"]
         pacers_N = self._timeline.pacers(made_N, self.figures["status"] == STATUSES.index("dead"))
         return float(made_N[pacers_N].mean()) if pacers_N.any() else 0.0
 
     def point(self, name: str) -> list[float]:
-        """Mean, least and greatest of a figure over the nodes that are there and have it; of a
-        score, over the honest ones."""
+        """Mean, minimum and maximum of a value over living nodes; scores omit hostile nodes."""
         values, run = self.figures[name], self._timeline
         counts_N = ~np.isnan(values) & (self.figures["status"] != STATUSES.index("dead"))
         if run.hostile and name in SPREAD:
@@ -167,12 +159,9 @@ class Frame:
 def counted(
     steps: npt.NDArray[Any], step: int, places: npt.NDArray[Any], size: int
 ) -> npt.NDArray[np.int64]:
-    """How many vectors took a step, by place: that of a node, or of a pair of nodes.
+    """Counts the rows with `step` into `size` bins, given by `places` (nodes or pairs).
 
-    Args:
-        steps, places: of each row.
-        step: which one counts; of those that were dropped, not those that came all the same.
-        size: how many places there are.
+    A dropped vector that arrived after all does not count as dropped.
     """
     counts = np.bincount(places[steps == step], minlength=size)
     return counts - np.bincount(places[steps == FOUND], minlength=size) * (step == DROPPED)
@@ -223,11 +212,9 @@ def curves(timeline: Timeline, end: int) -> dict[str, list[list[float]]]:
 
 
 def flights(timeline: Timeline, first: int, end: int) -> tuple[list[list[Any]], int]:
-    """Vectors that were sent, or came to nothing, by the records from `first` on, before `end`.
+    """A sample of the vectors sent or dropped in the records `[first, end)`, and their total.
 
-    Returns:
-        Sender, receiver, networks and what happened, of some; those that were dropped or of no use
-        come first. And how many there were.
+    Each is `[sender, receiver, networks, outcome]`; dropped and discarded ones come first.
     """
     vectors = timeline.vectors.between(first, end)
     sent, dropped = (

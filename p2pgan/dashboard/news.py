@@ -1,4 +1,4 @@
-"""Lines about what happened, for the page: those of the run, and the story of each node."""
+"""The news feed of a run, and the story of each node."""
 
 from typing import Final
 
@@ -9,10 +9,10 @@ from p2pgan.inspect.words import DETAILS, Narrator, Turn, Weight, text_of, weigh
 from p2pgan.record.schema import Record
 
 UNTOLD: Final = (DETAILS - {"run_started"}) | {"round_finished"}
-"""Kinds that are counted and drawn, and make no line; there are thousands."""
+"""Frequent record kinds that are counted and drawn but make no line."""
 
 OWN: Final = frozenset({"scores", "checkpoint_saved", "samples_saved", "agreed", "overlay_changed"})
-"""What every node does all the time: a line of its story, none of the run's news."""
+"""Routine record kinds, shown in a node's story but not in the run's news."""
 
 
 class News(msgspec.Struct, frozen=True, kw_only=True):
@@ -26,29 +26,25 @@ class News(msgspec.Struct, frozen=True, kw_only=True):
     weight: Weight
     text: str
     about: str = ""
-    """The node that it has happened to, if `text` begins with its name."""
+    """The node that the line is about, if `text` begins with its name."""
     predicate: str = ""
-    """What follows that name, as far as it is the same for several nodes."""
+    """The text after that name, used to group equal news of several nodes."""
 
 
 class Chronicle:
-    """Keeps the lines of a run."""
+    """Collects the news lines of a run."""
 
     def __init__(self) -> None:
         self.run: list[News] = []
-        """What everybody wants to know."""
+        """The lines of general interest."""
         self.stories: dict[str, list[News]] = {}
-        """What each node did and met."""
+        """The lines of each node."""
         self._narrator = Narrator()
 
     def tell(self, record: Record, number: int, at_s: float, *, is_turn: bool = False) -> None:
-        """Takes a record of a kind that is told, or any of a node that is doubted.
+        """Adds record `number`: one outside `UNTOLD`, or any of a suspected node.
 
-        Args:
-            record: what happened.
-            number: of the record in its run.
-            at_s: when.
-            is_turn: not looked at; the records say it.
+        `is_turn` is accepted for compatibility and ignored.
         """
         told = self._narrator.retell(record)
         if record.kind in UNTOLD or weigh(record) == "detail":

@@ -1,4 +1,4 @@
-"""One node of a run by itself, and all of them by pairs."""
+"""The node panel and the exchange matrix."""
 
 from typing import Any, Final
 
@@ -18,11 +18,7 @@ POINTS_MAX: Final = 300
 
 
 def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | None:
-    """What the page shows of a node at a moment; `None`: the latest.
-
-    Returns:
-        `None`: the run has no such node.
-    """
+    """A node's panel at `at_s` (`None`: the latest); `None` for an unknown node."""
     timeline = run.timeline
     index = timeline.index(node)
     if index is None:
@@ -47,7 +43,7 @@ def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | 
 
 
 def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[float]]]:
-    """As those of the run; mean, least and greatest of one node are the same."""
+    """A node's curves in the format of the run's, with mean, minimum and maximum equal."""
     curves = {}
     for table, names, times in (
         (timeline.scores, ("fid", "ms"), 3),
@@ -67,7 +63,7 @@ def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[flo
 
 
 def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
-    """Whom it has sent vectors to, and received some from."""
+    """A node's vector counts by peer."""
     vectors, nodes = timeline.vectors.between(0, end), timeline.nodes
     outward, inward = (vectors[vectors[side] == index] for side in ("sender", "receiver"))
     columns = {}

@@ -1,7 +1,7 @@
-"""Many runs in a line each, and comparisons as far as they have come.
+"""The list of runs, and the progress of comparisons.
 
-A run that is over is told by its summary. Logs are read only of runs without one and for the curves
-of a comparison, a little with each answer.
+A finished run is described by its summary. Logs are read only for other runs and for the curves of
+a comparison, a little with each request.
 """
 
 import math
@@ -27,7 +27,7 @@ from p2pgan.record.rundir import Log, RunDirectory, event_files
 T = TypeVar("T")
 
 READING_S: Final = 0.3
-"""Spent on logs for one answer."""
+"""Time that one request may spend reading logs."""
 
 SCORES: Final = ("fid", "ms")
 
@@ -78,7 +78,7 @@ class _Summary(msgspec.Struct):
 
 @dataclass
 class _Entry:
-    """What is known of a run, as of the `stamp` of its files."""
+    """The cached state of a run, valid for the `stamp` of its files."""
 
     log: Log
     edition: Stamp
@@ -91,7 +91,7 @@ class _Entry:
     scores: Scores = field(default_factory=dict)
 
     def refresh(self) -> None:
-        """From all but the log."""
+        """Updates the row from the settings and the summary."""
         log, row = self.log, self.row
         stamp = _written(log)
         if stamp == self.stamp and row.state != "running":
@@ -108,7 +108,7 @@ class _Entry:
             self._fail(error)
 
     def read(self, until_s: float) -> None:
-        """From the log, until the monotonic clock says so."""
+        """Updates the row from the log, until the monotonic deadline."""
         row = self.row
         try:
             run = self.run = self.run or WatchedRun(row.name, self.log)
@@ -152,7 +152,7 @@ class _Entry:
 
 
 class Overview:
-    """Tells of the runs of a catalog; for one thread at a time."""
+    """Describes the runs of a catalog; not thread-safe."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -178,7 +178,7 @@ class Overview:
         return {"runs": rows, "comparisons": [*self._catalog.comparisons], "is_whole": is_whole}
 
     def comparison(self, name: str) -> dict[str, Any] | None:
-        """Medians over seeds, those at the end as in its tables; `None`: there is no such one.
+        """A comparison's medians over seeds, as in its tables; `None` for an unknown name.
 
         Raises:
             P2PGanError: if its `compare.toml` cannot be read.
@@ -221,7 +221,7 @@ def _read(entries: Iterable[_Entry]) -> bool:
 
 
 def _scores_of(timeline: Timeline) -> Scores:
-    """Of honest nodes, without those after a last step, which repeat the iterations."""
+    """Mean scores of the honest nodes, without the repeated ones after a last step."""
     keys = ("at_s", *SCORES)
     firsts: defaultdict[int, dict[int, list[float]]] = defaultdict(dict)
     rows = timeline.scores.between(0, timeline.count)[["scored", "node", "record", *SCORES]]

@@ -1,4 +1,7 @@
-"""What a card shows, as the page sends it to be saved: parts, each with a drawing and rows."""
+"""The parts of a card, as the page sends them.
+
+Each can draw itself and list its CSV rows.
+"""
 
 import io
 import re
@@ -43,7 +46,7 @@ Number = int | float | None
 SOME: Final = msgspec.Meta(min_length=1)
 
 LINES_MAX: Final = 60
-"""Of a drawn table, which then fills a page."""
+"""Lines of a drawn table that fill a page."""
 _LINE_INCHES: Final = 0.145
 _LETTERS_PER_INCH: Final = 18
 _NUMBERED_MAX: Final = 12
@@ -203,7 +206,7 @@ class Sheet(msgspec.Struct, frozen=True):
     label: str
     image: bytes
     address: str = ""
-    """Of the picture, below that of the page."""
+    """The picture's URL, relative to the page."""
 
 
 class Samples(CardPart, frozen=True):

@@ -1,7 +1,10 @@
-"""The dashboard below a path of another server: JupyterHub, Open OnDemand, nginx.
+"""ASGI middleware: the token and host guard, and the path prefix of a reverse proxy.
 
-The page's links are relative, which is enough for a proxy that takes its path and its name out of
-requests. Others pass on either, and the server has to know them.
+The token comes in the printed URL, then in a same-site cookie. The `Host` check defeats DNS
+rebinding.
+
+The page's links are relative, which suffices for a proxy (JupyterHub, Open OnDemand, nginx) that
+strips its path and host name. If it passes either on, the server must know it.
 """
 
 from contextlib import suppress
@@ -50,7 +53,7 @@ class Proxy:
         )
 
     def before(self, app: ASGIApp) -> ASGIApp:
-        """An application that answers with the proxy's path in front as `app` does without it."""
+        """Wraps `app` so that the proxy's path is stripped from requests."""
 
         async def answer(scope: Scope, receive: Receive, send: Send) -> None:
             if scope["path"] == self.path:  # relative links need the slash

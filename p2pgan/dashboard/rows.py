@@ -1,4 +1,4 @@
-"""A table that only grows: plain numbers in columns, a few bytes a row."""
+"""An append-only table of numbers, a few bytes per row."""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -7,19 +7,15 @@ import numpy as np
 import numpy.typing as npt
 
 BEFORE: Final = -1
-"""Number for what was there before the first record."""
+"""The record number of rows that precede the log."""
 
 _AT_FIRST = 1024
 
 
 class Rows:
-    """Rows of numbers, in the order of the records that they are of.
+    """Rows in record order: a column `record`, then `columns` (name to NumPy type).
 
-    What `between` gives are views: good until the next `between` after more was added.
-
-    Args:
-        columns: name and numpy type of each; `record`, the number of its record in the log, comes
-            first by itself.
+    `between` returns views, which are valid until more rows are settled.
     """
 
     def __init__(self, **columns: str) -> None:
@@ -37,7 +33,7 @@ class Rows:
         return self._table[low:high]
 
     def latest(self, end: int, nodes: int) -> npt.NDArray[Any]:
-        """The last row of each `node` before record `end`; without one NaN or 0, of `BEFORE`."""
+        """Each node's last row before record `end`; if it has none, NaN or 0 at `BEFORE`."""
         rows = self.between(0, end)
         found = np.zeros(nodes, rows.dtype)
         for name in rows.dtype.names or ():
@@ -65,7 +61,7 @@ class Rows:
 
 
 def thinned(count: int, most: int) -> Sequence[int]:
-    """So many places of `count` at most, evenly apart."""
+    """At most `most` evenly spaced indices below `count`."""
     if count <= most:
         return range(count)
     return [index * count // most for index in range(most)]

@@ -1,4 +1,4 @@
-"""A node's samples at any moment: those that it saved, or else made from its checkpoint."""
+"""The film card and the map's faces: a node's saved samples, or else new ones from a checkpoint."""
 
 import math
 import threading
@@ -58,12 +58,12 @@ def _sheet_in(path: Path, saved: Samples, images: int, columns: int) -> bytes | 
 
 
 def _saved(run: WatchedRun, node: str, end: int) -> list[Samples]:
-    """A copy of a log names pictures that it does not have."""
+    """The saved samples whose files exist; a copied log may lack them."""
     return [one for one in run.timeline.samples_of(node, end) if run.picture(node, one.iterations)]
 
 
 async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "Made | None":
-    """Never of a later moment."""
+    """Samples generated from a checkpoint that is no newer than record `end`."""
     own = run.timeline.pictures.between(0, run.timeline.count)
     own = own[own["node"] == run.timeline.index(node)]
     rows = own[own["record"] < end]

@@ -1,4 +1,4 @@
-"""Turns what a card shows into a file to download. No run is read, and nothing is stored."""
+"""Exports a card as SVG, PDF, PNG or CSV. No run is read, and nothing is stored."""
 
 import csv
 import io
@@ -19,7 +19,7 @@ PATH: Final = "/api/figure"
 
 BYTES_MAX: Final = 32_000_000
 PIXELS_MAX: Final = 32_000_000
-"""Of all pictures of a card."""
+"""Limit for all pictures of a card together."""
 INCHES_MAX: Final = 100
 
 _TYPES: Final = {
@@ -31,7 +31,7 @@ _TYPES: Final = {
 
 
 class Card(msgspec.Struct, frozen=True):
-    """What the page asks for."""
+    """The body of an export request."""
 
     format: Literal["svg", "pdf", "png", "csv"]
     parts: Annotated[

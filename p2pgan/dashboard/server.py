@@ -1,4 +1,4 @@
-"""The dashboard's addresses, and what they answer. It only ever reads."""
+"""The dashboard's read-only HTTP routes, and the server that runs them."""
 
 import asyncio
 import hmac
@@ -59,20 +59,14 @@ HEADERS: Final = {
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
 }
-"""On every answer."""
+"""Security headers of every response."""
 
 OPEN: Final = "/healthz"
-"""Says that the server is there, to anybody."""
+"""The health check, the only path that needs no token."""
 
 
 class Guard:
-    """Lets through who has the token.
-
-    Args:
-        app: what is guarded.
-        token: the secret.
-        names: names by which this machine may be asked, with `*`; its addresses always may.
-    """
+    """Admits requests with the token whose host is an IP address or matches one of `names`."""
 
     def __init__(self, app: ASGIApp, token: str, names: frozenset[str]) -> None:
         self._app, self._token = app, token
@@ -124,8 +118,7 @@ class Guard:
         return hmac.compare_digest(given.encode(errors="replace"), self._token.encode())
 
     def _is_ours(self, host: str) -> bool:
-        """Whether a browser that was sent here by somebody else's name would not say this: names
-        can be pointed anywhere, addresses cannot."""
+        """Whether the host is an allowed name, or an IP address, which cannot be rebound."""
         name = host.rpartition("]")[0].removeprefix("[") or host.partition(":")[0]
         if any(fnmatchcase(name.lower().removesuffix("."), ours) for ours in self._names):
             return True
@@ -147,21 +140,16 @@ PAGE: Final = Path(__file__).parent / "static"
 THEME: Final = Path(__file__).parents[1] / "inspect" / "static" / "theme.css"
 
 AWAKE_S: Final = 15.0
-"""A stream that says nothing for so long would be cut by what lies between."""
+"""Keep-alive interval of event streams; proxies close idle ones."""
 
 SPEED_MAX: Final = 1e6
 
 DIGITS_MAX: Final = 16
-"""Of a number of records that a page sends back."""
+"""Length limit of a `Last-Event-ID`."""
 
 
 class Dashboard:
-    """Answers about some runs.
-
-    Args:
-        runs: by the name in their addresses.
-        is_stopping: whether the server is about to end, and streams have to.
-    """
+    """The routes for some runs, by name; event streams end once `is_stopping()`."""
 
     def __init__(
         self, runs: Mapping[str, WatchedRun], is_stopping: Callable[[], bool] = lambda: False
@@ -172,12 +160,7 @@ class Dashboard:
         self._searching = asyncio.Lock()
 
     def app(self, token: str, names: frozenset[str] = frozenset()) -> Guard:
-        """The whole of it, behind its guard.
-
-        Args:
-            token: what everybody has to know.
-            names: names of this machine.
-        """
+        """The ASGI application behind its `Guard`."""
         run = "/api/runs/{run}"
         node = run + "/nodes/{node}"
         routes = [
@@ -226,7 +209,7 @@ class Dashboard:
         return Json(told)
 
     async def _searched(self, then: Callable[[], T]) -> T:
-        """Searches the folders anew. In a thread: a network file system takes its time."""
+        """Rescans the folders and calls `then`, in a thread: network file systems are slow."""
         async with self._searching:
             await run_in_threadpool(self._runs.search)
             return await run_in_threadpool(then)
@@ -329,16 +312,15 @@ def _event(kind: str, record: int, data: Any) -> bytes:
 
 
 async def _broken(_: Request, error: Exception) -> Response:
-    """A log that cannot be read: said in the words of the command line."""
+    """Reports an unreadable log with the error's own message."""
     return PlainTextResponse(f"{error}\n", 500)
 
 
 # --------------------------------------------------------------------------------------------------
-# Runs the server until it is told to end.
+# Listening and serving
 
 READERS_MAX = 400
-"""Connections side by side; more are turned away. A proxy with HTTP/2 opens one for each of the
-page's files at once."""
+"""Most concurrent connections. An HTTP/2 proxy opens one for each file of the page."""
 
 
 def serve(
@@ -349,7 +331,7 @@ def serve(
     url: str | None = None,
     access: Access | None = None,
 ) -> None:
-    """Answers about runs until it is interrupted.
+    """Serves the dashboard until interrupted.
 
     Args:
         paths: as of `Catalog`.
@@ -397,7 +379,7 @@ def serve(
 
 
 def watched(paths: Iterable[Path]) -> dict[str, WatchedRun]:
-    """The runs at some paths, by names that are each its own."""
+    """The runs at some paths, by unique name."""
     paths = list(paths)
     for path in paths:
         if not path.is_file():
@@ -446,7 +428,7 @@ def is_loopback(host: str) -> bool:
 
 
 def _place(host: str, listening: socket.socket) -> str:
-    """Host and port as a browser takes them; "everywhere" is no place to go to."""
+    """Host and port for a URL; a wildcard address becomes the host name."""
     address, port = listening.getsockname()[:2]
     if ipaddress.ip_address(address).is_unspecified:
         host = socket.gethostname()

@@ -1,7 +1,6 @@
-"""A run as tables of numbers: what happened to whom, record by record.
+"""A run's log as compact tables of numbers.
 
-Any moment of the run can be made from them without the log (`moment.py`). A vector on its way costs
-some 40 bytes here and 300 in the log.
+Any frame can be rebuilt from them. A vector event takes some 40 bytes here and 300 in the log.
 """
 
 import math
@@ -47,8 +46,7 @@ from p2pgan.record.schema import (
 from p2pgan.types import COORDINATOR
 
 STEPS: Final = ("sent", "received", "mixed", "judged", "dropped", "discarded", "found")
-"""What happens to a vector, in the order of their numbers, as `inspect.exchanges.Edge` has it. One
-is `found` that was `dropped`, since its sender gave it up, and has come all the same."""
+"""The events of a vector, by code. `found`: given up by its sender, yet received."""
 
 SENT, RECEIVED, MIXED, JUDGED, DROPPED, DISCARDED, FOUND = range(len(STEPS))
 
@@ -56,13 +54,13 @@ NETS: Final = ("", "G", "D", "GD")
 """Networks that a vector carries, by number: 1 for the generator, 2 for the discriminator."""
 
 TICK_S: Final = 1e-9
-"""Between two records that were written at once."""
+"""Offset between records with equal times."""
 
 UNKNOWN: Final = -(2**31)
-"""Staleness of vectors that say none."""
+"""Marks a missing staleness."""
 
 WHOLE_MAX: Final = 2**31 - 1
-"""The tables have no room for larger numbers. Nobody gets so far, but peers may say so."""
+"""The range of the tables' integers; larger values, which a peer may claim, are clipped."""
 
 SETTLED_EVERY: Final = 8192
 """Records after which new rows are packed into their tables."""
@@ -87,11 +85,7 @@ class Samples(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Timeline:
-    """Takes records in order and keeps what the page shows of them.
-
-    Args:
-        overlay: whose nodes and edges are known before the first record.
-    """
+    """Consumes records in order; the `overlay` gives the initial nodes and edges."""
 
     def __init__(self, overlay: Overlay | None = None) -> None:
         self.count = BEFORE
@@ -100,12 +94,12 @@ class Timeline:
         self.settings: dict[str, object] = {}
         """The configuration of the run, as its log says it."""
         self.scorer = ""
-        """By which generators are scored; empty: the log does not say."""
+        """The scorer's name; empty if the log has none."""
         self.starts: list[tuple[int, RunStarted]] = []
         """The first records of the logs, with their numbers."""
         self.is_virtual = self.is_lockstep = False
         self.wall = self._first_wall = datetime.fromtimestamp(0, UTC)
-        """When the last record was written."""
+        """Wall time of the last record."""
         self.started: set[str] = set()
         """Nodes whose own records are here."""
         self.hostile: set[str] = set()
@@ -139,7 +133,7 @@ class Timeline:
         """Pairs that the overlay joins, before the first record, and those that have met since."""
         self.chronicle = Chronicle()
         self.samples: dict[str, dict[int, Samples]] = {}
-        """Of each node, by iterations."""
+        """Saved samples by node and iterations."""
         self._tables = [table for table in vars(self).values() if isinstance(table, Rows)]
         self._times = array("d")
         self._clock = _Clock()
@@ -179,7 +173,7 @@ class Timeline:
         return isinstance(virtual, dict) and virtual.get("train", "networks") != "networks"
 
     def index(self, node: str) -> int | None:
-        """Index of a node; `None`: nobody has named it."""
+        """The index of a node; `None` if unknown."""
         return self._index.get(node)
 
     def known(self, count: int) -> int:
@@ -200,8 +194,11 @@ class Timeline:
         return sorted(saved, key=lambda one: one.record)
 
     def pacers(self, iterations_N: npt.NDArray[Any], dead_N: npt.NDArray[Any]) -> npt.NDArray[Any]:
-        """Which nodes' iterations are the run's: a coordinator's, in lockstep those of the latest
-        round, else those of all living nodes that have made some."""
+        """A mask of the nodes that define the run's progress.
+
+        That is the coordinator; in lockstep the nodes of the latest round; else all living nodes
+        that have trained.
+        """
         hub, begun_N = self.index(COORDINATOR), iterations_N > 0
         if hub is not None and hub < len(begun_N) and begun_N[hub]:
             begun_N &= np.arange(len(begun_N)) == hub
@@ -214,7 +211,6 @@ class Timeline:
     # -- records -----------------------------------------------------------------------------------
 
     def add(self, record: Record) -> None:
-        """Takes the next record."""
         at_s = self._clock.at_s(record)
         if at_s <= self.end_s:
             # Always later than the one before, so that a moment says exactly which records it has.
@@ -239,7 +235,7 @@ class Timeline:
                 table.settle()
 
     def _all_takers(self) -> Mapping[str, Callable[[str, Any], None]]:
-        """By kind of record. Looked up rather than matched, since there are millions."""
+        """Handlers by record kind; a lookup is faster than `match` over millions of records."""
         return {
             "vector_sent": self._sent,
             "vector_received": self._received,
@@ -263,14 +259,13 @@ class Timeline:
         self.births.add((self.count,))
 
     def _link(self, one: int, other: int) -> None:
-        """Joins two nodes; again: nothing."""
         pair = (min(one, other), max(one, other))
         if pair not in self._linked:
             self._linked.add(pair)
             self.links.add((self.count, *pair))
 
     def _stand(self, record: Record) -> bool:
-        """Notes who stands otherwise now; whether anybody does."""
+        """Records changes of node status."""
         changed = False
         for node in self._standing.add(record):
             status = self._standing.status(node)
@@ -283,7 +278,7 @@ class Timeline:
         return changed
 
     def _stand_for_coordinator(self, status: Status) -> None:
-        """In lockstep FL-GAN's is a matrix, which writes nothing: it stands as its workers do."""
+        """FL-GAN's coordinator writes no records in lockstep, so it takes its workers' status."""
         hub = self.index(COORDINATOR)
         if hub is not None and COORDINATOR not in self.started:
             self.statuses.add((self.count, hub, STATUSES.index(status)))
@@ -308,7 +303,7 @@ class Timeline:
         self._note(body.peer, node, JUDGED, body)
 
     def _dropped(self, node: str, body: VectorDropped) -> None:
-        """Both ends may tell of one, and copies are refused as well: each vector counts once."""
+        """Counts a drop once, though both ends may record it and duplicates are refused too."""
         if body.purpose in UNRECORDED:
             return
         match self._accounts.dropped(node, body):
@@ -390,7 +385,7 @@ class Timeline:
             self.hostile.add(node)
 
     def _kept(self, node: str, body: CheckpointSaved | Scores) -> None:
-        """A node that is scored keeps its best networks."""
+        """Notes that a node has saved networks; a scored node saves its best ones."""
         if isinstance(body, Scores) and body.samples:
             self._diverge(node, is_diverged=not math.isfinite(_number(body.fid)))
         has_generator = node == COORDINATOR or self.settings.get("algorithm") != "md-gan"
@@ -447,11 +442,7 @@ class Timeline:
 
 
 class _Index(dict[str, int]):
-    """Nodes by id; one that is asked for is there.
-
-    Args:
-        is_born: is called before a new one comes.
-    """
+    """Node indices by id; looking up a new id calls `is_born` and adds it."""
 
     def __init__(self, is_born: Callable[[], None]) -> None:
         super().__init__()
@@ -464,8 +455,11 @@ class _Index(dict[str, int]):
 
 
 class _Clock:
-    """Seconds since the first record: on the wall for daemons, whose own clocks begin each at its
-    start; on the run's clock for simulators, which goes on where a run is taken up again."""
+    """Seconds since the first record.
+
+    Daemons use wall time, since their own clocks start at different moments. Simulators use the
+    run's clock, continued across resumes.
+    """
 
     def __init__(self) -> None:
         self._first: datetime | None = None
@@ -485,7 +479,7 @@ class _Clock:
 
 
 def figure_in(tables: object, *keys: str) -> float:
-    """A positive number in nested tables of a log, which may hold anything; else 0."""
+    """The positive number at `keys` in untrusted nested tables; else 0."""
     for key in keys:
         tables = tables.get(key) if isinstance(tables, Mapping) else None
     return tables if isinstance(tables, int | float) and 0 < tables <= WHOLE_MAX else 0

@@ -1,4 +1,4 @@
-"""A run that is watched: its log, read as it grows, and what the page is told of it."""
+"""A watched run: follows its log, and builds the states and frames that the page receives."""
 
 import os
 import time
@@ -30,21 +30,17 @@ from p2pgan.record.schema import Record
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
-# Where the nodes of a run stand on the page: x and y in [0, 1], y downwards.
+# Node positions on the page: x and y in [0, 1], y downwards.
 
 MARGIN = 0.04
 """Room between the outermost nodes and the border."""
 
 _SIDE = 24
-"""Rows and columns of the places that a node which comes later may take."""
+"""Side of the grid of candidate positions for late nodes."""
 
 
 class Places:
-    """Places by index of the node; who comes later gets the emptiest one.
-
-    Args:
-        overlay: whose nodes are there at the start; `None`: nobody is.
-    """
+    """Positions by node index: the overlay's layout, and the emptiest spots for late nodes."""
 
     def __init__(self, overlay: Overlay | None) -> None:
         self._overlay = overlay
@@ -84,14 +80,14 @@ class Places:
 def drawing_of(
     form: Form, xy_N2: npt.NDArray[np.float64], edges: list[list[int]]
 ) -> dict[str, Any]:
-    """What the page needs beside places: their form, the size of nodes, the course of each edge."""
+    """The layout's form, the node size and the edge curves, for the page."""
     found = bends(form, xy_N2, xy_N2[np.array(edges, dtype=np.intp)], center=0.5)
     rounded = [[[round(x, 4), round(y, 4)] for x, y in bend] for bend in found]
     return {"form": form, "node_share": NODE_SHARE[form], "bends": rounded}
 
 
 def _fitted(where_N2: npt.NDArray[np.float64], form: Form) -> npt.NDArray[np.float64]:
-    """Into the unit square, without stretching; `y` turned downwards."""
+    """Scales positions into the unit square, keeping proportions and flipping `y`."""
     low, high = where_N2.min(axis=0), where_N2.max(axis=0)
     if form in ("circle", "star"):  # their center lies in the middle
         low, high = -np.ones(2), np.ones(2)
@@ -109,26 +105,20 @@ SETTINGS: Final = ("algorithm", "dataset", "partition", "model", "nodes", "itera
 """Keys of the configuration that the page shows."""
 
 AT_ONCE: Final = 1000
-"""Records that are read before somebody else has a turn: some milliseconds."""
+"""Records read before yielding to other requests: some milliseconds."""
 
 QUIET_S: Final = 300.0
-"""A run whose log has not grown for so long is over, though nobody has said so."""
+"""A run without a summary counts as over once its log is idle this long."""
 
 QUIET_ROUNDS: Final = 3
-"""And for so many of its rounds: a slow simulation writes nothing during one."""
+"""It must also be idle for this many rounds: a simulation writes nothing during one."""
 
 LAST_WORDS_S: Final = 10.0
-"""Records may follow the summary for so long; later ones are of a run that was taken up again."""
+"""Records may follow the summary for this long; later ones mean that the run was resumed."""
 
 
 class WatchedRun:
-    """One run.
-
-    Args:
-        name: its name in addresses.
-        log: a run directory, or a single log.
-        clock: wall time, in seconds since 1970, as files have it.
-    """
+    """A run or single log, with its `name` in URLs; `clock` gives Unix time."""
 
     def __init__(self, name: str, log: Log, clock: Callable[[], float] = time.time) -> None:
         self.name, self.log, self._clock = name, log, clock
@@ -138,23 +128,23 @@ class WatchedRun:
         self._reading: Iterator[Record] | None = None
         self._failure: RecordError | None = None
         self._made = 0, curves(self.timeline, 0)
-        """How many records the curves are of, and the curves."""
+        """The cached curves, after the number of records that they cover."""
         self._order = Order(is_growing=True)
 
     @property
     def is_live(self) -> bool:
-        """Whether more is to come."""
+        """Whether the log may still grow."""
         return is_live(self.log, self._clock(), self.timeline.round_s)
 
     def look(self) -> Iterator[None]:
-        """Takes what is new, some hundred records at a time: others have their turn in between.
+        """Reads new records, yielding after every `AT_ONCE` of them.
 
         Raises:
             RecordError: if a line is no record.
         """
         if self._failure is not None:
             raise self._failure.with_traceback(None)  # else that grows each time
-        # Whoever looks may go away in the middle; the next one takes what is left.
+        # A request may be cancelled midway; the next one continues the iterator.
         self._reading = self._reading or self._news()
         try:
             for number, record in enumerate(self._reading, 1):
@@ -209,8 +199,7 @@ class WatchedRun:
         }
 
     def _curves(self, record: int) -> dict[str, list[list[float]]]:
-        """The curves up to a record. All of the run's are made at once, for whoever looks through
-        the past."""
+        """The curves up to a record, cut from the cached whole so that seeking is fast."""
         made, whole = self._made
         if record > made:
             made = self.timeline.count
@@ -223,8 +212,7 @@ class WatchedRun:
         }
 
     def edges(self, record: int) -> list[list[int]]:
-        """Pairs of nodes that the overlay joins at the start, and those that have met since; some
-        of them, where there are more than anybody can tell apart."""
+        """The initial edges and the pairs that have met since, thinned to `EDGES_MAX`."""
         pairs_E2 = self._pairs(record)
         edges: list[list[int]] = pairs_E2[thinned(len(pairs_E2), EDGES_MAX)].tolist()
         return edges
@@ -249,7 +237,7 @@ class WatchedRun:
         return told[max(low, high - NEWS_MAX) : high]
 
     def frame(self, before: Frame, after: Frame) -> dict[str, Any]:
-        """What differs between two moments, and what flew between them."""
+        """The changes and the vector flights between two frames."""
         run, first, end = self.timeline, before.record, after.record
         shown, flown = flights(run, first, end)
         frame: dict[str, Any] = {"end_s": run.end_s}
@@ -277,10 +265,7 @@ class WatchedRun:
         return f"/api/runs/{quote(self.name)}/nodes/{quote(node)}/samples/{iterations}.png"
 
     def picture(self, node: str, iterations: int) -> Path | None:
-        """The file of that picture; `None`: there is none, or it is none of the run's.
-
-        Logs name their files, and a log may come from anybody.
-        """
+        """The PNG file of saved samples; `None` if it is missing or outside the run."""
         saved = self.timeline.samples.get(node, {}).get(iterations)
         if saved is None or not isinstance(self.log, RunDirectory):
             return None
@@ -298,7 +283,7 @@ def file_inside(run: RunDirectory, path: Path) -> Path | None:
 
 
 def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
-    """Whether more is to come in a log, at a wall time in seconds since 1970."""
+    """Whether a log may still grow, at the Unix time `now_s`."""
     is_quiet = now_s - _last_written_s(log) >= max(QUIET_S, QUIET_ROUNDS * round_s)
     return not (is_quiet or is_summed_up(log))
 
@@ -315,7 +300,7 @@ def _last_written_s(log: Log) -> float:
 
 
 def _written_s(log: Path) -> float:
-    """When a log was last written; that of its folder, while it goes on in a new part."""
+    """A log's modification time; its folder's during a rotation."""
     try:
         return log.stat().st_mtime
     except FileNotFoundError:
@@ -335,24 +320,17 @@ def _overlay_of(log: Log) -> Overlay | None:
 
 
 # --------------------------------------------------------------------------------------------------
-# What a page is sent, frame by frame: a run from some moment on, at some speed, then live.
+# Playback from any moment and at any speed, then live.
 #
-# A frame is the difference to the one before it, made when the page is ready to take it. Whoever
-# reads slowly gets fewer and larger ones, and nothing waits in memory for it.
+# A frame is built when the page is ready for it. A slow page gets fewer and larger frames, so
+# nothing is queued.
 
 FRAME_S: Final = 0.1
-"""Between two frames."""
+"""Interval between frames."""
 
 
 class Player:
-    """Goes through a run for one page.
-
-    Args:
-        run: the run, read up to now.
-        record: how many of its records the page knows of.
-        speed: seconds of the run in one of the clock.
-        now_s: the clock.
-    """
+    """Plays a run for a page that has `record` records, at `speed` run seconds per second."""
 
     def __init__(self, run: WatchedRun, record: int, speed: float, now_s: float) -> None:
         self._run, self._speed = run, speed
@@ -362,7 +340,7 @@ class Player:
 
     @property
     def record(self) -> int:
-        """How many records the page knows of by now."""
+        """The number of records that the page has."""
         return self._moment.record
 
     @property
@@ -371,7 +349,7 @@ class Player:
         return self.record >= self._run.timeline.count and not self._run.is_live
 
     def frame(self, now_s: float) -> dict[str, Any] | None:
-        """What is new; `None`: nothing. While the past is played, at least its time is."""
+        """The next frame; `None` if nothing changed. During playback, time always advances."""
         timeline = self._run.timeline
         end, at_s = timeline.count, timeline.end_s
         if self._is_past:

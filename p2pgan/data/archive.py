@@ -1,4 +1,4 @@
-"""Zip and tar archives, read where they lie: no name in one becomes a path on the disk."""
+"""Reads zip and tar archives in place; member names never become paths on disk."""
 
 import lzma
 import stat
@@ -18,13 +18,13 @@ from p2pgan.errors import DataError
 SUFFIXES: Final = (".zip", ".tar", ".tgz", ".tar.gz", ".tar.bz2", ".tar.xz")
 
 MEMBER_BYTES_MAX: Final = 1 << 30
-"""Of one file, unpacked: each thread that reads holds one in memory."""
+"""Largest unpacked member: each reading thread holds one in memory."""
 
 GROWTH_MAX: Final = 200
-"""An archive of more than `MEMBER_BYTES_MAX`, unpacked, may be as many times its own size."""
+"""Largest compression ratio of an archive that unpacks to more than `MEMBER_BYTES_MAX`."""
 
 HEAD_BYTES: Final = 132
-"""Of a file's beginning; enough to tell its format."""
+"""Leading bytes that identify a file's format."""
 
 _DAMAGED: Final = (
     *(OSError, EOFError, ValueError, NotImplementedError),
@@ -47,7 +47,7 @@ class Member:
     """Its size, and two numbers that change with its content."""
     entry: zipfile.ZipInfo | tarfile.TarInfo
     head: bytes = b""
-    """Its beginning, in a tar file, where going back is slow."""
+    """The leading bytes, cached for tar files, where seeking back is slow."""
 
 
 def archive_stem(name: str) -> str:
@@ -96,7 +96,7 @@ class Archive:
         return self.members[inside].head or self.read(inside, HEAD_BYTES)
 
     def read(self, inside: Inside, most_bytes: int = MEMBER_BYTES_MAX) -> bytes:
-        """The bytes of a member, or the first so many.
+        """The content of a member, up to `most_bytes`.
 
         Raises:
             DataError: if it is damaged or not there.
@@ -119,7 +119,7 @@ class Archive:
         return _content(self._unpacked, entry)
 
     def _decompressed(self) -> tarfile.TarFile:
-        """A copy in a file without a name: each step back in a compressed one starts it anew."""
+        """An uncompressed temporary copy: each backward seek would restart decompression."""
         with ExitStack() as files:
             copy = files.enter_context(tempfile.TemporaryFile())
             self._tar.fileobj.seek(0)

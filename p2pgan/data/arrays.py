@@ -1,7 +1,7 @@
-"""Images in NumPy's files: one array in `.npy`, or several with labels in `.npz`.
+"""Reads images from NumPy files: one array in `.npy`, or several with labels in `.npz`.
 
-The names of the arrays say what they are, in the ways that are in use: `images` and `labels`,
-`x_train` and `y_train`, `train_images`, `val_images`. What can be meant in two ways is refused.
+Arrays are recognized by their customary names: `images` and `labels`, `x_train` and `y_train`,
+`train_images`, `val_images`. Ambiguous files are refused.
 """
 
 import re
@@ -27,7 +27,7 @@ IMAGES: Final = ("", "data", "image", "images", "img", "imgs", "x")
 LABELS: Final = ("label", "labels", "target", "targets", "y")
 CLASSES: Final = ("class_names", "classes", "label_names")
 GROUPS: Final = ("group", "groups", "patient", "patients")
-"""What an array's name says of it, once the part is taken out; `""`: it is all of the part."""
+"""Recognized array names without their split; `""` matches a bare `train` or `test`."""
 
 CHANNELS: Final = (1, 3, 4)
 """Grey, coloured, and coloured with transparency."""
@@ -38,26 +38,25 @@ _AT_ONCE: Final = 1 << 24
 
 @dataclass(frozen=True, eq=False)
 class ArrayPart:
-    """Images of one part, with what is known of each."""
+    """The images of one split, with their labels and groups."""
 
     images: ImagesU8
     """`[M, C, H, W]`, C one of `CHANNELS`."""
     labels: Sequence[str]
-    """Name of each one's class; empty if there are none."""
+    """The class name of each image; empty without classes."""
     groups: Sequence[str] = ()
-    """What each one has in common with those that stay with it; empty if nothing is said."""
+    """The group of each image, such as its patient; empty without groups."""
     is_test: bool | None = None
-    """Which part it is; `None`: the file does not say."""
+    """`None` if the file defines no split."""
 
 
 @dataclass(frozen=True)
 class _Key:
-    """What the name of an array says."""
+    """An array name, parsed into split and kind."""
 
     part: str
     """`train`, `val`, …, or empty."""
     kind: str
-    """The rest."""
 
     @classmethod
     def of(cls, name: str) -> "_Key":
@@ -67,7 +66,7 @@ class _Key:
 
 
 def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
-    """The images of a file, by part, and the names of arrays that are passed over.
+    """The images of a file by split, and the names of ignored arrays.
 
     Raises:
         DataError: if it cannot be read, holds no images, or can be understood in two ways.
@@ -124,7 +123,7 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
 
 
 def _arrays(path: Path) -> dict[str, npt.NDArray[Any]]:
-    """All arrays of a file by name; nothing in it is run."""
+    """All arrays of a file by name, without unpickling."""
     try:
         if path.suffix.lower() == ".npy":
             with path.open("rb") as file:
@@ -191,7 +190,7 @@ def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) ->
 
 
 def range_of(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple[float, float]:
-    """What is added to the values, and what is white then."""
+    """The offset to add to the values, and the white level after that."""
     if is_float and -1 <= lowest < 0 and highest <= 1:
         return 1, 2
     if lowest >= 0 and highest <= 1:
@@ -217,7 +216,7 @@ def label_names(
     path: Path | str,
     classes: str | None = None,
 ) -> list[str]:
-    """The labels or groups in an array, as text; numbers are places in `classes`, if any."""
+    """The labels or groups in an array as text; numbers index `classes`, if given."""
     array = arrays[name]
     if array.ndim == 2 and array.shape[1] == 1:
         array = array[:, 0]

@@ -1,5 +1,4 @@
-"""Which images a node sees: shuffled passes over its shard, cut into batches; or with differential
-privacy, each image or not by a draw of its own."""
+"""Batch samplers: shuffled passes over a shard, or Poisson sampling for differential privacy."""
 
 import numpy as np
 import numpy.typing as npt
@@ -46,7 +45,7 @@ class BatchSampler:
         self._rng = rng
         self._left = self._indices[:0]
         self._pass_at = ""
-        """Where the stream stood before the latest pass was shuffled."""
+        """The generator's state before the latest shuffle."""
 
     def take(self, count: int) -> Indices:
         """The next batches, int64, shape `[count, batch_size]`."""
@@ -59,12 +58,12 @@ class BatchSampler:
 
     @property
     def position(self) -> str:
-        """Where it stands, as text that `go_to` takes."""
+        """The sampler's state as text, for `go_to`."""
         left = len(self._left)
         return f"{left} {self._pass_at if left else position(self._rng)}"
 
     def go_to(self, position: str) -> None:
-        """Goes on where another sampler of the same shard stood.
+        """Restores the `position` of a sampler of the same shard.
 
         Raises:
             ValueError: if the text is no `position`.
@@ -80,18 +79,10 @@ class BatchSampler:
 
 
 class PoissonSampler:
-    """An endless stream of batches in which every image of a shard is with the same probability.
+    """An endless stream of batches that include each image of a shard independently.
 
-    Each image is drawn for each batch on its own, so that batches differ in size, and may be empty.
-    That is what the accountant of differential privacy counts on.
-
-    It cannot be set back: who starts again from a checkpoint must not draw the same batches for
-    other networks.
-
-    Args:
-        indices: the shard, positions in the data set's training images.
-        batch_size: images of a mean batch, at most the shard's.
-        rng: a stream that nobody else can foresee; the sampler alone draws from it.
+    `batch_size` is the mean size; a batch may be empty. The privacy accountant assumes this
+    sampling, and an `rng` that is secret and used for nothing else.
     """
 
     def __init__(self, indices: Indices, batch_size: int, rng: np.random.Generator) -> None:
@@ -105,8 +96,8 @@ class PoissonSampler:
 
     @property
     def position(self) -> str:
-        """Empty."""
+        """Empty: the state is never saved."""
         return ""
 
     def go_to(self, position: str) -> None:
-        """Does nothing, on purpose."""
+        """Does nothing: a restarted node must not reuse its batches for other networks."""

@@ -1,4 +1,4 @@
-"""Where the data sets come from and what their files hold: names, sizes, checksums, mirrors.
+"""File names, sizes, checksums and mirrors of MNIST and CIFAR-10.
 
 Checksums are SHA-256: of the files as served, which a download must match, and of their unpacked
 contents, by which a file on disk is known to be the publishers' own.
@@ -62,7 +62,7 @@ OTHER_FOLDERS = {
         *("cifar-10-python", "cifar10-python", "cifar10", "cifar-10", "datasets"),
     ),
 }
-"""What torchvision, Keras, Kaggle and unpacking call the folders above its files."""
+"""Folder names used by torchvision, Keras, Kaggle and unpacked archives."""
 
 ARCHIVES = {
     "mnist": ("mnist.zip", "mnist.tar.gz", "mnist-dataset.zip", "mnist-in-csv.zip"),
@@ -71,7 +71,7 @@ ARCHIVES = {
         *("cifar-10-binary.tar", "cifar-10-python.tar", "cifar10-python.zip", "cifar10.zip"),
     ),
 }
-"""Archives with its files."""
+"""Customary archive names of each data set."""
 
 MNIST_NPZ = "mnist.npz"
 MNIST_TRAIN_CSV = ("mnist_train.csv", "fashion-mnist_train.csv")
@@ -81,7 +81,7 @@ FILE_NAMES = {
     "mnist": (*CONTENTS["mnist"], MNIST_NPZ, *MNIST_TRAIN_CSV, *MNIST_TEST_CSV),
     "cifar10": (*CONTENTS["cifar10"], *(stem.removesuffix(".bin") for stem in CONTENTS["cifar10"])),
 }
-"""Of its files in every format that is read."""
+"""File names of each data set in all supported formats."""
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,6 @@
-"""MNIST and CIFAR-10 in the formats of other distributors, as the bytes of the publishers' files.
+"""Other distributors' formats (Keras, Kaggle, pickle), converted to the original bytes.
 
-So one parser checks all of them, and one checksum tells whether the images are the published ones.
+One parser and one checksum then serve all of them.
 """
 
 import io

@@ -1,7 +1,7 @@
-"""Which of a node's own images are for tests: by the content of each image, without a seed.
+"""The test split, derived from image content rather than from a seed.
 
-So an image that is added or withdrawn changes the part of no other one. Where few images make it
-necessary to fill up the tests, what was decided before is kept.
+Adding or removing an image therefore moves no other. Where a small set needs extra test images,
+earlier choices are kept.
 """
 
 import hashlib
@@ -18,31 +18,31 @@ TEST_MIN: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """What decides on the part of an image."""
+    """The properties of an image that decide its split."""
 
     key: bytes
-    """Digest of the image as its file has it."""
+    """Digest of the source image."""
     pixels: bytes
-    """Digest of the image as it is trained on: copies have the same."""
+    """Digest of the resized image; equal for duplicates."""
     group: str = ""
-    """Images with the same stay together, such as those of one patient; empty: it is alone."""
+    """Images of one group, such as a patient, share a split; empty: no group."""
 
 
 @dataclass(slots=True)
 class _Group:
-    """Images that go into one part."""
+    """Images that share a split."""
 
     draw: float
     """In [0, 1), by its content or its name."""
     images: int = 0
     tests: int = 0
-    """How many were for tests before."""
+    """Images that were test images at the last start."""
     training: int = 0
-    """How many were for training before."""
+    """Images that were training images at the last start."""
 
     @property
     def rank(self) -> tuple[int, float]:
-        """First those that were for tests, last those that were trained on."""
+        """Sort key: earlier test groups, then new groups, then earlier training groups."""
         if self.tests > self.training:
             return 0, self.draw
         return (2 if self.training else 1), self.draw
@@ -51,16 +51,11 @@ class _Group:
 def chosen_for_tests(
     origins: Sequence[Origin], share: float, known: Mapping[bytes, bool]
 ) -> npt.NDArray[np.bool_]:
-    """Which images are for tests.
+    """A mask of the test images: about `share` of the groups, and at least `TEST_MIN` images.
 
-    What was for tests stays there. Copies of an image are in one part, and so are the images of a
-    group, but for copies of one that is in the other part. At least `TEST_MIN` images are for
-    tests, and new ones are only as long as half of all remain for training.
-
-    Args:
-        origins: of each image.
-        share: of the groups, how many are for tests.
-        known: by `Origin.key`, whether an image was for tests before.
+    `known` maps `Origin.key` to whether an image was a test image before; those stay. Duplicates
+    share a split, and so does a group, except for duplicates of an image in the other split. New
+    test images are added only while half of all images remain for training.
     """
     first: dict[bytes, Origin] = {}
     for origin in origins:

@@ -1,6 +1,6 @@
-"""The data sets: embedded digits, MNIST, CIFAR-10 and any folder, as arrays of unsigned bytes.
+"""Loads a data set (digits, MNIST, CIFAR-10 or a folder) as uint8 arrays.
 
-Training and test images stay apart from here on: test images serve scores only.
+Test images are kept apart from here on, and serve only for scores.
 """
 
 import gzip
@@ -33,13 +33,13 @@ SITES = "sites"
 """Kind of a data set that is a folder with a subfolder for each node."""
 
 OWN = "own"
-"""Name of the data set that a node's own images are."""
+"""Data set name for a node's own images."""
 
 MEMORY = "memory"
 """Kind of a data set that a program has handed over (`p2pgan.data.memory`)."""
 
 FOLDER_SHAPE = (3, 128, 128)
-"""What images of a folder are made when nobody says: CelebA's size in the thesis."""
+"""Default shape of a folder's images: CelebA's size in the thesis."""
 
 _DIGITS_TEST_IMAGES = 197
 """Leaves 1,600 for training: 100 nodes with a batch of 16 each."""
@@ -61,9 +61,9 @@ class Dataset:
     classes: int
     """Number of classes; labels lie in `0 … classes - 1`."""
     note: str = ""
-    """What a reader of results should know, such as that only some of the files were there."""
+    """A caveat for the results, such as missing files."""
     class_names: tuple[str, ...] = ()
-    """Of a folder's classes, by label."""
+    """A folder's class names, by label."""
 
     @property
     def image_shape(self) -> tuple[int, int, int]:
@@ -72,7 +72,7 @@ class Dataset:
         return channels, height, width
 
     def reduced(self, count: int, rng: np.random.Generator) -> "Dataset":
-        """The same with `count` of its training images, chosen without repetition.
+        """A copy with `count` training images, sampled without replacement.
 
         Raises:
             DataError: if there are fewer.
@@ -101,7 +101,7 @@ def load(
         name: one of `DATASETS`, or `folder:PATH`.
         data_dir: the folder that holds one folder per data set, and the start of a relative PATH
             that is not in the working directory; `digits` does not need it.
-        image_shape: what a folder's images are made; the others have a shape of their own.
+        image_shape: the target shape of a folder's images; the others have a shape of their own.
         seed: decides which of a folder's images are for tests; the others have a cut of their own.
         reading: how a folder is read.
     Raises:

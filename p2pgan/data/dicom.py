@@ -1,7 +1,7 @@
-"""DICOM files as a viewer shows them: rescaled, windowed, MONOCHROME1 turned, frame by frame.
+"""Decodes DICOM frames as a viewer shows them: rescaled, windowed, MONOCHROME1 inverted.
 
-Only the tags that describe pixels are taken from a file. The words of pydicom's errors and warnings
-are never passed on, since they may quote a tag.
+Only pixel-related tags are read. pydicom's messages are never passed on, since they may quote a
+patient's tag.
 
 Source: DICOM PS3.3, C.11.1 (modality LUT) and C.11.2 (VOI LUT).
 """
@@ -52,11 +52,11 @@ Values = npt.NDArray[Any]
 
 
 class UnreadableError(Exception):
-    """A file's images cannot be read; the arguments are why, and what helps (or nothing)."""
+    """A file cannot be decoded; the arguments are the reason and a hint, possibly empty."""
 
 
 class PassedOverError(Exception):
-    """A file has nothing to train on; the argument is what it is counted as."""
+    """A file has nothing to train on; the argument is the category it is counted under."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -66,12 +66,12 @@ class Frame:
     values: Values
     """`[H, W]` or `[H, W, 3]`: bytes as they are shown, or greys of more bits as stored."""
     is_negative: bool = False
-    """Of stored greys: 0 is white."""
+    """Whether a stored 0 is white."""
 
 
 @cache
 def is_installed() -> bool:
-    """Whether the extra `dicom` is."""
+    """Whether pydicom (the extra `dicom`) is installed."""
     return find_spec("pydicom") is not None
 
 
@@ -190,7 +190,7 @@ def _frames(tags: "Dataset") -> Iterator[Frame]:
 
 
 def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:
-    """Where a frame's tags of one kind stand: enhanced files have them in functional groups."""
+    """The data set with a frame's tags: a functional group in enhanced files, else `tags`."""
     own = tags.get("PerFrameFunctionalGroupsSequence") or ()
     shared = tags.get("SharedFunctionalGroupsSequence") or ()
     groups = (*own[number : number + 1], *shared)
@@ -198,7 +198,7 @@ def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:
 
 
 def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
-    """In the units of the modality, such as Hounsfield's; `stored` itself if it has them."""
+    """Converts to modality units, such as Hounsfield's; returns `stored` itself if unchanged."""
     from pydicom.pixels import apply_modality_lut
 
     if tags.get("ModalityLUTSequence"):
@@ -209,7 +209,7 @@ def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
 
 
 def _windowed(values: Values, tags: "Dataset") -> Values | None:
-    """By the first table or window, 0 for black and 1 for white; `None` if there is neither."""
+    """Applies the first VOI table or window (0 black, 1 white); `None` if there is neither."""
     from pydicom.pixels import apply_voi
 
     if tables := tags.get("VOILUTSequence"):
@@ -227,7 +227,7 @@ def _windowed(values: Values, tags: "Dataset") -> Values | None:
 
 
 def _ends(tags: "Dataset") -> tuple[float, float]:
-    """The lowest and the highest value of all frames, without what pads the scanned area."""
+    """Minimum and maximum over all frames, ignoring padding."""
     ends: list[float] = []
     for number, stored in enumerate(_stored(tags)):
         is_scanned = np.isfinite(stored)

@@ -1,7 +1,7 @@
-"""Fetches data sets from public mirrors: resumable, checked, and never in the way of good files.
+"""Downloads MNIST and CIFAR-10 from public mirrors, and verifies the files on disk.
 
-What is on its way lies in a `.part` file; only what matches its SHA-256 gets the final name. The
-next attempt, at another mirror or another day, goes on where the last one stopped.
+A download goes to a `.part` file, which is renamed once its SHA-256 matches. A later attempt
+resumes it, from any mirror. Intact files are never replaced.
 """
 
 import gzip
@@ -25,14 +25,14 @@ from p2pgan.data.published import MissingDataError
 from p2pgan.errors import DataError, unknown_name
 
 # --------------------------------------------------------------------------------------------------
-# What is there of a data set: whole, missing or damaged, and whether it is as published.
+# Verification
 
 _PLAIN_BYTES_MAX = max(16 + 784 * 60_000, CIFAR_BATCH_BYTES)
 
 
 @dataclass(frozen=True)
 class State:
-    """One data set as it lies on disk."""
+    """The condition of a data set on disk."""
 
     name: str
     state: Literal["present", "missing", "corrupt"]
@@ -53,9 +53,6 @@ def verify(name: str, data_dir: Path) -> State:
     A file of the right form with other contents does not make a data set corrupt (it may be a
     subset or a re-encoding), but the note says so.
 
-    Args:
-        name: one of `datasets.DATASETS`.
-        data_dir: the folder that holds one folder per data set.
     Raises:
         DataError: for an unknown name only.
     """
@@ -99,7 +96,7 @@ def _is_original_in(folder: Path, name: str, stem: str) -> bool:
 
 
 Progress = Callable[[str, int, int], None]
-"""Called with a file's name, the bytes that have come, and the bytes that it has."""
+"""Called with a file's name, received bytes and total bytes."""
 
 _TIMEOUT_S = 30.0
 """Seconds of silence after which a mirror is given up."""
@@ -108,7 +105,7 @@ _CHUNK_BYTES = 1 << 18
 
 
 class Response(Protocol):
-    """What is used of an HTTP response."""
+    """The part of an HTTP response that downloads use."""
 
     status: int
     headers: Any
@@ -138,15 +135,8 @@ def _silent(name: str, received_bytes: int, total_bytes: int) -> None:
 def download(
     name: str, data_dir: Path, *, progress: Progress = _silent, opener: Opener = open_url
 ) -> list[Path]:
-    """Fetches what is not there yet of a data set.
+    """Fetches the missing files of a data set and returns all its files; none for `digits`.
 
-    Args:
-        name: one of `datasets.DATASETS`; `digits` is embedded, so nothing is fetched.
-        data_dir: the folder that holds one folder per data set; made if need be.
-        progress: told how far each file is.
-        opener: opens a request; `urllib` by default.
-    Returns:
-        The data set's files, new or already there.
     Raises:
         DataError: for an unknown name, if no mirror serves a file, or if it cannot be written.
     """
@@ -178,11 +168,6 @@ def download(
 def fetch(remote: Remote, path: Path, *, progress: Progress, opener: Opener) -> None:
     """Fetches one file from the first mirror that serves it whole and unchanged.
 
-    Args:
-        remote: what to fetch and from where.
-        path: its final name; the `.part` file lies beside it.
-        progress: told how far it is.
-        opener: opens a request.
     Raises:
         DataError: if all mirrors fail, with each one's reason.
         OSError: if it cannot be written.
@@ -251,13 +236,13 @@ def _append(mirror: str, remote: Remote, part: Path, progress: Progress, opener:
 
 
 def _continues(response: Response, have_bytes: int) -> bool:
-    """Whether the server goes on where we asked it to; many send the whole file instead."""
+    """Whether the server honors the range request; many send the whole file instead."""
     came = str(response.headers.get("Content-Range", ""))
     return response.status == 206 and came.startswith(f"bytes {have_bytes}-")
 
 
 def _chunks(response: Response, limit_bytes: int) -> Iterator[bytes]:
-    """What the server sends, up to a limit; one byte more than that is a failure."""
+    """The response body in chunks; more than `limit_bytes` is an error."""
     while True:
         try:
             chunk = response.read(_CHUNK_BYTES)

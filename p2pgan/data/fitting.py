@@ -1,6 +1,6 @@
-"""All images of a folder, fitted on all cores: once, where they are kept.
+"""Decodes, crops and resizes many images in parallel, with a cache.
 
-Threads do it: decoding and resizing leave Python's lock, and they need nothing of the process.
+Threads suffice, since Pillow releases the GIL.
 """
 
 import math
@@ -31,13 +31,13 @@ from p2pgan.data.tree import Found, Tree
 from p2pgan.errors import DataError
 
 Say = Callable[[str], None]
-"""Prints a line on the terminal of whoever owns the images; it may name files."""
+"""Prints a line on the image owner's terminal; it may name files."""
 
 DARK: Final = 64
-"""Images without a brighter spot are told of: their files may have other values than they say."""
+"""Images with no brighter pixel are reported: their value range may have been misread."""
 
 PROGRESS_S: Final = 10.0
-"""Between two lines that tell how far it is."""
+"""Interval between progress lines."""
 
 ARRAYS_AT_ONCE: Final = 100
 """Images in memory that a thread resizes in one go."""
@@ -47,31 +47,31 @@ CORES: Final = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") 
 
 
 def silent(line: str) -> None:
-    """Nobody is told."""
+    """Discards the line."""
 
 
 @dataclass(frozen=True, eq=False)
 class Fitted:
-    """The images of a folder."""
+    """Images of one shape, with their sources."""
 
     pixels: ImagesU8
     """`[M, C, H, W]`."""
     files: Sequence[Found]
-    """Where each one comes from; a file with several pages stands here as often."""
+    """The source of each image; a multi-page file appears once per page."""
     keys: Sequence[bytes]
-    """Digest of each one's file and page."""
+    """File digest and page number of each image."""
     digests: Sequence[bytes]
-    """Of each one's pixels."""
+    """Pixel digest of each image."""
     damaged: Sequence[DataError]
-    """Why files are left out that cannot be read."""
+    """The errors of unreadable files, which are skipped."""
     whites: Sequence[int] = ()
-    """The value that has become 255 in each one; 0 for one of 8 bits."""
+    """The white level of each source image; 0 for 8-bit images."""
     passed_over: Counter[str] = field(default_factory=Counter)
     """Files that turned out to have nothing to train on, by kind."""
 
     @property
     def remarks(self) -> list[str]:
-        """How values were understood, so that a misreading shows."""
+        """Notes on how pixel values were interpreted, so that a misreading shows."""
         lines = []
         if counts := Counter(filter(None, self.whites)).most_common():
             others = "".join(
@@ -93,7 +93,7 @@ _PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
 
 @contextmanager
 def reading_progress(say: Say) -> Iterator[None]:
-    """While entered, `say` is told how far the reading of any folder is, and nothing else."""
+    """Redirects progress lines, and only those, to `say`."""
     token = _PROGRESS.set(say)
     try:
         yield
@@ -104,13 +104,9 @@ def reading_progress(say: Say) -> Iterator[None]:
 def fitted(
     tree: Tree, shape: tuple[int, int, int], cache: Path | None = None, say: Say = silent
 ) -> Fitted:
-    """Reads, cuts and resizes the images of a folder.
+    """Reads a folder's images at `shape`, `(C, H, W)`, through the `cache` file if given.
 
-    Args:
-        tree: the images.
-        shape: `(C, H, W)` of what comes out.
-        cache: where they are kept from one start to the next; `None`: nowhere.
-        say: told how far it is, and if they cannot be kept.
+    `say` gets progress lines and failures to write the cache.
     """
     rows = _Rows(shape, len(tree.files))
     with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree.root, shape) as decode:
@@ -137,12 +133,7 @@ def fitted(
 
 
 def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> Fitted:
-    """Cuts and resizes images that are in memory, as `fitted` does those in files.
-
-    Args:
-        parts: the images.
-        shape: `(C, H, W)` of what comes out.
-    """
+    """As `fitted`, for images in memory."""
     pixels = np.empty((sum(len(part.images) for part in parts), *shape), dtype=np.uint8)
     files: list[Found] = []
     keys: list[bytes] = []
@@ -175,7 +166,7 @@ def _fit_all(images: ImagesU8, into: ImagesU8) -> None:
 
 
 def tests_first(pixels: ImagesU8, is_test: npt.NDArray[np.bool_]) -> int:
-    """Puts test images before all others, in place, each part in its order; how many there are."""
+    """Moves test images to the front, in place and in order; returns their count."""
     tests = pixels[is_test]
     first = len(tests)
     training = np.flatnonzero(~is_test)
@@ -186,11 +177,11 @@ def tests_first(pixels: ImagesU8, is_test: npt.NDArray[np.bool_]) -> int:
 
 
 Decoded = tuple[FileEntry, ImagesU8] | DataError | str
-"""What became of a file: its entry and images, why it cannot be read, or what it is counted as."""
+"""A file's entry and images, its error, or the category under which it is skipped."""
 
 
 class _Rows:
-    """Images as they come, one after the other in one array, so that none is held twice."""
+    """A growing array of images that avoids a second copy."""
 
     def __init__(self, shape: tuple[int, int, int], images: int) -> None:
         self._pixels = np.empty((images, *shape), dtype=np.uint8)
@@ -206,7 +197,7 @@ class _Rows:
         return self._pixels[: len(self._files)]
 
     def room(self, images: int) -> ImagesU8:
-        """The place of the next images."""
+        """A writable view for the next images."""
         first = len(self._files)
         if first + images > len(self._pixels):
             more = max(first + images, len(self._pixels) * 5 // 4)
@@ -215,7 +206,6 @@ class _Rows:
         return self._pixels[first : first + images]
 
     def add(self, file: Found, decoded: Decoded) -> None:
-        """Adds what was read from a file."""
         if isinstance(decoded, DataError):
             self._damaged.append(decoded)
             return
@@ -228,7 +218,7 @@ class _Rows:
         self.is_new = True
 
     def keep(self, file: Found, entry: FileEntry) -> None:
-        """Adds a file whose images are in their place."""
+        """Registers a file whose images were written into `room`."""
         self._files += [file] * len(entry.pages)
         self.entries.append(entry)
 
@@ -255,7 +245,7 @@ class _Rows:
 def _decoded(
     decode: Callable[[Found], Decoded], files: Sequence[Found], say: Say
 ) -> Generator[Decoded]:
-    """What becomes of each of these files, in their order, and how far it is."""
+    """Decodes files in a thread pool, yielding in order and reporting progress."""
     Image.init()  # not by all threads at once
     pool = ThreadPoolExecutor(CORES)
     begun = told = time.monotonic()
@@ -273,7 +263,7 @@ def _decoded(
 
 @contextmanager
 def _decoder(root: Path, shape: tuple[int, int, int]) -> Iterator[Callable[[Found], Decoded]]:
-    """What reads the files of a folder or an archive, in any thread."""
+    """A thread-safe decoder for the files of a folder or an archive."""
     path = archive_of(root)
     with Archive(path) if path else nullcontext() as archive, dicom.without_warnings():
         yield partial(_decode, root, archive, shape)
@@ -301,7 +291,7 @@ def _decode(
 
 
 def _write(cache: Path | None, rows: _Rows, say: Say) -> None:
-    """Keeps the images; a full disk is no reason to stop."""
+    """Writes the cache; a failure is only reported."""
     if cache is not None:
         try:
             write_cache(cache, rows.pixels, rows.entries)

@@ -1,4 +1,4 @@
-"""Any folder of images: read, cut to a square, resized, and parted into training and test images.
+"""`folder:PATH`: a folder of images as one data set, with a seeded test split.
 
 All images are held in memory as bytes, 49 KB each at 128 x 128 pixels in colour.
 """
@@ -20,7 +20,7 @@ from p2pgan.errors import DataError
 from p2pgan.files import natural
 
 TEST_SHARE = 1 / 20
-"""Of the images, as in the thesis (10,000 of CelebA's 200,000)."""
+"""Share of test images, as in the thesis (10,000 of CelebA's 200,000)."""
 
 TEST_MIN = 2
 """FID needs a covariance."""
@@ -35,27 +35,27 @@ class Pictures:
     images: ImagesU8
     """uint8, shape `[M, C, H, W]`."""
     labels: Labels
-    """int64, shape `[M]`: the place of each one's class among them, or 0."""
+    """Class indices, int64, shape `[M]`; 0 without classes."""
     classes: int
-    """How many there are, or 1."""
+    """The number of classes, at least 1."""
     test_images: int
-    """How many of them, from the first on, are for tests."""
+    """The number of leading images that are test images."""
     note: str = ""
-    """What is passed over, and how values were understood."""
+    """Skipped files, and how pixel values were interpreted."""
     names: tuple[str, ...] = ()
-    """Of the classes, by label; empty if there are none."""
+    """Class names by label; empty without classes."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Reading:
-    """How a run has a folder read."""
+    """Options for reading a folder."""
 
     classes: tuple[str, ...] = ()
-    """Agreed names; a label is a place among them. Empty: those of the folder."""
+    """The run's class names, which labels index; empty: the folder's own."""
     store: Path | None = None
-    """Where fitted images are kept for other nodes and later runs; `None`: nowhere."""
+    """The cache folder shared by nodes and runs; `None`: no cache."""
     say: Say = silent
-    """Told how far it is."""
+    """Receives progress lines."""
 
 
 AS_IT_IS = Reading()
@@ -68,7 +68,7 @@ def read_folder(
 
     Args:
         path: the folder. Where its topmost subfolders are `train` and `val` or `test`, with classes
-            in them, these are the parts. Or whatever else `images_at` reads.
+            in them, these are the parts. Any source of `images_at` works too.
         shape: `(C, H, W)` of what comes out, C 1 or 3. Of each image the largest part of these
             proportions is taken, from its middle.
         rng: draws the test images, unless the folder says which they are.
@@ -113,14 +113,14 @@ def read_folder(
 
 
 def class_names(path: Path) -> list[str]:
-    """Those that `read_folder` finds among files, without decoding an image; none of arrays."""
+    """The classes that `read_folder` would find, without decoding images; empty for arrays."""
     source = images_at(path)
     files = () if isinstance(source, Arrays) else classified(source, _flat(source)).files
     return sorted({file.label for file in files} - {""})
 
 
 def _fitted(tree: Tree, shape: tuple[int, int, int], reading: Reading) -> Fitted:
-    """The images with their classes. They are kept if that takes less room than their files do."""
+    """Reads the labelled images; caches them if that takes less space than their files."""
     is_smaller = len(tree.files) * math.prod(shape) < sum(file.stamp[0] for file in tree.files)
     kept = kept_folder(reading.store, tree.root, reading.say)
     cache = kept / shape_name(shape) if kept and is_smaller else None
@@ -132,6 +132,6 @@ def _fitted(tree: Tree, shape: tuple[int, int, int], reading: Reading) -> Fitted
 
 
 def _flat(tree: Tree) -> list[str]:
-    """Where all images are one folder deep, each folder is a class, whatever its name."""
+    """If all images are one folder deep, every folder is a class, even `train` or `test`."""
     is_flat = all(len(file.inside) == len(tree.wrapping) + 2 for file in tree.files)
     return sorted({file.inside[-2] for file in tree.files}) if is_flat and not tree.is_disc else []

@@ -1,7 +1,7 @@
-"""The publishers' file formats: IDX (MNIST) and 3073-byte records (CIFAR-10), gzipped or not.
+"""File formats of MNIST (IDX) and CIFAR-10 (3073-byte records), and conversions to them.
 
-Whatever is wrong with a file becomes one `DataError` that names it. Sizes are known beforehand, so
-that a damaged or hostile file is never unpacked beyond them.
+Every defect becomes a `DataError` that names the file. Sizes are known in advance, so no file is
+unpacked beyond them.
 """
 
 import gzip
@@ -26,14 +26,7 @@ _CIFAR_RECORD_BYTES = 1 + 3 * 32 * 32
 
 
 def corrupt(path: Path, expected: str, got: str, name: str) -> DataError:
-    """The error of a file that is not what it should be.
-
-    Args:
-        path: the file.
-        expected: what it should have held.
-        got: what it held.
-        name: the data set that it belongs to, for the hint.
-    """
+    """The error for a damaged file of the data set `name`."""
     hint = f"the file is damaged: `p2pgan data download {name}` fetches it again"
     return DataError(expected=expected, got=got, at=str(path), hint=hint)
 
@@ -41,7 +34,7 @@ def corrupt(path: Path, expected: str, got: str, name: str) -> DataError:
 def read_plain(path: Path, *, limit_bytes: int, name: str, file: IO[bytes] | None = None) -> bytes:
     """The bytes of a file, unpacked if it is gzipped, its gzip checksum verified.
 
-    Its beginning decides, since browsers unpack a download and leave its name.
+    The magic bytes decide, since browsers unpack downloads without renaming them.
 
     Args:
         path: the file.
@@ -77,11 +70,6 @@ def parse_idx(plain: bytes, *, dimensions: int, path: Path, name: str) -> Images
     The header is two zero bytes, the element type, the number of dimensions, then each dimension
     as a big-endian 32-bit integer.
 
-    Args:
-        plain: the whole file, unpacked.
-        dimensions: how many it must have: 1 for labels, 3 for images.
-        path: where the bytes come from, for errors.
-        name: the data set, for the error's hint.
     Raises:
         DataError: for another magic number, or a payload that is not as long as the header says.
     """

@@ -1,7 +1,7 @@
-"""What is white in greys of more than 8 bits: in one image, and in all images of a folder.
+"""White levels of greyscale images with more than 8 bits.
 
-Files do not say how many of their bits are used. Each image is read by the least usual white that
-holds it, and `evened` brings all to a common one, so that a dark scan stays the darker one.
+Files do not record how many bits they use. Each image is scaled by the smallest common white level
+that fits; `evened` then rescales a folder to one level, so that dark scans stay dark.
 """
 
 from typing import Final
@@ -17,21 +17,21 @@ WHITES: Final = (255, 1023, 4095, 16_383, 65_535)
 FLOAT_WHITES: Final = (1, 2, 4, 8, 16, *WHITES)
 
 OVERSHOOT: Final = 0.1
-"""Of white: resampling and filters leave floats that far outside their range, which is cut off."""
+"""Share of white by which resampled floats may exceed their range; the excess is clipped."""
 
 OUTLIER_SHARE: Final = 0.05
 OUTLIER_FACTOR: Final = 8
-"""As many images, or one, keep their own white if it is as many times that of all others."""
+"""That share of images (at least one) keeps its own white if it exceeds the rest by this factor."""
 
 Whites = npt.NDArray[np.int64]
 Flags = npt.NDArray[np.bool_]
 
 
 def white_of(lowest: float, highest: float, *, is_float: bool) -> int:
-    """The value that stands for white in an image whose values lie between these.
+    """The white level of an image with this value range.
 
     Raises:
-        ValueError: if none does.
+        ValueError: if no level fits.
     """
     whites, slack = (FLOAT_WHITES, OVERSHOOT) if is_float else ((1, *WHITES), 0)
     white = next((white for white in whites if highest <= white * (1 + slack)), 0)
@@ -67,7 +67,7 @@ def evened(pixels: ImagesU8, whites: Whites, negatives: Flags, floats: Flags) ->
 
 
 def _common(whites: Whites) -> int:
-    """The highest white but those of outliers; blank images have no say."""
+    """The highest white level, ignoring outliers and blank images."""
     ordered = np.sort(whites[whites > 1])
     if len(ordered) < 4:
         return int(whites.max())

@@ -1,8 +1,7 @@
-"""Fitted images of a folder, kept in a file that only the owner of the images can read.
+"""The owner-only store on this machine: resized images, and the paths of nodes' images.
 
-The file has the images one after the other, then what is known of each file of the folder, then
-the digest of that. Every image has a digest of its own. What does not fit its digest is read anew
-from the folder, never believed; and what is no longer in the folder is not in the next cache.
+A cache file holds the images, then an entry per source file, then a digest of the entries. An image
+that fails its own digest is decoded again. Images removed from their folder leave the cache.
 """
 
 import hashlib
@@ -23,39 +22,34 @@ from p2pgan.errors import DataError
 from p2pgan.files import made_whole
 
 MAGIC: Final = b"p2pgan images 2\n"
-"""At the end of a cache of this layout."""
+"""The trailer that identifies this file layout."""
 
 SUFFIX: Final = ".images"
-"""Of the names of caches."""
 
 _TAIL: Final = 8 + 32 + len(MAGIC)
 """Bytes behind the entries: their length, their SHA-256, and `MAGIC`."""
 
 
 class PageEntry(msgspec.Struct, frozen=True, array_like=True):
-    """What is known of an image but its pixels."""
+    """The metadata of a `Page`."""
 
     digest: bytes
-    """Of its pixels."""
+    """Digest of the pixels."""
     white: int
-    """As `Page.white`."""
     is_negative: bool
-    """As `Page.is_negative`."""
     is_float: bool
-    """As `Page.is_float`."""
 
 
 class FileEntry(msgspec.Struct, frozen=True, array_like=True):
-    """What is known of a file of the folder."""
+    """The metadata of a source file."""
 
     inside: tuple[str, ...]
     """As `Found.stored`."""
     stamp: tuple[int, int, int]
     """As `Found.stamp`."""
     digest: bytes
-    """Of its bytes."""
+    """Digest of the file's bytes."""
     pages: tuple[PageEntry, ...]
-    """Its images."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -63,18 +57,14 @@ class Cache:
     """An open cache. `Cache.opened` finds one, `with` closes it."""
 
     file: IO[bytes] | None
-    """`None`: there is none."""
+    """`None` for an empty cache."""
     entries: Mapping[tuple[str, ...], tuple[FileEntry, int]]
     """Each file's entry and the place of its first image."""
 
     @classmethod
     def opened(cls, path: Path | None, image_bytes: int) -> "Cache":
-        """The cache at a path; an empty one if there is none, or one that is damaged.
-
-        Args:
-            path: of the file; `None`: nothing is kept.
-            image_bytes: of each image in it; 0: of any size.
-        """
+        """Opens a cache of images of `image_bytes` each (0: any size); empty if missing or
+        damaged."""
         if path is not None:
             with suppress(OSError, ValueError, msgspec.DecodeError):
                 file = path.open("rb")
@@ -93,17 +83,12 @@ class Cache:
             self.file.close()
 
     def read(self, inside: tuple[str, ...], stamp: tuple[int, int, int]) -> FileEntry | None:
-        """What is known of a file, if it is still the same; its images come from `pixels`."""
+        """The entry of a file, unless the file has changed."""
         entry, _ = self.entries.get(inside, (None, 0))
         return entry if entry is not None and entry.stamp == stamp else None
 
     def pixels(self, entry: FileEntry, into: ImagesU8) -> bool:
-        """Reads the images of a file; whether they are as they were written.
-
-        Args:
-            entry: as `read` gave it.
-            into: `[pages, C, H, W]`, contiguous.
-        """
+        """Reads a file's images into a contiguous array; returns whether their digests match."""
         assert self.file is not None
         try:
             self.file.seek(self.entries[entry.inside][1] * into[0].nbytes)
@@ -115,12 +100,8 @@ class Cache:
 
 
 def write_cache(path: Path, images: ImagesU8, entries: Sequence[FileEntry]) -> None:
-    """Writes a cache in the place of the one that is there.
+    """Replaces a cache atomically; `images` are in the order of `entries`.
 
-    Args:
-        path: of the file, in a folder that only its owner can read.
-        images: `[M, C, H, W]`, those of the entries one after the other.
-        entries: of the files that have images.
     Raises:
         DataError: if the disk refuses.
     """
@@ -132,12 +113,7 @@ def write_cache(path: Path, images: ImagesU8, entries: Sequence[FileEntry]) -> N
 
 
 def forget_withdrawn(folder: Path, files: Mapping[tuple[str, ...], tuple[int, int, int]]) -> None:
-    """Removes the caches with an image that is not among these files any more.
-
-    Args:
-        folder: where the caches of one folder of images lie, one for each shape.
-        files: stamp of each file that is there, by its path.
-    """
+    """Removes the caches in `folder` with an image that is not in `files` (path to stamp)."""
     for path in sorted(folder.glob(f"*{SUFFIX}")):
         with Cache.opened(path, 0) as cache:
             is_whole = all(
@@ -153,7 +129,7 @@ def private(path: Path) -> IO[bytes]:
 
 
 def private_folder(store: Path, path: Path) -> Path:
-    """The folder in `store` for what is kept of the images at a path; only its owner can read it.
+    """The owner-only subfolder of `store` for the images at `path`.
 
     Raises:
         DataError: if it cannot be made.
@@ -173,12 +149,12 @@ def private_folder(store: Path, path: Path) -> Path:
 
 
 def digest_of(image: np.ndarray) -> bytes:
-    """Of an image's pixels."""
+    """The digest of an image's pixels."""
     return hashlib.sha256(np.ascontiguousarray(image).data).digest()[:DIGEST_BYTES]
 
 
 def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[FileEntry, int]]:
-    """What a cache says of its images.
+    """Reads a cache's index: each file's entry and the position of its first image.
 
     Raises:
         ValueError: if it is damaged, of another layout, or has images of another size.

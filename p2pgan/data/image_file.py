@@ -1,8 +1,4 @@
-"""One image file as arrays of a wanted shape: any mode, any depth, every page.
-
-Greys of more than 8 bits come with the value that stands for white in their file.
-`greys.evened` brings those of a folder to a common one.
-"""
+"""Decodes one image file, of any mode and bit depth, into arrays of a given shape."""
 
 import hashlib
 import io
@@ -28,7 +24,6 @@ SUFFIXES: Final = frozenset(
         *(".pbm", ".pgm", ".png", ".pnm", ".ppm", ".tif", ".tiff", ".webp"),
     }
 )
-"""What counts as an image."""
 
 MODES: Final = {1: "L", 3: "RGB"}
 """Pillow's names of grey and coloured images, by number of channels."""
@@ -60,24 +55,23 @@ class Page:
     pixels: ImagesU8
     """`[C, H, W]`."""
     white: int = 0
-    """The value of the file that has become 255; 0 where the file has 8 bits."""
+    """The source value that maps to 255; 0 for 8-bit files."""
     is_negative: bool = False
-    """The file's 0 is white, and `pixels` do not heed it yet."""
+    """Whether 0 is white in the file; `pixels` are not inverted yet."""
     is_float: bool = False
-    """The file has floats."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
 class ImageFile:
-    """What a file holds."""
+    """The decoded images of a file."""
 
     digest: bytes
-    """Of its bytes."""
+    """Digest of the file's bytes."""
     pages: tuple[Page, ...]
 
 
 def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = None) -> ImageFile:
-    """Every image of a file, turned as its camera says, cut and resized.
+    """Every image of a file, rotated by its EXIF tag, cropped and resized.
 
     Each page of a TIFF file and each frame of a DICOM file is an image. Of an animation the first
     picture is taken.
@@ -108,8 +102,7 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
 
 
 def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, int] | None:
-    """`(C, H, W)` of a file's first image; gray that is stored as color has one channel. `None`: it
-    cannot be read. Arguments as of `read_image`."""
+    """`(C, H, W)` of a file's first image, or `None` if unreadable; grey in RGB has C = 1."""
     with (
         suppress(dicom.UnreadableError, dicom.PassedOverError, *_UNREADABLE),
         path.open("rb") if content is None else io.BytesIO(content) as file,
@@ -142,7 +135,7 @@ def _pages(file: IO[bytes], shape: tuple[int, int, int]) -> tuple[Page, ...]:
 
 
 def fit(image: Image.Image, shape: tuple[int, int, int]) -> ImagesU8:
-    """An image of 8 bits, laid on white, cut and resized, `[C, H, W]`."""
+    """An 8-bit image composited on white, cropped and resized, `[C, H, W]`."""
     channels, height, width = shape
     if image.has_transparency_data:
         image = image.convert("RGBA")
@@ -191,7 +184,7 @@ def _tag(frame: Image.Image, number: int, default: int = 0) -> int:
 
 
 def _reason(error: Exception) -> str:
-    """Pillow's own words name the file again, or its insides."""
+    """A short reason; Pillow's messages repeat the path or expose internals."""
     if isinstance(error, Image.DecompressionBombError):
         return f"one of more than {2 * (Image.MAX_IMAGE_PIXELS or 0):,} pixels"
     if isinstance(error, OSError) and error.errno is not None:

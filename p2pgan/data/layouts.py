@@ -1,4 +1,7 @@
-"""Where the files of MNIST and CIFAR-10 lie, under the names that their distributors give them."""
+"""Locating the files.
+
+Each distributor of MNIST and CIFAR-10 has its own file and folder names.
+"""
 
 import io
 import os
@@ -13,7 +16,7 @@ from p2pgan.data.formats import read_plain
 from p2pgan.errors import DataError
 
 DEPTH = 3
-"""Of folders in the data directory, as in `mnist/MNIST/raw`."""
+"""Folder levels searched in the data directory, as in `mnist/MNIST/raw`."""
 
 
 @dataclass(frozen=True)
@@ -50,7 +53,7 @@ class Files:
         return any(map(self.find, FILE_NAMES[name]))
 
     def read(self, path: Path, limit_bytes: int, name: str) -> bytes:
-        """As `read_plain`, of what `find` gave."""
+        """`read_plain` for a path from `find`."""
         file = None
         if self.archive is not None:
             inside = path.relative_to(self.archive.path).parts
@@ -81,13 +84,7 @@ def _spellings(stem: str) -> list[str]:
 
 
 def folder_of(name: str, data_dir: Path) -> Path:
-    """The folder or archive with the files of a data set; if there is none, where a download
-    would put them.
-
-    Args:
-        name: `mnist` or `cifar10`.
-        data_dir: the folder of all data sets, as p2pgan, torchvision or Keras fills it.
-    """
+    """The folder or archive that holds `mnist` or `cifar10`; by default the download target."""
     usual = data_dir / FOLDERS[name]
     names = (FOLDERS[name], *OTHER_FOLDERS[name])
     folders, level = [usual], [data_dir]
@@ -102,7 +99,7 @@ def folder_of(name: str, data_dir: Path) -> Path:
 
 
 def elsewhere(name: str, data_dir: Path) -> Path | None:
-    """A folder of another name with files like the data set's, which may be another one."""
+    """A differently named folder with files in this data set's format."""
     with suppress(OSError):
         folders = (folder for each in sorted(data_dir.iterdir()) for folder in (each, each / "raw"))
         return next((folder for folder in folders if Files(folder).has(name)), None)
@@ -110,7 +107,7 @@ def elsewhere(name: str, data_dir: Path) -> Path | None:
 
 
 def _named(folder: Path, names: tuple[str, ...]) -> list[Path]:
-    """What a folder has under these names, in any case, in their order."""
+    """The entries of a folder with these names, ignoring case, in the order of `names`."""
     with suppress(OSError):
         there = sorted(folder.iterdir())
         return [path for name in names for path in there if path.name.lower() == name]

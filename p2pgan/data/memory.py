@@ -1,4 +1,4 @@
-"""Images that a program has handed over. They stay in memory, and are never written.
+"""Images passed in by a Python program. They stay in memory and are never written.
 
 A configuration names them `memory:DIGEST`, where it would have a path. The name can be looked up in
 this process and its forks, as long as the `Held` is referred to.
@@ -19,7 +19,7 @@ from p2pgan.data.published import MissingDataError
 from p2pgan.errors import DataError
 
 Site = Sequence[ArrayPart] | Path
-"""The images of one node, or where they lie."""
+"""A node's images, or their path."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -60,7 +60,7 @@ class Held:
         return found if wanted.classes else with_all_classes(found)
 
     def _named(self, part: ArrayPart, classes: Sequence[str]) -> ArrayPart:
-        """Numbers are places among the run's classes, unless those have numbers as names."""
+        """Maps numeric labels to the run's class names, unless those are numbers too."""
         if not self.is_numbered or all(name.isdecimal() for name in classes):
             return part
         if len(self.classes) > len(classes):
@@ -76,7 +76,7 @@ _held: WeakValueDictionary[str, Held] = WeakValueDictionary()
 
 
 def hold(sites: Mapping[str, Site], classes: tuple[str, ...] = ()) -> Held:
-    """Gives images a name, which is the same for the same content in any process."""
+    """Registers images under a name derived from their content."""
     digest = hashlib.sha256(repr(classes).encode())
     for node, site in sites.items():
         if isinstance(site, Path):
@@ -112,5 +112,5 @@ def held(name: str) -> Held:
 
 
 def place_of(node: str) -> str:
-    """What errors call the images of a node."""
+    """The name of a node's images in errors."""
     return f"data[{node}]" if node else "data"

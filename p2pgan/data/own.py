@@ -1,7 +1,7 @@
-"""A node's own images: a folder, arrays, or a named data set's files, as a data set of the node.
+"""A node's private images as its data set, with a test split that is stable across starts.
 
-Nothing of them leaves the machine. `say` prints on the terminal of their owner alone, and may name
-files, and so may the errors raised here.
+Nothing here leaves the machine: `say` and the errors may name files, and reach only the owner's
+terminal.
 """
 
 from collections import Counter
@@ -36,25 +36,25 @@ from p2pgan.errors import DataError
 from p2pgan.files import made_whole, natural
 
 DAMAGED_SHARE: Final = 0.05
-"""Of the files: as many may be damaged, or one."""
+"""Share of files that may be damaged; one always may."""
 
 NAMED_MAX: Final = 10
-"""Damaged files, and classes, that are named; others are counted."""
+"""Most damaged files, or classes, that a message lists."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Wanted:
-    """What a run asks of images."""
+    """A run's requirements for images."""
 
     shape: tuple[int, int, int]
-    """`(C, H, W)` that they are fitted to."""
+    """The target `(C, H, W)`."""
     classes: tuple[str, ...] = ()
-    """Agreed names; a label is a place among them. Empty: those of the folder."""
+    """The run's class names, which labels index; empty: the folder's own."""
     together: str = "none"
     """Which images are in one part: `none`, `folder` (those of a subfolder that is no class) or
     `name:SEPARATOR` (those whose names are the same up to the first SEPARATOR)."""
     test_share: float = 0.1
-    """How many of the images, or groups of images, are for tests."""
+    """Share of images, or of groups, held out for tests."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -67,7 +67,7 @@ class Own:
 
 
 class _Parts(msgspec.Struct):
-    """Which images were for tests at the last start, by `Origin.key`."""
+    """The split of the last start, by `Origin.key`."""
 
     together: str
     tests: list[bytes]
@@ -76,14 +76,10 @@ class _Parts(msgspec.Struct):
 
 
 def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own:
-    """A node's own images, cut into those for training and those for tests.
+    """Reads a node's images from any source of `images_at`, and splits them.
 
-    Args:
-        path: a folder or an archive with images or the files of MNIST or CIFAR-10, or arrays.
-        wanted: what the run asks of them.
-        store: a folder for what is kept from one start to the next, fitted images and which are for
-            tests; `None`: nothing is.
-        say: prints on the terminal of the images' owner.
+    `store`, if given, keeps the resized images and the split for the next start.
+
     Raises:
         DataError: if they cannot be read, are too few, or have classes without an agreed name.
     """
@@ -92,12 +88,12 @@ def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own
 
 
 def own_of_arrays(parts: Sequence[ArrayPart], wanted: Wanted, at: str, say: Say) -> Own:
-    """As `read_own`, of images in memory, of which nothing is kept; `at` names them in errors."""
+    """As `read_own` for images in memory, without a cache; `at` names them in errors."""
     return _parted(at, _fitted_parts(at, parts, wanted), wanted, None, say)
 
 
 def _parted(path: Path | str, found: Fitted, wanted: Wanted, kept: Path | None, say: Say) -> Own:
-    """Fitted images as a data set."""
+    """Splits resized images into a data set."""
     if len(found.files) < IMAGES_MIN:
         raise _too_few(path, len(found.files))
     names = wanted.classes or _sorted({file.label for file in found.files})
@@ -120,7 +116,7 @@ def _parted(path: Path | str, found: Fitted, wanted: Wanted, kept: Path | None, 
 
 
 def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
-    """The images at a path, whatever they lie in."""
+    """Reads and resizes the images at a path."""
     tree = images_at(path)
     if isinstance(tree, Arrays):
         if tree.passed_over_text:
@@ -147,7 +143,7 @@ def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
 
 
 def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: Wanted) -> Fitted:
-    """Images that were in arrays, with their classes by the agreed names."""
+    """Resizes arrays and maps their labels to the run's classes."""
     if wanted.together != "none" and not all(part.groups for part in parts):
         raise DataError(
             expected="an array `groups` that says which images stay together",
@@ -158,15 +154,10 @@ def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: Wanted) 
 
 
 def read_sites(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> dict[str, Own]:
-    """The own images of several nodes: those of a node are in a subfolder with its name.
+    """`read_own` for each node's subfolder, in natural order.
 
-    Without agreed classes, those of all nodes together are the classes of each.
+    Without agreed classes, every node gets the union of all nodes' classes.
 
-    Args:
-        path: the folder, nodes in natural order: 2 before 10.
-        wanted: what the run asks of images.
-        store: as for `read_own`.
-        say: as for `read_own`; each line begins with the node's name.
     Raises:
         DataError: as `read_own`, if there are no nodes, or they write a class in two ways.
     """
@@ -181,7 +172,7 @@ def read_sites(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> d
 
 
 def site_places(path: Path) -> list[tuple[str, Path]]:
-    """Where the images of each node are, 2 before 10."""
+    """The name and path of each node's images, in natural order."""
     try:
         below = [each for each in path.iterdir() if not is_hidden(each.name)]
     except OSError as error:
@@ -207,7 +198,7 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
 
 
 def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.ndarray:
-    """Which images are for tests: those that the folder names so, or by their content."""
+    """A mask of test images: the folder's own split if it has one, else by content."""
     groups = [_group(file, wanted.together) for file in found.files]
     sizes = Counter(filter(None, groups))
     if wanted.together != "none" and max(sizes.values(), default=0) < 2:
@@ -241,7 +232,7 @@ def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.nda
 
 
 def _known(ledger: Path, wanted: Wanted, say: Say) -> dict[bytes, bool]:
-    """Which images were for tests at the last start; nothing is known if it had other settings."""
+    """The split of the last start; empty if that had other settings."""
     with suppress(OSError, msgspec.DecodeError):
         parts = msgspec.msgpack.decode(ledger.read_bytes(), type=_Parts)
         if (parts.together, parts.test_share) == (wanted.together, wanted.test_share):
@@ -251,7 +242,7 @@ def _known(ledger: Path, wanted: Wanted, say: Say) -> dict[bytes, bool]:
 
 
 def _group(file: Found, together: str) -> str:
-    """What an image has in common with those that stay with it; empty: it is alone."""
+    """An image's group under `site.together`; empty for none."""
     if together == "folder":
         return plain(file.others[0]) if file.others else ""
     kind, _, separator = together.partition(":")
@@ -265,7 +256,7 @@ def _group(file: Found, together: str) -> str:
 
 
 def _check_damaged(path: Path, tree: Tree, found: Fitted, say: Say) -> None:
-    """Tells which files are damaged; too many are an error."""
+    """Reports damaged files; too many are an error."""
     count, files = len(found.damaged), len(tree.files)
     if not count:
         return
@@ -286,7 +277,7 @@ def _check_damaged(path: Path, tree: Tree, found: Fitted, say: Say) -> None:
 
 
 def _say_found(dataset: Dataset, names: Sequence[str], found: Fitted, say: Say) -> None:
-    """What has been read, so that a misreading shows."""
+    """Prints the counts by split and class, so that a misreading shows."""
     labels = np.concatenate([dataset.labels, dataset.test_labels])
     counts = np.bincount(labels, minlength=len(names))
     listed = [f"`{name}` {counts[place]:,}" for place, name in enumerate(names[:NAMED_MAX])]
@@ -328,7 +319,7 @@ def _named(node: str, say: Say) -> Say:
 
 
 def with_all_classes(sites: dict[str, Own]) -> dict[str, Own]:
-    """The same, with one list of classes for all who have any."""
+    """Relabels the sites with the union of their classes."""
     names = tuple(sorted({name for own in sites.values() for name in own.classes}, key=natural))
     result = {}
     for node, own in sites.items():

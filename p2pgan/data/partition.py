@@ -1,7 +1,7 @@
-"""How the training images are cut into shards, one per node; all cuts are seeded.
+"""Seeded partitions of the training images into one shard per node, and poisoned shards.
 
-A scheme is named as on the command line, such as `by-class:2`. Every image goes to exactly one
-node, but where `by-class` leaves a class that nobody holds.
+Schemes are named as on the command line, such as `by-class:2`. Every image goes to exactly one
+node, unless `by-class` assigns its class to none.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -24,7 +24,7 @@ SCHEMES = ("iid", "by-class:K", "dirichlet:ALPHA", "quantity:ALPHA")
 
 @dataclass(frozen=True)
 class Shard:
-    """What one node holds, for people to look at."""
+    """Size and class counts of a node's shard."""
 
     node: str
     size: int
@@ -43,11 +43,6 @@ def partition(spec: str, labels: Labels, nodes: int, rng: np.random.Generator) -
       large: nearly i.i.d. Deviation: no redrawing until every shard is large; `check_shards` tells.
     - `quantity:ALPHA`: classes mixed as in `iid`, sizes in proportions drawn likewise.
 
-    Args:
-        spec: one of those.
-        labels: class of every image, int64, shape `[M]`.
-        nodes: number of shards, at least 1.
-        rng: the run's stream `partition`.
     Returns:
         For each node the sorted positions of its images, int64; disjoint; possibly empty.
     Raises:
@@ -63,12 +58,8 @@ def partition(spec: str, labels: Labels, nodes: int, rng: np.random.Generator) -
 
 
 def check_shards(shards: Sequence[Indices], batch_size: int, nodes: Sequence[str]) -> None:
-    """Refuses shards of which one cannot fill a batch.
+    """Requires every shard to fill a batch; `nodes` are the ids in shard order.
 
-    Args:
-        shards: as `partition` gives them.
-        batch_size: images per step.
-        nodes: ids of the nodes, in the shards' order.
     Raises:
         DataError: naming the smallest shard, its node and its size.
     """
@@ -85,13 +76,7 @@ def check_shards(shards: Sequence[Indices], batch_size: int, nodes: Sequence[str
 
 
 def unheld(shards: Iterable[Indices], labels: Labels, classes: int) -> list[int]:
-    """Classes of which no node has an image, so that nobody can learn them.
-
-    Args:
-        shards: as `partition` gives them.
-        labels: class of every image, shape `[M]`.
-        classes: number of classes.
-    """
+    """The classes that no shard contains."""
     held = {int(label) for shard in shards for label in np.unique(labels[shard])}
     return [label for label in range(classes) if label not in held]
 
@@ -99,14 +84,7 @@ def unheld(shards: Iterable[Indices], labels: Labels, classes: int) -> list[int]
 def describe(
     shards: Sequence[Indices], labels: Labels, classes: int, nodes: Sequence[str] | None = None
 ) -> list[Shard]:
-    """Size and class counts of each shard.
-
-    Args:
-        shards: as `partition` gives them.
-        labels: class of every image, shape `[M]`.
-        classes: number of classes.
-        nodes: ids of the nodes, in the shards' order; `"0", "1", …` by default.
-    """
+    """Size and class counts of each shard; `nodes` default to `"0", "1", …`."""
     names = nodes if nodes is not None else [str(index) for index in range(len(shards))]
     return [
         Shard(
@@ -216,11 +194,11 @@ _CUTS: dict[str, Callable[[str, Labels, int, np.random.Generator], Shards]] = {
 
 
 # --------------------------------------------------------------------------------------------------
-# Training images of members that do harm by what they learn from, and not by what they send.
+# Data poisoning by hostile members
 
 
 def poisoned(data: Dataset, shards: Mapping[str, np.ndarray], kind: str, seed: int) -> Dataset:
-    """The data set with other images in the places of some shards.
+    """A copy of the data set with the `shards` of hostile members altered by `kind`.
 
     - `wrong-labels`: every class is taken for the next one.
     - `one-class`: the images of the class that the shard has most of, over and over.

@@ -1,4 +1,4 @@
-"""A picture of who holds what: one stacked bar per node, one color per class."""
+"""Draws a partition: one stacked bar per node, one color per class."""
 
 import io
 import math
@@ -18,12 +18,8 @@ SUFFIXES = (".png", ".svg", ".pdf")
 
 
 def draw_shards(shards: Sequence[Shard], title: str, path: Path) -> None:
-    """Writes the picture as PNG, SVG or PDF, all of it or nothing.
+    """Writes the picture atomically as PNG, SVG or PDF.
 
-    Args:
-        shards: as `partition.describe` gives them.
-        title: a line above it.
-        path: where to.
     Raises:
         DataError: for another suffix, or if the file cannot be written.
     """
@@ -54,13 +50,7 @@ def check_suffix(path: Path) -> None:
 
 
 def png_sheet(images_KCHW: npt.NDArray[np.float32], columns: int) -> bytes:
-    """Images as one PNG file, pixel for pixel and without gaps; places that are left are black.
-
-    Args:
-        images_KCHW: images in [-1, 1], C 1 or 3, K at least 1; values beyond are cut, and what is
-            no number is black.
-        columns: images in a row.
-    """
+    """Tiles images in [-1, 1] into a PNG file without gaps; NaN and spare cells are black."""
     count, channels, height, width = images_KCHW.shape
     assert count >= 1
     assert channels in (1, 3)

@@ -13,17 +13,13 @@ from p2pgan.files import made_whole
 
 
 def usual_store() -> Path:
-    """The folder, in the user's cache."""
+    """The default store, in the user's cache."""
     return user_cache_path("p2pgan", appauthor=False) / "own"
 
 
 def remember(run: Path, node: str, data: str) -> None:
-    """Takes note of where the images of a node lie, so that it can go on without being told.
+    """Stores the path of a node's images for resuming; the run directory must not hold it.
 
-    Args:
-        run: the run directory, which says nothing of them.
-        node: the node's id.
-        data: the path of its images.
     Raises:
         DataError: if the disk refuses.
     """
@@ -35,7 +31,7 @@ def remember(run: Path, node: str, data: str) -> None:
 
 
 def remembered(run: Path, node: str) -> str | None:
-    """Where the images of a node lie, as far as this machine knows."""
+    """The path that `remember` stored on this machine, if any."""
     with suppress(OSError):
         return os.fsdecode(_note(run, node).read_bytes())
     return None

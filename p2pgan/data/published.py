@@ -1,4 +1,4 @@
-"""MNIST and CIFAR-10 from their files, and whether these hold the published images."""
+"""Finds and reads the files of MNIST and CIFAR-10, and compares them with the originals."""
 
 import hashlib
 from collections.abc import Sequence
@@ -32,7 +32,7 @@ from p2pgan.data.layouts import Files
 from p2pgan.errors import DataError
 
 _CONVERTED_BYTES_MAX = 1 << 28
-"""Of MNIST in another format; its training images are 110 MB as CSV."""
+"""Size limit for MNIST in other formats; its training images are 110 MB as CSV."""
 
 
 class MissingDataError(DataError):
@@ -53,12 +53,8 @@ class PublishedPart:
 
 
 def read_published(name: str, files: Files, *, is_test: bool) -> PublishedPart:
-    """One part of a data set.
+    """The training or test split of `mnist` or `cifar10`.
 
-    Args:
-        name: `mnist` or `cifar10`.
-        files: where its files lie.
-        is_test: which part.
     Raises:
         MissingDataError: if a file is not there.
         DataError: if one is damaged.
@@ -69,7 +65,7 @@ def read_published(name: str, files: Files, *, is_test: bool) -> PublishedPart:
 
 
 def note_of(training: PublishedPart, tests: PublishedPart) -> str:
-    """What a reader of results should know of the files; empty if they are as published."""
+    """How the files differ from the originals; empty if they do not."""
     parts = [
         f"{len(part.images):,} of {part.published:,} {kind} images"
         for part, kind in ((training, "training"), (tests, "test"))

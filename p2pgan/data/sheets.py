@@ -1,4 +1,7 @@
-"""Sheets of samples, laid out again for the eye."""
+"""Sample sheets: images tiled into a PNG file, and animated GIFs.
+
+K images, C channels, H and W pixels.
+"""
 
 import io
 import math
@@ -12,7 +15,7 @@ TILE_PX: Final = 64
 GAP_PX: Final = 2
 
 PIXELS_MAX: Final = 2**25
-"""Of a sheet that is read."""
+"""Size limit of a sheet that is read."""
 
 
 def rearranged(png: bytes, count: int, columns: int, images: int, across: int) -> bytes | None:

@@ -13,12 +13,11 @@ from p2pgan.data.tree import Tree
 from p2pgan.errors import DataError
 
 LOOKED_AT: Final = 24
-"""Files, evenly spaced."""
+"""Evenly spaced files that `usual_shape` samples."""
 
 
 def usual_shape(path: Path) -> tuple[int, int, int] | None:
-    """`(C, H, W)`: color if any image has it, and the median size. `None`: no image can be read,
-    of which the reading proper tells."""
+    """The median `(C, H, W)` at a path, in color if any image is; `None` if none is readable."""
     with suppress(DataError):
         found = images_at(path)
         shapes = (

@@ -1,4 +1,4 @@
-"""The images at a path, whatever they lie in: a folder, an archive, arrays, a data set's files."""
+"""Detects the image source at a path: a folder, an archive, arrays, or a published data set."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -62,7 +62,7 @@ def _published_parts(name: str, place: Path) -> list[ArrayPart]:
 
 
 def labelled(parts: Sequence[ArrayPart], agreed: Sequence[str], at: Path | str) -> list[ArrayPart]:
-    """The same with each class in one spelling: the agreed one, if names are agreed.
+    """Gives each class one spelling: that of `agreed`, if there are agreed names.
 
     Raises:
         DataError: for a class that is not agreed, or two that differ in their writing alone.
@@ -83,7 +83,7 @@ def labelled(parts: Sequence[ArrayPart], agreed: Sequence[str], at: Path | str) 
 
 
 def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
-    """Where something is kept of these images; a disk that refuses is no reason to stop."""
+    """The cache folder for these images; `None`, with a note, if it cannot be made."""
     try:
         return None if store is None else private_folder(store, path)
     except DataError as error:

@@ -1,7 +1,6 @@
-"""Which images a folder or an archive holds, and what subfolders say: class, part, patient.
+"""Lists the images of a folder or archive, and reads class, split and group from subfolders.
 
-Nothing is left out without a word: what is no image is counted, and where subfolders can be
-understood in two ways, the error names them.
+Skipped files are counted, and ambiguous folder structures are errors.
 """
 
 import os
@@ -24,10 +23,10 @@ from p2pgan.files import natural
 
 TRAINING: Final = ("train", "training")
 TESTS: Final = ("val", "valid", "validation", "dev", "eval", "evaluation", "test", "testing")
-"""Names of the topmost folders, where a data set comes with its parts."""
+"""Names of top-level folders that define a split."""
 
 DICOM: Final = ".dcm"
-"""What DICOM files are counted as without pydicom, whatever their names."""
+"""The category under which DICOM files are skipped without pydicom."""
 
 DISC: Final = "DICOMDIR"
 """The index of a disc or an export of DICOM files, whose folders are patients and studies."""
@@ -38,10 +37,10 @@ ADVICE: Final = {
     ".heic": "libheif's `heif-convert` turns it into JPEG, which is read",
     **dict.fromkeys((*ARCHIVES, ".npy", ".npz"), "name the file itself to read it"),
 }
-"""How images that are not read become some that are."""
+"""Hints for skipped files, by suffix."""
 
 _SYSTEM: Final = ("__MACOSX", "@eaDir", "#recycle", "$RECYCLE.BIN", "System Volume Information")
-"""Of macOS, Synology and Windows; a name that begins with a dot is passed over as well."""
+"""System folders of macOS, Synology and Windows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,17 +50,17 @@ class Found:
     inside: tuple[str, ...]
     """Its path in the folder: subfolders, then the name."""
     stamp: tuple[int, int, int]
-    """Size, time of the last change in ns, and inode: another stamp, another content."""
+    """Size, modification time in ns, and inode; used to detect changes."""
     label: str = ""
     """Name of its class; empty if there are no classes."""
     is_test: bool | None = None
-    """Which part it is in; `None` where the folder does not say."""
+    """`None` if the folder defines no split."""
     others: tuple[str, ...] = ()
-    """Its subfolders but those of its part and its class."""
+    """Its subfolders other than split and class."""
 
     @property
     def stored(self) -> tuple[str, ...]:
-        """`inside` as a cache has it."""
+        """`inside` as valid UTF-8, the key in a cache."""
         return tuple(map(as_text, self.inside))
 
 
@@ -73,20 +72,20 @@ class Tree:
     files: tuple[Found, ...]
     """In the order of their names, those of a folder before those of its subfolders."""
     passed_over: Counter[str] = field(default_factory=Counter)
-    """Files that are no images, by the end of their names."""
+    """Counts of skipped files, by suffix."""
     wrapping: tuple[str, ...] = ()
-    """Folders around all images that say nothing of them, such as the one that was zipped."""
+    """Meaningless folders around all images, such as the one that was zipped."""
     is_disc: bool = False
     """Whether it has a `DISC`."""
 
     @property
     def names(self) -> tuple[str, ...]:
-        """Of the classes that are there, 2 before 10."""
+        """The class names in natural order."""
         return tuple(sorted({file.label for file in self.files if file.label}, key=natural))
 
     @property
     def passed_over_text(self) -> str:
-        """Which files are not read; empty if all are."""
+        """A summary of the skipped files, or empty."""
         kinds = ", ".join(
             f"{count:,} {suffix or 'without a suffix'}"
             + (f" ({ADVICE[suffix]})" if suffix in ADVICE else "")
@@ -97,7 +96,7 @@ class Tree:
 
 @dataclass
 class _Listing:
-    """Files as they are met."""
+    """Collects files during a walk."""
 
     files: list[Found] = field(default_factory=list)
     others: Counter[str] = field(default_factory=Counter)
@@ -105,7 +104,7 @@ class _Listing:
     """Folders with a `DISC`."""
 
     def add(self, file: Found, head: Callable[[], bytes]) -> None:
-        """Takes a file, or counts it. Its beginning tells DICOM, which has any name or none."""
+        """Lists an image or counts a skipped file. DICOM is detected by content, not by name."""
         name = file.inside[-1]
         suffix = _suffix(name)
         if name.upper() == DISC:
@@ -123,7 +122,7 @@ class _Listing:
             self.others[DICOM] += 1
 
     def tree(self, root: Path, *, is_archive: bool) -> Tree:
-        """What was met, without the previews and the icons of a disc's viewer."""
+        """The listed images, without the previews and icons of a disc's viewer."""
         scans = [file for file in self.files if _suffix(file.inside[-1]) not in SUFFIXES]
         discs = self.discs if self.others[DICOM] else {d for f in scans for d in self._discs_of(f)}
         files = []
@@ -252,15 +251,11 @@ def _head(path: str) -> bytes:
 
 
 def classified(tree: Tree, agreed: Sequence[str] = ()) -> Tree:
-    """The same with the class and the part of every image.
+    """Assigns a class and a split to every image.
 
-    With agreed names, the class of an image is the one of its subfolders that has such a name, at
-    any depth. Otherwise the topmost subfolders are classes. Topmost folders `train` and `val` or
-    `test` are parts, with the classes in them.
+    With `agreed` class names, the class is the subfolder of such a name at any depth; otherwise the
+    top-level subfolder. Top-level `train` and `val` or `test` are splits that contain the classes.
 
-    Args:
-        tree: as `images_below` gives it.
-        agreed: names of classes.
     Raises:
         DataError: if the subfolders can be understood in two ways, or a class has no agreed name.
     """
@@ -287,7 +282,7 @@ def classified(tree: Tree, agreed: Sequence[str] = ()) -> Tree:
 
 
 def plain(name: str) -> str:
-    """A name in the one form in which its accents count: file systems differ in it."""
+    """A name in NFC, since file systems differ in how they store accents."""
     return unicodedata.normalize("NFC", as_text(name))
 
 
@@ -297,7 +292,7 @@ def as_text(name: str) -> str:
 
 
 def loose(name: str) -> str:
-    """What is left of a name without case, accents, spaces, and hyphens or underscores in it.
+    """A name without case, accents, spaces, and inner hyphens or underscores.
 
     Signs stay: `-1` is not `1`, nor `HER2+` `HER2-`, nor `1-10` `11-0`.
     """
@@ -339,7 +334,7 @@ def _part_names(tops: set[str]) -> dict[str, str]:
 
 
 def _check_one_folder(root: Path, tops: set[str], files: Sequence[Found]) -> None:
-    """Refuses one folder with folders in it: is it the class, or are they?"""
+    """Refuses a single top-level folder with subfolders: either level could be the classes."""
     common = _common({file.others for file in files})
     below = {"".join(file.others[len(common) :][:1]) for file in files}
     if len(tops) == 1 and len(below) > 1 and "" not in below:

@@ -1,15 +1,14 @@
-"""Whether every vector has an end: what was sent was received, was dropped, or was on its way when
-a process ended.
+"""Accounts for every vector: received, dropped, or in flight when a process ended.
 
-Each end of a vector's way writes its own records, and they need not agree: a sender gives a vector
-up that has come all the same, since the answer was lost; a copy of what has come is refused; both
-ends say why one was of no use. Here every vector has one fate, and its receiver's word counts:
+Sender and receiver write separate records, which may disagree: a lost answer makes the sender give
+up a vector that arrived, duplicates are refused, and both ends may record one drop. Each vector
+gets one outcome here, and the receiver's record wins:
 
     sent      received   mixed | judged | discarded | held when its receiver's log breaks off
               dropped    by its receiver, or by its sender if its receiver has never taken it
               on its way when a log breaks off, without a word that its node has stopped
 
-Whatever else is left is a mistake of ours, or of a log that is not whole.
+Any other case is a bug or an incomplete log.
 """
 
 from collections import deque
@@ -28,97 +27,94 @@ from p2pgan.record.schema import (
 )
 
 REPEATED: Final = "repeated"
-"""Why a receiver drops what has come before: the second copy of a vector, not the vector."""
+"""The drop reason for a duplicate; the vector itself was received."""
 
 GIVEN_UP_MAX: Final = 1024
-"""Of each sender, vectors that it gave up and that may come all the same. Receivers refuse what is
-older: they remember as many numbers of a sender."""
+"""Abandoned vectors remembered per sender. Receivers have an equal window and refuse older ones."""
 
 
 class Drop(Enum):
-    """What a record of a dropped vector means."""
+    """The meaning of a `vector_dropped` record."""
 
     GIVEN_UP = auto()
-    """Its sender has given it up, and nobody has taken it."""
+    """The sender abandoned the vector before it was received."""
     REFUSED = auto()
-    """Its receiver has not taken it."""
+    """The receiver did not accept it."""
     DISCARDED = auto()
-    """It had been taken, and was of no use."""
+    """It was received but not used."""
     KNOWN = auto()
-    """Its fate was known: the other end has said so, or it has come all the same."""
+    """The other end has already recorded its outcome."""
     COPY = auto()
-    """The vector had come before; this was another copy of it."""
+    """A duplicate of a received vector."""
 
 
 class Loose(msgspec.Struct, frozen=True, kw_only=True):
-    """A vector without an end."""
+    """A vector without a recorded outcome."""
 
     exchange: str
     sender: str
     receiver: str
     round: int
     is_received: bool
-    """Whether its receiver had taken it."""
 
 
 class Loosened(msgspec.Struct, frozen=True, kw_only=True):
-    """Vectors without an end, by what is known of them, each in the order of the records."""
+    """Vectors without an outcome, by cause, each list in record order."""
 
     on_way: list[Loose]
-    """Sent, and on their way when one of their ends died, or at this moment if both still run."""
+    """In flight when one end died, or now if both still run."""
     held: list[Loose]
-    """Received, and not mixed yet when their receiver was killed, or at this moment."""
+    """Received but not yet mixed when the receiver died, or now."""
     elsewhere: list[Loose]
     """Sent to nodes whose logs are not here."""
     unaccounted: list[Loose]
-    """Sent or received by a node that has stopped in good order without a word about them."""
+    """Last held by a node that stopped cleanly without recording an outcome."""
     unsent: list[Loose]
-    """Received or refused, though the log of their sender, which is here, does not know them."""
+    """Received or refused, but missing from the sender's log."""
 
     def of_the_sent(self) -> Iterator[Loose]:
-        """All that somebody still has to account for."""
+        """All vectors whose outcome is open."""
         yield from (*self.on_way, *self.held, *self.elsewhere, *self.unaccounted)
 
 
 Life = tuple[str, int]
-"""A node, and how often it was started."""
+"""A node and its start count."""
 
 
 class _Passage(msgspec.Struct, gc=False):
-    """What is known of a vector's way."""
+    """The known progress of one vector."""
 
     sender: str
     receiver: str
     round: int
     keeper: Life
-    """Who has it in hand, and in which of its lives: the sender, then the receiver."""
+    """The node life responsible for it: the sender, then the receiver."""
     is_sent: bool = False
     is_received: bool = False
     is_over: bool = False
-    """Mixed, judged, discarded or refused by its receiver, whose word is the last."""
+    """Whether the receiver has mixed, judged, discarded or refused it."""
     reason: str = ""
-    """Why it was dropped."""
 
 
 class Accounts:
-    """Follows every vector to its end, record by record.
+    """Tracks each vector to its outcome.
 
-    Only what has no end yet is kept, and of each sender the latest that it gave up. Records of one
-    node come in the order in which it wrote them; those of several may come in any order.
+    Only open vectors and each sender's latest abandoned ones stay in memory. A node's records must
+    come in order; those of different nodes may interleave freely.
     """
 
     def __init__(self) -> None:
         self._open: dict[str, _Passage] = {}
         self._given_up: dict[str, deque[str]] = {}
         self._lives: dict[str, Life] = {}
-        """The latest of each node."""
+        """The current life of each node."""
         self._stopped: set[Life] = set()
         """Lives that ended in good order."""
         self._died: set[str] = set()
         """Nodes that began another life without having stopped."""
 
     def started(self, node: str) -> None:
-        """A node begins another life: if it had not stopped, what it had in hand is lost."""
+        """Begins a node's next life; without a stop before it, the vectors it held are lost."""
         life = self._life(node)
         if life[1] and life not in self._stopped:
             self._died.add(node)
@@ -135,7 +131,6 @@ class Accounts:
         return life
 
     def sent(self, node: str, body: VectorSent) -> None:
-        """A node sends a vector."""
         passage = self._open.get(body.exchange)
         if passage is None:
             keeper = self._lives.get(node) or self._life(node)
@@ -145,7 +140,7 @@ class Accounts:
         self._forget(body.exchange, passage)
 
     def received(self, node: str, body: VectorReceived) -> str:
-        """A node has taken a vector; why its sender had given it up, empty if it had not."""
+        """Notes a receipt; returns the sender's reason for abandoning the vector, or empty."""
         passage, keeper = self._open.get(body.exchange), self._lives.get(node) or self._life(node)
         if passage is None:
             self._open[body.exchange] = _Passage(
@@ -167,7 +162,7 @@ class Accounts:
                 del self._open[exchange]
 
     def dropped(self, node: str, body: VectorDropped) -> Drop:
-        """A node gives up a vector: one that it sent, one that comes, or one that it has."""
+        """Classifies a drop by the sender or the receiver."""
         passage = self._open.get(body.exchange)
         if passage is None:
             return self._dropped_unknown(node, body)
@@ -187,7 +182,7 @@ class Accounts:
         return Drop.KNOWN if was_known else Drop.REFUSED
 
     def _dropped_unknown(self, node: str, body: VectorDropped) -> Drop:
-        """Of a vector that has had its end, or that nobody sent."""
+        """Classifies the drop of a vector that is settled or has no send record."""
         if body.exchange.startswith(f"{node}."):
             return Drop.KNOWN  # senders record what they send first
         if body.reason == REPEATED:
@@ -199,23 +194,19 @@ class Accounts:
         return Drop.REFUSED
 
     def _remember(self, sender: str, exchange: str) -> None:
-        """That a vector may come although its sender has given it up."""
+        """Keeps an abandoned vector open, since it may still arrive."""
         latest = self._given_up.setdefault(sender, deque())
         latest.append(exchange)
         if len(latest) > GIVEN_UP_MAX:
             self._open.pop(latest.popleft(), None)
 
     def _forget(self, exchange: str, passage: _Passage) -> None:
-        """Both ends have said all that matters."""
+        """Closes a vector once both ends have recorded it."""
         if passage.is_sent and passage.is_over:
             del self._open[exchange]
 
     def loose(self, writers: set[str]) -> Loosened:
-        """All vectors without an end.
-
-        Args:
-            writers: nodes whose logs are here.
-        """
+        """The vectors without an outcome; `writers` are the nodes whose logs are present."""
         loose = Loosened(on_way=[], held=[], elsewhere=[], unaccounted=[], unsent=[])
         ended = {life[0] for life in self._stopped if life == self._life(life[0])} - self._died
         for exchange, passage in self._open.items():

@@ -1,7 +1,7 @@
-"""Two runs side by side: settings that differ, what came of them, and where they parted.
+"""`p2pgan logs diff`: the settings and results of two runs, and where they first differ.
 
-Runs with the same seed should be equal in lockstep and in virtual time. Where they are not, it
-helps to know which node was the first to differ, and whether it had trained or mixed otherwise.
+Runs with one seed should be equal in lockstep and in virtual time. If not, this finds the first
+node to differ, and whether in training or in mixing.
 """
 
 import math
@@ -21,44 +21,43 @@ from p2pgan.record.schema import Record, RoundFinished, RunStarted, VectorMixed
 Pair = tuple[Any, Any]
 
 TOLERANCE: Final = 1e-5
-"""Relative, of losses that count as equal: machines add in different orders."""
+"""Relative tolerance for losses: machines sum in different orders."""
 
 MIXED_MAX: Final = 4
-"""Of more vectors, only the first are named."""
+"""Most vectors listed."""
 
 
 class Parting(msgspec.Struct, frozen=True, kw_only=True):
-    """Where two runs are no longer the same."""
+    """The first difference between two runs."""
 
     node: str
-    """The first to differ."""
     round: int
     others: list[str]
     """Nodes that differ from the same round on."""
     what: Literal["training", "mixing", "end"]
     """Whether its losses differ, or what it mixed, or one of the runs has no such round of it."""
     values: tuple[list[Any], list[Any]]
-    """In either run its losses, or what it mixed in that one only: peer, round and weight."""
+    """Per run: the node's losses, or the (peer, round, weight) mixed in that run only."""
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
-    """Of two runs."""
+    """The comparison of two runs."""
 
     names: tuple[str, str]
     settings: dict[str, Pair]
-    """By key, those that differ; `None` where a run does not say."""
+    """The differing settings by key; `None` where a run lacks the key."""
     results: dict[str, Pair]
-    """By name, all that runs come to."""
+    """The final results by name."""
     dropped: dict[str, tuple[int, int]]
-    """By reason."""
+    """Dropped vectors by reason."""
     rounds_equal: int
-    """So many rounds are the same for every node."""
+    """The number of leading rounds in which all nodes agree."""
     parting: Parting | None
-    """`None`: they never part."""
+    """`None` if the runs are equal."""
 
 
 class _Rounds:
-    """What each node did in each round, as far as the seed should decide it."""
+    """Each node's losses and mixed vectors by round, which the seed should determine."""
 
     def __init__(self) -> None:
         self.config: dict[str, Any] = {}
@@ -83,7 +82,7 @@ class _Rounds:
 
 
 def compare(one: Log, other: Log) -> Difference:
-    """What tells two runs apart.
+    """Compares two runs.
 
     Raises:
         RecordError: if one of the logs cannot be read.
@@ -115,7 +114,7 @@ def compare(one: Log, other: Log) -> Difference:
 
 
 def _config(log: Log, rounds: _Rounds) -> dict[str, Any]:
-    """As the user gave it; daemons log what they were given, such as the path of the overlay."""
+    """The settings of `run.toml`; daemons log derived ones, such as the overlay's path."""
     config = log.read_run_toml() if isinstance(log, RunDirectory) else rounds.config
     return {key: value for key, value in config.items() if key != RUN_TABLE}
 

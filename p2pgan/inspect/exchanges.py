@@ -1,4 +1,4 @@
-"""Who sent what to whom: vectors counted by directed pair of nodes.
+"""Vector counts by sender and receiver.
 
 N nodes. The sender of a vector and its receiver each record their side, joined by the id of the
 exchange.
@@ -65,12 +65,12 @@ class Edge(msgspec.Struct, kw_only=True):
     dropped: int = 0
     """Never taken: lost on the way, given up by their sender, or refused by their receiver."""
     on_way: int = 0
-    """Neither received nor dropped when the log ends: as a rule since a process was killed."""
+    """In flight when the log ends, usually because a process was killed."""
     mixed: int = 0
     judged: int = 0
     """Scored in the last step, which ends their way as mixing does."""
     discarded: int = 0
-    """Received, and of no use: a newer one came before they were mixed, say."""
+    """Received but unused, for example because a newer vector replaced them."""
     held: int = 0
     """Received, and waiting to be mixed when the log ends."""
     bytes_sent: int = 0
@@ -108,7 +108,7 @@ class NodeTraffic(msgspec.Struct, kw_only=True):
 
 
 class Tally:
-    """Counts vectors, record by record. What became of each is for `Accounts` to say.
+    """Counts vectors by edge; `Accounts` decides the outcome of each.
 
     Args:
         nets: count only vectors with these networks; `None`: all.
@@ -119,7 +119,7 @@ class Tally:
         self._nets, self._rounds = nets, rounds
         self._edges: dict[tuple[str, str], Edge] = {}
         self._staleness: dict[tuple[str, str], list[int]] = {}
-        """Of each edge, the sum in rounds, and the number of vectors."""
+        """Per edge: the sum of staleness in rounds, and the number of vectors."""
         self._accounts = Accounts()
         self._named: set[str] = set()
         self.writers: set[str] = set()
@@ -129,13 +129,13 @@ class Tally:
         self.discarded: Counter[str] = Counter()
         """Vectors that came and were of no use, by reason."""
         self.copies = 0
-        """Times that a vector came once more, and was refused."""
+        """Duplicates refused."""
         self.refused: Counter[tuple[str, str]] = Counter()
-        """Messages refused that have no records one by one, by kind and reason."""
+        """Refused messages of kinds without individual records, by kind and reason."""
         self._sent: Counter[tuple[str, str, int]] = Counter()
         self._received: Counter[tuple[str, str, int]] = Counter()
         self._mixed: Counter[tuple[str, str, int | None]] = Counter()
-        """By sender, receiver, and size or staleness; not with their edges yet."""
+        """Pending counts by sender, receiver, and size or staleness."""
         accounts = self._accounts
         self._follow: dict[str, Callable[[str, Any], None]] = {
             SENT: accounts.sent,
@@ -152,10 +152,9 @@ class Tally:
         self.add_all([record])
 
     def add_all(self, records: Sequence[Record]) -> None:
-        """Count a few hundred at once, in their order.
+        """Counts a batch of records in order.
 
-        What is done here for each record is done a million times for a long log: sums are left to
-        `Counter`, and kinds are looked up, since a `match` asks one class after the other.
+        This is the hot loop for long logs, hence `Counter.update` and a lookup instead of `match`.
         """
         self.writers.update({record.node for record in records} - {""})
         if self._nets is not None or self._rounds is not None:
@@ -176,7 +175,7 @@ class Tally:
         )
 
     def _sum_up(self) -> None:
-        """Puts what was counted since the last time to its edges."""
+        """Adds the pending counts to their edges."""
         for (sender, receiver, size_bytes), times in self._sent.items():
             edge = self._edge(sender, receiver)
             edge.sent += times
@@ -284,12 +283,12 @@ class Tally:
         ]
 
     def loose(self) -> Loosened:
-        """Vectors without an end."""
+        """Vectors without a recorded outcome."""
         return self._accounts.loose(self.writers)
 
 
 class ExchangeMatrix(msgspec.Struct, frozen=True, kw_only=True):
-    """What went from whom to whom."""
+    """One value for each sender and receiver."""
 
     what: What
     nodes: list[str]
@@ -319,11 +318,8 @@ def rounds_of(text: str) -> range:
 
 
 def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> Tally:
-    """All vectors of a log, counted.
+    """Counts the vectors of a log, optionally only those of some networks or rounds.
 
-    Args:
-        log: a run, or one of its logs.
-        nets, rounds: as `Tally`.
     Raises:
         RecordError: if the log cannot be read.
     """

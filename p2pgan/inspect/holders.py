@@ -6,14 +6,10 @@ from p2pgan.record.schema import NodeStarted, Record, VectorMixed, VectorReturne
 
 
 def holders(records: Iterable[Record]) -> Mapping[str, str]:
-    """What every node holds in the end, by the life of a node that it began with.
+    """For `gossip-swap`: the origin (a node's life) of the discriminator each node ends with.
 
-    A node that is started again begins with a copy from its checkpoint, which is another: the one
-    that it had then may be elsewhere.
-
-    Args:
-        records: of a run of daemons, those of each node in their order; nodes that have swapped
-            nothing are left out.
+    A restarted node begins with a new copy from its checkpoint, while its earlier one may be
+    elsewhere. Nodes that swapped nothing are omitted.
     """
     held: dict[str, str] = {}
     for record in records:

@@ -1,6 +1,6 @@
-"""Which scores of a log are of generators that still exist.
+"""The scores of generators that still exist.
 
-A node that dies loses what it has trained since its checkpoint, and the scores of that with it.
+A node that dies loses the training since its checkpoint, and the scores of that training.
 """
 
 import math
@@ -20,11 +20,11 @@ from p2pgan.record.schema import (
 
 _BODIES: Final = (CheckpointRestored, CheckpointSaved, FaultInjected, NodeStarted, NodeStopped)
 KINDS: Final = frozenset(kind_of(body) for body in (*_BODIES, Scores))
-"""Of the records that matter."""
+"""The record kinds that `LatestScores` needs."""
 
 
 class LatestScores:
-    """Takes records one by one, each node's in the order in which it wrote them."""
+    """Tracks each node's valid scores across crashes and restarts."""
 
     def __init__(self) -> None:
         self.current: dict[str, Scores] = {}
@@ -39,7 +39,6 @@ class LatestScores:
         self._stopped: set[str] = set()
 
     def add(self, record: Record) -> None:
-        """Takes the next record."""
         if record.kind not in KINDS:
             return
         node, body = record.node, record.body
@@ -60,8 +59,10 @@ class LatestScores:
                 self.current.pop(node, None)
 
     def without(self, dead: Collection[str]) -> dict[str, Scores]:
-        """As `current`, where of these nodes no more is left than their checkpoints. A node that
-        died diverged stays so: a mean of the others would flatter the run."""
+        """`current` with the `dead` nodes set back to their checkpoints.
+
+        A node that died diverged stays so: a mean of the others would flatter the run.
+        """
         found = {
             node: self._up_to(node, self._saved_iterations.get(node, -1))
             if node in dead and last.fid is not None
@@ -71,7 +72,7 @@ class LatestScores:
         return {node: scores for node, scores in found.items() if scores is not None}
 
     def of_checkpoint(self, node: str) -> Scores | None:
-        """A node's latest scores on the way to the generator that it has saved."""
+        """A node's latest scores that are no newer than its checkpoint."""
         return self._up_to(node, self._saved_iterations.get(node, math.inf))
 
     def _up_to(self, node: str, iterations: float) -> Scores | None:

@@ -1,4 +1,4 @@
-"""What the log says about mixing: whose training is in whose networks, and how near they come.
+"""Mixing analysis from the log: influence, reach, spectral gap and consensus distance.
 
 Shape letters: N nodes.
 """
@@ -33,43 +33,39 @@ from p2pgan.types import COORDINATOR, NETS, Net
 from p2pgan.user_code import is_own
 
 # --------------------------------------------------------------------------------------------------
-# How far apart mixing lets the nodes get, beside how far apart they were.
+# The consensus distance that mixing alone predicts.
 #
-# Training drives nodes apart, and mixing brings them together again. If every round of training
-# moved every node equally far, each in a direction of its own, the consensus distance would
-# follow from the mixing alone. So we let the log mix vectors that are moved like that. How far a
-# round of training moves a real node nobody has recorded; one number for the whole run is fitted.
-# What is predicted is the course, and a distance that leaves it says that training has changed,
+# If each round of training moved every node equally far in an independent direction, the distance
+# would follow from the mixing. So the logged exchanges are replayed on random walks, and one step
+# size is fitted for the whole run. A deviation from the prediction shows that training has changed,
 # not mixing.
 #
-# Source: the model of Xiao, Boyd and Kim, *Distributed average consensus with least-mean-square
-# deviation*, 2007: `x <- W x + v`, with independent `v`. There `W` is one matrix, and the
-# distance in the long run follows from its eigenvalues (`overlay/analysis.py: steady_distance`);
-# here it is whatever was mixed.
+# Source: Xiao, Boyd and Kim, *Distributed average consensus with least-mean-square deviation*,
+# 2007: `x <- W x + v` with independent `v`. Their `W` is constant (`overlay/analysis.py`); here it
+# is the logged mixing.
 #
-# Shape letters: N nodes, S numbers of a vector.
+# Shape letters: N nodes, S values of a vector.
 
 VALUES_OF_ALL: Final = 2560
-"""N S, at least: a consensus distance is then told to `1 / sqrt(2 N S)`, which is 1.4 %."""
+"""Least N S; the relative error of a distance is `1 / sqrt(2 N S)`, or 1.4 %."""
 
 VALUES_MIN: Final = 32
 
 
 class Look(msgspec.Struct, frozen=True, kw_only=True):
-    """How far the nodes were apart after a round."""
+    """The logged and the predicted consensus distance after a round."""
 
     round: int
     logged: float
-    """Consensus distance of the networks."""
     predicted: float
-    """What it would be if every round of training moved every node by `Spread.step`."""
+    """The distance if every round moved every node by the fitted step."""
 
 
 class Spread(msgspec.Struct, frozen=True, kw_only=True):
-    """How far the nodes' networks of one kind were apart."""
+    """The fitted consensus distances of generators or of discriminators."""
 
     step: float
-    """How far a round of training moves a node in a direction of its own, as the looks tell."""
+    """The least-squares estimate of how far a round of training moves a node."""
     looks: list[Look]
 
 
@@ -80,13 +76,7 @@ class _Seen(NamedTuple):
 
 
 class Spreading:
-    """Follows a run, record by record.
-
-    Args:
-        course: of the run.
-        window: rounds after which a look counts. All is followed from the first round.
-        nodes: about how many there are.
-    """
+    """Replays all rounds on random walks of about `nodes` nodes, and measures within `window`."""
 
     def __init__(self, course: Course, window: range, nodes: int) -> None:
         self._nets, self._window = course.nets, window
@@ -98,7 +88,6 @@ class Spreading:
         self._seen: dict[int, _Seen] = {}
 
     def add(self, record: Record) -> None:
-        """Follows one record."""
         self._remix.add(record)
         match record.body:
             case RoundFinished():
@@ -120,7 +109,7 @@ class Spreading:
         return moved
 
     def _distance(self) -> float:
-        """Of those whose distance is logged: the honest nodes."""
+        """The consensus distance of the honest nodes, as the log defines it."""
         nodes = self._nodes.keys() - self._liars - {COORDINATOR}
         if not nodes:
             return 0.0
@@ -129,11 +118,11 @@ class Spreading:
 
     @property
     def steps(self) -> float | None:
-        """How many steps the nodes are apart, on average over the looks; `None`: nobody looked."""
+        """The mean distance in steps; `None` without measurements."""
         return float(np.mean([s.steps for s in self._seen.values()])) if self._seen else None
 
     def of(self, net: Net) -> Spread | None:
-        """Of one kind of networks; `None`: nobody looked, or they were never apart."""
+        """The fit for one network; `None` if no distance was measured or predicted."""
         found = [
             (round_, body.g if net == "G" else body.d, steps)
             for round_, (body, steps) in sorted(self._seen.items())
@@ -153,17 +142,17 @@ class Spreading:
 
 
 LEAST_SHARE: Final = 1e-6
-"""Of a difference, that the rounds leave which the gap is taken from: far less is rounding."""
+"""Least share of a difference that must remain to estimate the gap; less is rounding noise."""
 
 TOLD: Final = (*FOLLOWED, Consensus, FaultInjected)
-"""Records that say something about mixing."""
+"""The record types that concern mixing."""
 
 GROUPS: Final[Mapping[str, Sequence[tuple[Net, ...]]]] = {
     "gossip-ind": [("G",), ("D",)],
     "gossip-swap": [("G",)],
     "gossip-feedback": [("G",)],
 }
-"""Networks that are mixed together, where that is not both: others stay, or move as they are."""
+"""The networks mixed together, for algorithms that do not mix both as one group."""
 
 UNMIXED: Final = {
     "md-gan": "whose discriminators move as they are",
@@ -185,38 +174,34 @@ class Mixing(msgspec.Struct, frozen=True, kw_only=True):
     nodes: list[str]
     """Ids in the order of rows and columns."""
     w_NN: Matrix
-    """The effective mixing matrix: how much of what each node (column) held before these rounds
-    each node (row) would hold after them, had nobody trained. Rows sum to 1."""
+    """The effective mixing matrix: the share of each node's initial networks (column) in each
+    node's final ones (row). Rows sum to 1."""
     influence_NN: Matrix
-    """Of all training in these rounds that each node (row) has in its networks after them, the
-    share of each node (column). Rows sum to 1, or to 0 where there is none."""
+    """Each node's share (column) of the training contained in each node's networks (row). Rows sum
+    to 1, or to 0 without training."""
     heard: dict[str, float]
-    """How much each node's training counts in the others' networks, on average; 1: as much as if
-    everybody's counted the same everywhere."""
+    """Each node's mean influence on the others; 1 is an even share."""
     reach: dict[str, int | None]
-    """In how many rounds something of each node's training came to all; `None`: it did not. Who
-    stopped before is not waited for."""
+    """Rounds until a node's training reached all nodes still running; `None`: never."""
     median_reach: float | None
-    """Over the nodes; `None`: half of them did not reach all."""
+    """`None` if half of the nodes did not reach all."""
     gap: float
     """Spectral gap of what was mixed in a round: 1 makes all equal at once, 0 never."""
     gap_rounds: int
-    """So many rounds from the first on it is taken from; more would leave only rounding."""
+    """The number of leading rounds from which `gap` is estimated."""
     overlay_gap: float | None = None
-    """Of the overlay's Metropolis-Hastings matrix, as if each node averaged with all its neighbors
-    in every round; `None`: there is no overlay, or a coordinator."""
+    """The gap of the overlay's Metropolis-Hastings matrix; `None` without an overlay or with a
+    coordinator."""
     spread: dict[Net, Spread] = {}
     """Consensus distances, and what they would be by the mixing alone."""
     steps: float | None = None
-    """How many rounds' steps of training the nodes were apart by that, on average over the looks;
-    `None`: nobody looked."""
+    """The mean consensus distance in training steps; `None` without measurements."""
     overlay_steps: float | None = None
-    """The same in the long run, if each node averaged with all its neighbors in every round;
-    `None`: as `overlay_gap`, or they would never agree."""
+    """The steady-state `steps` under that matrix; also `None` if the nodes would never agree."""
     staleness: dict[int, int] = {}
-    """Vectors that were mixed, by how many rounds they were older than their receivers' own."""
+    """Counts of mixed vectors by staleness in rounds."""
     notes: list[str] = []
-    """What to know before relying on all this."""
+    """Caveats."""
 
     def to_dict(self) -> dict[str, Any]:
         """Plain values, for JSON."""
@@ -228,14 +213,10 @@ class Mixing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) -> list[Mixing]:
-    """How the networks of a run were mixed, from its log.
+    """Analyzes the rounds in `window`, for each group of networks that includes one of `nets`.
 
-    Args:
-        log: of the run, with all its nodes.
-        window: rounds that count.
-        nets: only groups with one of these.
-    Returns:
-        One for each group of networks that travels together: one for both, or one each.
+    The log must contain all nodes.
+
     Raises:
         RecordError: if the log cannot be read, has none of these rounds, or is of a run whose
             mixing no matrix describes.
@@ -273,7 +254,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
 
 
 def _overlay_matrix(log: Log) -> Matrix | None:
-    """By which each node would average with all its neighbors; `None`: there is no overlay."""
+    """The overlay's Metropolis-Hastings matrix; `None` without an overlay."""
     if not isinstance(log, RunDirectory) or not log.overlay_json.is_file():
         return None
     return metropolis_hastings(read_overlay(log.overlay_json))
@@ -332,13 +313,7 @@ def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[Course]:
 
 
 class Watch:
-    """Follows the mixing of one group of networks, record by record.
-
-    Args:
-        course: of the run.
-        begun: its first record.
-        window: rounds that count.
-    """
+    """Follows the mixing of one group of networks, record by record."""
 
     def __init__(self, course: Course, begun: RunStarted, window: range) -> None:
         self._course, self._window, self._config = course, window, begun.config
@@ -351,7 +326,6 @@ class Watch:
         self._is_attacked = False
 
     def add(self, record: Record) -> None:
-        """Follows one record."""
         self.lineage.add(record)
         if self._is_alike:
             self._spreading.add(record)
@@ -366,11 +340,7 @@ class Watch:
                 pass
 
     def result(self, overlay_NN: Matrix | None) -> Mixing:
-        """What was seen.
-
-        Args:
-            overlay_NN: Metropolis-Hastings matrix of the overlay, if nodes exchange along one.
-        """
+        """The analysis; `overlay_NN` is the overlay's Metropolis-Hastings matrix, if any."""
         lineage, spreading = self.lineage, self._spreading
         w_NN, influence_NN, reach = lineage.matrix(), _shares(lineage.training()), lineage.reach()
         rounds = self._rounds_of_gap()
@@ -422,14 +392,13 @@ class Watch:
 
 
 def left(w_NN: Matrix) -> float:
-    """What a matrix leaves of the consensus distance of independent vectors, in [0, 1] if it is
-    doubly stochastic."""
+    """The share of the consensus distance of independent vectors that a matrix leaves."""
     count = len(w_NN)
     return float(np.linalg.norm(w_NN - w_NN.mean(0))) / math.sqrt(max(1, count - 1))
 
 
 def gap_of(w_NN: Matrix, rounds: int) -> float:
-    """Spectral gap of each of so many equal matrices whose product this is."""
+    """The spectral gap per round of a product of `rounds` equal matrices."""
     return float(1 - (1 - spectral_gap(w_NN)) ** (1 / rounds))
 
 
@@ -459,13 +428,13 @@ def _finite(value: float) -> float | None:
 
 
 # --------------------------------------------------------------------------------------------------
-# What the log says about mixing, as plain text.
+# Text output
 
 NAMED_MAX: Final = 5
 """Nodes that are named at either end of a scale."""
 
 LOOKS_MAX: Final = 12
-"""Rows of distances; of more looks some are left out, evenly."""
+"""Most rows in the table of distances."""
 
 
 def mixing_text(groups: Sequence[Mixing]) -> str:

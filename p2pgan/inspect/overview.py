@@ -1,4 +1,4 @@
-"""A run on a page of 80 columns: what it came to, what to look into, and its nodes."""
+"""`p2pgan logs summary`: a run's results, warnings and nodes in 80 columns."""
 
 import math
 import statistics
@@ -20,21 +20,19 @@ from p2pgan.inspect.text import (
 from p2pgan.types import COORDINATOR
 
 NODES_MAX: Final = 20
-"""Of more nodes only the extremes are shown, unless all are asked for."""
+"""With more nodes, only the extremes are shown by default."""
 
 WARNING: Final = "warning: "
-"""What a line begins with that tells of trouble."""
 
 
 class Column(NamedTuple):
-    """A figure of every node."""
+    """A column of the node table."""
 
     title: str
     field: str
     of_traffic: bool = False
 
     def of(self, node: NodeSummary) -> float | None:
-        """The figure of one."""
         value: float | None = getattr(node.traffic if self.of_traffic else node, self.field)
         return value
 
@@ -55,13 +53,7 @@ COLUMNS: Final = (
 def summary_text(
     summary: RunSummary, *, every_node: bool = False, reasons: Mapping[str, str] | None = None
 ) -> str:
-    """A run on a page: what it was, what to look into, what it came to, its nodes.
-
-    Args:
-        summary: of the run.
-        every_node: whether each has a row, however many there are.
-        reasons: what reasons to drop a vector mean, in words.
-    """
+    """The page; `every_node` lists all nodes, and `reasons` explains drop reasons."""
     parts = [
         "\n".join(_head(summary)),
         "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
@@ -96,9 +88,9 @@ def _settings(settings: Mapping[str, Any]) -> str:
 
 
 def _standing(nodes: Sequence[NodeSummary]) -> str:
-    """How they ended, in a few words: `finished`, or `3 finished, 1 died, 1 still running`."""
+    """How the nodes ended: `finished`, or `3 finished, 1 died`."""
     words = {None: "no end on record", "crash": "died"}
-    # Of a node whose log is not here, nobody knows.
+    # The end of a node without a log is unknown.
     logged = [node for node in nodes if node.stopped or node.rounds]
     ends = Counter(words.get(node.stopped, node.stopped or "") for node in logged)
     if len(ends) < 2 and len(logged) == len(nodes):
@@ -113,7 +105,7 @@ def _scores(summary: RunSummary) -> Iterator[str]:
     told = {"fid": ("FID", "lower is better")}
     if summary.has_ms:
         told["ms"] = ("MS", "higher is better")
-    if not samples:  # of what stands in for networks, there are no images
+    if not samples:  # stand-ins for networks generate no images
         told = {"fid": ("distance", "from the mean of all optima")}
     for name, (title, meaning) in told.items():
         if name in summary.scores:
@@ -132,7 +124,7 @@ def _scores(summary: RunSummary) -> Iterator[str]:
 
 
 def _spread(summary: RunSummary, name: str) -> str:
-    """Mean and deviation of a score, and whose are the least and the most."""
+    """Mean and deviation of a score, with the nodes at its extremes."""
     spread, column = summary.scores[name], Column(name, name)
     if not math.isfinite(spread["mean"]):
         return "not finite"
@@ -148,13 +140,13 @@ def _spread(summary: RunSummary, name: str) -> str:
 def _ends(
     nodes: Sequence[NodeSummary], column: Column
 ) -> tuple[tuple[float, str], tuple[float, str]]:
-    """The least and the most of a figure, and whose they are: the first in order."""
+    """The minimum and maximum of a column, each with the first node that has it."""
     known = [(value, node.node) for node in nodes if (value := column.of(node)) is not None]
     return min(known, key=itemgetter(0)), max(known, key=itemgetter(0))
 
 
 def _vectors(summary: RunSummary, reasons: Mapping[str, str]) -> Iterator[str]:
-    """The books: what was sent has come, was dropped, or was on its way."""
+    """The balance of vectors: sent equals received, dropped and in flight."""
     if not summary.sent and not summary.received:
         return
     lost = sum(not one.is_received for one in summary.unaccounted)
@@ -196,7 +188,7 @@ def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[
 
 
 def _others(summary: RunSummary) -> Iterator[str]:
-    """What has no records one by one, and suspicions and broken connections, which may pass."""
+    """Counted messages, suspicions, broken connections and injected faults."""
     for kind, tally in summary.unrecorded.items():
         yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
     suspected = [one for one in summary.troubled if one.suspected_by]

@@ -1,4 +1,4 @@
-"""The way of one vector, from its sender into the networks of its receiver, or to its end."""
+"""`p2pgan logs path`: the history of one vector, from its sender to its outcome."""
 
 from collections.abc import Iterator, Mapping
 from itertools import takewhile
@@ -17,42 +17,39 @@ from p2pgan.record.schema import NodeStarted, NodeStopped, Record, VectorDropped
 from p2pgan.text.escaping import shell_word
 
 Fate = Literal["mixed", "judged", "discarded", "dropped", "held", "on_way", "refused"]
-"""How it ended, as an `Edge` counts it; `refused`: it is of a kind without records of its own."""
+"""The outcome as `Edge` counts it; `refused` is for kinds without individual records."""
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """What one end wrote about it."""
+    """One record of the sender or the receiver."""
 
     node: str
     at: str
     """Time of day (UTC), or virtual seconds."""
     after_s: float
-    """Since the first step; wrong by as much as the clocks of two machines differ."""
+    """Time since the first step, subject to clock skew between machines."""
     told: str
-    """In words."""
+    """The record as a sentence."""
     record: dict[str, object]
 
 
 class Way(msgspec.Struct, frozen=True, kw_only=True):
-    """One vector."""
+    """The history of one vector."""
 
     exchange: str
     sender: str
     receiver: str
     fate: Fate
     reason: str | None
-    """Why it was of no use, or not taken, as its receiver says, or else its sender."""
+    """The receiver's drop reason, or else the sender's."""
     disagreed: bool
-    """Whether its sender gave it up, though it had come: the answer was lost."""
+    """Whether the sender abandoned a vector that arrived, because the answer was lost."""
     steps: list[Step]
 
 
 def way_of(log: Log, exchange: str) -> Way:
-    """The way of a vector.
+    """The history of the vector with this exchange id; a single log knows one end only.
 
-    Args:
-        log: a run; a single log knows one end only.
-        exchange: its id.
     Raises:
         RecordError: if the log cannot be read, or knows no such vector.
     """
@@ -97,12 +94,7 @@ def way_of(log: Log, exchange: str) -> Way:
 
 
 def way_text(way: Way, reasons: Mapping[str, str]) -> str:
-    """A line that says how it ended, then what both ends wrote.
-
-    Args:
-        way: of the vector.
-        reasons: what reasons to drop a vector mean, in words.
-    """
+    """The outcome, then the records of both ends; `reasons` explains drop reasons."""
     width = max(4, *(len(printable(step.node)) for step in way.steps))
     steps = [
         f"{step.at} {step.after_s:>+9.3f} s  {printable(step.node):<{width}}  {step.told}"
@@ -137,7 +129,7 @@ def _fate(edge: Edge) -> Fate:
 
 
 def _unknown(log: Log, exchange: str) -> RecordError:
-    """Names the id that begins most like it."""
+    """The error for an unknown id, suggesting the one with the longest common prefix."""
     near, length = "", 0
     for record in skimmed(log):
         if isinstance(record.body, VectorSent):

@@ -1,4 +1,4 @@
-"""Pictures of a run: score curves and generated images.
+"""Score curves, sample grids and forgetting maps, and the plotting helpers they share.
 
 Drawn with matplotlib's objects, without pyplot, so that nothing is shared between pictures and no
 display is needed. K samples, C channels, H and W pixels.
@@ -38,15 +38,15 @@ CHART_INCHES = 1.5
 BETTER = {"FID": "FID (lower is better)", "MS": "MS (higher is better)"}
 """Scores as an axis names them."""
 NOTHING = "nothing recorded"
-"""In a panel without a curve."""
+"""The text of an empty panel."""
 HEADROOM = 1.06
-"""Top of an axis against the greatest value."""
+"""Top of an axis, relative to the greatest value."""
 _GAP_PX = 4
-"""Between two images of a grid."""
+"""Gap between the images of a grid."""
 _IMAGE_PX = 48
 """Images are enlarged by a whole factor to about this size."""
 _SHEET_MAX = 1024
-"""Images of a saved sheet that is enlarged."""
+"""Most images of a saved sheet that is enlarged."""
 
 
 @styled()
@@ -55,10 +55,6 @@ def score_curves(curves: Mapping[str, Curves], path: Path, title: str = "") -> N
 
     A line is the mean over nodes, the band around it reaches from the least to the greatest.
 
-    Args:
-        curves: what to draw, by label; the label is shown where there are several.
-        path: the file.
-        title: what it is of.
     Raises:
         RecordError: if the file cannot be written.
     """
@@ -137,7 +133,7 @@ def _panel(axes: "Axes", name: str, curves: Collection[Curves], *, by_time: bool
 
 
 def _mark_divergence(axes: "Axes", x: float | None) -> None:
-    """Without it, the curve would look like that of a short and healthy run."""
+    """Marks the divergence; the curve alone would suggest a short, healthy run."""
     if x is not None:
         key_above(axes, [axes.axvline(x, color=INK, linestyle=":")], ["diverged"])
         axes.set_xlim(right=max(HEADROOM * x, axes.get_xlim()[1]))
@@ -179,13 +175,8 @@ def draw_sheets(
 def sample_grid(
     images_by_node: Mapping[str, npt.NDArray[Any]], path: Path, title: str = ""
 ) -> None:
-    """Draw generated images of several nodes, a row for each, as PNG.
+    """As `image_rows`, with the nodes in natural order.
 
-    Args:
-        images_by_node: images in [-1, 1] of each node, shape [K, C, H, W], C 1 or 3; the same
-            shape for all.
-        path: the file.
-        title: what they are.
     Raises:
         RecordError: if the file cannot be written.
     """
@@ -196,12 +187,8 @@ def sample_grid(
 def image_rows(
     images_by_label: Mapping[str, npt.NDArray[Any]], path: Path, title: str = ""
 ) -> None:
-    """Draw a row of images for each label, in the order given, as PNG.
+    """Writes a PNG with a labelled row of images `[K, C, H, W]` in [-1, 1] for each entry.
 
-    Args:
-        images_by_label: images in [-1, 1], shape [K, C, H, W], C 1 or 3; the same shape for all.
-        path: the file.
-        title: what they are.
     Raises:
         RecordError: if the file cannot be written.
     """
@@ -236,11 +223,8 @@ def rows_figure(images_by_label: Mapping[str, npt.NDArray[Any]], title: str) -> 
 
 
 def image_grid(images_KCHW: npt.NDArray[Any], path: Path) -> None:
-    """Draw generated images on a near-square grid, nothing else, as PNG.
+    """Writes a PNG with images in [-1, 1] on a near-square grid.
 
-    Args:
-        images_KCHW: images in [-1, 1], C 1 or 3, K at least 1.
-        path: the file.
     Raises:
         RecordError: if the file cannot be written.
     """
@@ -277,12 +261,7 @@ def _grid_png(images_KCHW: npt.NDArray[Any], columns: int) -> bytes:
 
 
 def tiles(images_KCHW: npt.NDArray[Any], columns: int) -> Pixels:
-    """The images side by side, smoothly enlarged by a whole factor, on white.
-
-    Args:
-        images_KCHW: images in [-1, 1]; values beyond are cut, what is no number is black.
-        columns: images in a row.
-    """
+    """Tiles images in [-1, 1] on white, smoothly enlarged by a whole factor; NaN is black."""
     images = np.nan_to_num(np.asarray(images_KCHW, dtype=np.float64), nan=-1.0)
     count, channels, height, width = images.shape
     assert count >= 1
@@ -342,7 +321,7 @@ def key_above(axes: "Axes", lines: Sequence["Line2D"], names: Sequence[str]) -> 
 
 
 def stroke(color: str, style: str = "-", **look: Any) -> "Line2D":
-    """What a key shows in front of a label."""
+    """A legend handle."""
     from matplotlib.lines import Line2D
 
     return Line2D([], [], color=color, **{"linestyle": style, **look})
@@ -381,7 +360,7 @@ def finish(
 
 
 def from_zero(sharing: Sequence["Axes"]) -> None:
-    """Ends a y-axis at 0 below, and above a little beyond all that is drawn in those sharing it."""
+    """Scales a shared y-axis from 0 to just above the data."""
     tops = [axes.dataLim.y1 for axes in sharing if axes.lines and math.isfinite(axes.dataLim.y1)]
     sharing[0].set_ylim(0, HEADROOM * max(tops, default=0) or 1)
 
@@ -409,12 +388,12 @@ def whole_numbers(axes: "Axes") -> None:
 
 
 def in_lines(text: str, width: int) -> str:
-    """A title in lines of at most so many letters, as far as its words allow."""
+    """Wraps each line of a text to `width` characters."""
     return "\n".join(textwrap.fill(line, max(width, 1)) for line in text.splitlines())
 
 
 def save(figure: "Figure", path: Path) -> None:
-    """Writes the figure as PNG, all of it or nothing.
+    """Writes the figure atomically as PNG.
 
     Raises:
         RecordError: if it cannot be written.

@@ -1,4 +1,4 @@
-"""Whether a run learns, and how long it will take: the rules of the page and of the terminal."""
+"""Learning trend and time left, as both the dashboard and the terminal show them."""
 
 import math
 from collections.abc import Iterable, Sequence
@@ -36,7 +36,7 @@ def mean_fid(fids: Iterable[float | None]) -> float | None:
 
 
 def trend(fids: Sequence[float], real_fid: float | None = None) -> Trend:
-    """What mean FIDs at about even steps, the earliest first, say of the training."""
+    """Classifies mean FIDs taken at about even steps, earliest first."""
     if fids and not math.isfinite(fids[-1]):
         return "diverged"
     fids = [fid for fid in fids if math.isfinite(fid)]

@@ -1,4 +1,4 @@
-"""What discriminators know of each class, and what they have forgotten, from the log."""
+"""How well discriminators recognize each class, and which classes they have forgotten."""
 
 import math
 import statistics
@@ -13,19 +13,17 @@ FORGOTTEN: Final = 0.25
 discriminator than a generated one. About 0.5 is what a good generator leads to."""
 
 Classes = Sequence[float | None]
-"""How well each class is recognised, in [0, 1]; no number: there is no image of it, or the
-discriminator has diverged."""
+"""Recognition per class in [0, 1]; missing without images, or after divergence."""
 
 
 class Recognitions:
-    """Takes records one by one, and keeps what they say of discriminators."""
+    """Collects the `recognition` records of a log."""
 
     def __init__(self) -> None:
         self._seen: dict[str, dict[int, Classes]] = {}
         self._restored: dict[str, int] = {}
 
     def add(self, record: Record) -> None:
-        """Takes the next one."""
         node, body = record.node, record.body
         match body:
             case Recognition():
@@ -39,10 +37,10 @@ class Recognitions:
 
     @property
     def looks(self) -> dict[int, dict[str, Classes]]:
-        """By iterations, and then by node, both in order.
+        """The measurements by iterations, then by node.
 
-        Nodes that keep their own pace are not looked at after the same iterations. The node with
-        most looks says which are told, and each look at another goes with the nearest of these.
+        Unsynchronized nodes are measured at different iterations, so each measurement is aligned to
+        the nearest one of the most often measured node.
         """
         nodes = sorted(self._seen, key=natural)
         often = max((self._seen[node] for node in nodes), key=len, default={})
@@ -55,7 +53,7 @@ class Recognitions:
 
     @property
     def last(self) -> dict[str, Classes]:
-        """The latest of each node."""
+        """The latest measurement of each node."""
         return {
             node: self._seen[node][max(self._seen[node])]
             for node in sorted(self._seen, key=natural)
@@ -63,13 +61,9 @@ class Recognitions:
 
 
 def recognition_statistics(rows: Mapping[str, Classes]) -> dict[str, Any] | None:
-    """`recognition` of `summary.json`: over all pairs of a node's discriminator and a class, the
-    mean, the least, and the share that is forgotten; and the mean of each class over nodes.
+    """`recognition` of `summary.json`; `None` without rows, all NaN after a divergence.
 
-    A discriminator that has diverged knows nothing: all is NaN.
-
-    Args:
-        rows: what each node's discriminator knows of each class; `None` comes of no rows.
+    Mean, minimum and forgotten share over all (node, class) pairs, and the mean of each class.
     """
     if not rows:
         return None

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 PICTURED_NODES = 10
-"""More have no place side by side."""
+"""Most nodes in the forgetting map."""
 
 MEANING = (
     "how often a real test image of a class looks more real to a node's discriminator than\n"
@@ -25,7 +25,7 @@ MEANING = (
 
 
 def recognition_text(recognitions: Recognitions) -> str:
-    """Who knows which class at the end, and how much was forgotten on the way."""
+    """Tables of class recognition by node at the end, and of forgetting over time."""
     last, looks = recognitions.last, recognitions.looks
     if not last:
         return "nothing on record; `--set score.discriminators=true` tries discriminators"
@@ -65,14 +65,10 @@ def _look_row(look: tuple[int, Mapping[str, Classes]]) -> list[str]:
 
 @styled()
 def draw_recognition(recognitions: Recognitions, path: Path, title: str = "") -> None:
-    """Draw what each node's discriminator knows of each class over time, as PNG.
+    """Writes a PNG of class recognition over time for the first nodes; dark is forgotten.
 
-    Pale is known, dark is forgotten. Of many nodes, the first are shown.
+    Needs at least one measurement.
 
-    Args:
-        recognitions: with one look at least.
-        path: the file.
-        title: what it is of.
     Raises:
         RecordError: if the file cannot be written.
     """

@@ -1,13 +1,11 @@
-"""The exchanges of a logged run once more, on vectors of our own in the place of networks.
+"""Replays the logged exchanges on probe vectors in place of networks.
 
-Mixing is linear: whatever a node holds is a weighted sum of what all held before and of what their
-training has added since. So the log, which has every weight, is enough to mix anything as the
-networks were mixed. With unit vectors that gives the mixing matrix itself (`inspect/mixing.py`).
+Mixing is linear and the log has every weight, so any vectors can be mixed as the networks were.
+Unit vectors yield the mixing matrix itself.
 
-What is mixed is what its sender had when it sent it, not what it has when it is received. A node
-trains, sends, mixes, and only then is the round over; who restarts goes on from its checkpoint, and
-all that it has mixed since is gone. In lockstep all send at one instant, which the order of the
-records does not show.
+A vector carries its sender's state at the time of sending. A round is train, send, mix. A restarted
+node returns to its checkpoint. In lockstep all nodes send at one instant, which the record order
+does not show.
 """
 
 from collections.abc import Callable, Mapping
@@ -32,27 +30,25 @@ from p2pgan.record.schema import (
 from p2pgan.types import COORDINATOR, Net
 
 Vector = npt.NDArray[np.float64]
-"""Never changed once it is made: many refer to it. One that is shorter than another has zeros
-behind its end."""
+"""Shared, so never modified. Missing trailing values count as zeros."""
 
 NOT_MIXED: Final = frozenset({"judge", "adopt", "move"})
-"""What carries a network that its sender need not have trained, or that is not mixed. All of it
-comes after the training, or belongs to MD-GAN."""
+"""Purposes that are ignored: they belong to the last step or to MD-GAN."""
 
 PAIRS: Final = frozenset({"pair", "answer"})
-"""What its sender needs again: what comes for it is mixed by difference."""
+"""Purposes mixed by difference, so the sender must remember what it sent."""
 
 CHECKPOINTS: Final = 2
-"""Of each node that may be gone on from: the newest, and the one before."""
+"""Checkpoints that a node can resume from: the newest and the one before."""
 
 
 @dataclass(slots=True)
 class Held:
-    """What one node holds."""
+    """The probe state of one node."""
 
     now: Vector
     before: Vector
-    """Before the mixture at hand, or the last one."""
+    """The vector before the current or latest mixture."""
     mixed: int = 0
     """Round of that mixture."""
     trained: int = 0
@@ -60,7 +56,7 @@ class Held:
     sent: dict[str, Vector] = field(default_factory=dict)
     """By exchange, what went to the other end of a pair since the last mixture."""
     bases: dict[str, Vector] = field(default_factory=dict)
-    """The same before it."""
+    """`sent` as it was before that mixture."""
 
 
 class Sent(NamedTuple):
@@ -73,14 +69,14 @@ class Sent(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Course:
-    """How a run goes, as far as mixing is concerned."""
+    """The properties of a run that affect its replay."""
 
     nets: tuple[Net, ...]
     """Networks that travel together, and are followed."""
     is_lockstep: bool = False
     """Whether all nodes step together."""
     is_federated: bool = False
-    """Whether everybody goes on with what a coordinator has."""
+    """Whether all nodes continue from a coordinator's networks."""
 
 
 FOLLOWED: Final = (
@@ -100,7 +96,7 @@ class Remix:
     """Follows the vectors of one group of networks, record by record.
 
     Args:
-        course: of the run.
+        course: the kind of run.
         start: what a node holds at the start; the coordinator's does not count.
         train: what a round of training makes of what a node holds.
         first: the round that all begins with. What was sent before counts as what its sender held
@@ -125,15 +121,14 @@ class Remix:
         self._restored: set[str] = set()
         """Nodes that go on from a checkpoint, and are about to start."""
         self.unknown = 0
-        """Vectors that were mixed, and the log does not say what was in them, or how much they
-        counted. The first count as what their sender held just then, the others not at all."""
+        """Mixed vectors without a logged send (the sender's current vector stands in) or weight
+        (they are skipped)."""
 
     def held(self, node: str) -> Vector:
         """What a node holds now."""
         return self._of(node).now
 
     def add(self, record: Record) -> None:
-        """Follows one record."""
         node, body = record.node, record.body
         match body:
             case VectorSent() | VectorMixed() | VectorReturned():
@@ -159,7 +154,7 @@ class Remix:
             case NodeStarted() if node in self._restored:
                 self._restored.discard(node)
             case NodeStarted():
-                self._nodes.pop(node, None)  # with its initial networks, whatever it had before
+                self._nodes.pop(node, None)  # back to its initial networks
             case _:
                 pass
 
@@ -197,12 +192,12 @@ class Remix:
         vector = held.before if was_mixed else held.now
         if body.purpose in PAIRS:
             held.sent[body.exchange] = vector
-        # All begin with what the coordinator has: who gets that gets nothing new.
+        # All nodes start from the coordinator's networks, so its first vector adds nothing.
         is_first = node == COORDINATOR and not held.mixed
         self._on_the_way[body.exchange] = Sent(node, None if is_first else vector)
 
     def _take_gift(self, node: str, body: VectorMixed) -> None:
-        """A newcomer begins with the networks of another, and where that one was."""
+        """A newcomer starts from a member's networks and round."""
         held, given = self._of(node), self._came(body)
         held.trained = body.round
         if body.round >= self._first and given is not None:
@@ -234,7 +229,7 @@ class Remix:
 
 
 def as_long(vector: Vector, size: int) -> Vector:
-    """A vector with at least so many numbers, zeros at its end; `numpy.pad` takes 100 µs."""
+    """Pads with zeros to `size`; faster than `numpy.pad`, which takes 100 µs."""
     if len(vector) >= size:
         return vector
     longer = np.zeros(size)
@@ -244,7 +239,7 @@ def as_long(vector: Vector, size: int) -> Vector:
 
 def _moved(own: Vector, came: Vector, base: Vector, weight: float) -> Vector:
     """`own + weight (came - base)`."""
-    if not len(own) == len(came) == len(base):  # somebody has come whom not all have heard of
+    if not len(own) == len(came) == len(base):  # a node has joined
         size = max(len(own), len(came), len(base))
         own, came, base = as_long(own, size), as_long(came, size), as_long(base, size)
     moved = came - base
@@ -254,17 +249,15 @@ def _moved(own: Vector, came: Vector, base: Vector, weight: float) -> Vector:
 
 
 # --------------------------------------------------------------------------------------------------
-# Whose networks, and whose training, are in the networks of each node at the end of some rounds.
+# Lineage: each node's share in each other node's networks.
 #
-# Every node begins with a unit vector, and a round of its training adds another. Mixed as the log
-# says, what a node holds is then its row of the effective mixing matrix, and beside it how much
-# it has of everybody's training.
+# Every node starts with a unit vector, and each round of training adds another. After the replay, a
+# node holds its row of the effective mixing matrix and its amount of each node's training.
 #
 # Shape letters: N nodes.
 
 Part = Literal[0, 1]
-"""Of a vector, which has two numbers for each node: of what that had at the beginning, and of the
-rounds that it has trained since."""
+"""Selects one of a vector's two values per node: 0 initial networks, 1 trained rounds."""
 
 PARTS: Final = 2
 
@@ -278,10 +271,9 @@ class End:
     vector: Vector
     round: int = 0
     met: Vector = field(default_factory=lambda: np.zeros(0))
-    """By place of another, the first round that ended with something of its training; 0: none."""
+    """By node index, the first round that ended with some of that node's training; 0: none."""
 
     def finish(self, round_: int, vector: Vector) -> None:
-        """Another round is over."""
         self.vector, self.round = vector, round_
         if len(self.met) < len(vector) // PARTS or not self.met.all():
             trained = vector[1::PARTS]
@@ -290,13 +282,7 @@ class End:
 
 
 class Lineage:
-    """Follows a run through a window of rounds, record by record.
-
-    Args:
-        course: of the run.
-        window: what is mixed in other rounds does not count.
-        nodes: how many there are; more may come.
-    """
+    """Tracks lineage through a `window` of rounds; more than `nodes` nodes may join."""
 
     def __init__(self, course: Course, window: range, nodes: int) -> None:
         self._course, self._window, self._expected = course, window, nodes
@@ -307,7 +293,6 @@ class Lineage:
         self.remix = Remix(course, self._start, self._train, window.start)
 
     def add(self, record: Record) -> None:
-        """Follows one record."""
         self.remix.add(record)
         if isinstance(record.body, RoundFinished) and record.body.round in self._window:
             self._finish(record.node, record.body.round)
@@ -327,8 +312,7 @@ class Lineage:
         return trained
 
     def _finish(self, node: str, round_: int) -> None:
-        """A round is over for a node; in lockstep it then is for a coordinator as well, which
-        records none."""
+        """Ends a node's round; in lockstep FL-GAN, that of the coordinator, which logs none."""
         if self._course.is_federated and self._course.is_lockstep:
             node = COORDINATOR
         vector = self.remix.held(node)
@@ -341,20 +325,18 @@ class Lineage:
 
     @property
     def nodes(self) -> list[str]:
-        """All that have been seen, in natural order: that of rows and columns."""
+        """The nodes seen, in natural order, which is that of rows and columns."""
         return sorted(self._places, key=natural)
 
     @property
     def last_round(self) -> int:
-        """The last that somebody has finished; 0: there is none."""
+        """The last round that any node finished, or 0."""
         return max((end.round for end in self._ends.values()), default=0)
 
     def matrix(self, rounds: int | None = None) -> Matrix:
-        """The effective mixing matrix, `(N, N)`.
+        """The effective mixing matrix `(N, N)` of the window, or of its first `rounds`.
 
-        Args:
-            rounds: of the first so many rounds, a power of 2, where whoever has not come so far has
-                what it came to; `None`: of the whole window.
+        `rounds` must be a power of 2. A node that ended earlier counts with its final vector.
         """
         return self._numbers(0, self._after.get(rounds or 0, {}))
 
@@ -364,8 +346,7 @@ class Lineage:
         return self._numbers(1, {})
 
     def reach(self) -> dict[str, int | None]:
-        """For each node, in how many rounds something of its training came to all; `None`: somebody
-        played on longer than that and had nothing of it."""
+        """Rounds until each node's training reached all; `None` if a node ran longer without it."""
         ends = [end for node, end in self._ends.items() if self._keeper(node) == node]
         met_HN = np.zeros((len(ends), len(self._places)))
         for row_N, end in zip(met_HN, ends, strict=True):
@@ -380,11 +361,11 @@ class Lineage:
         }
 
     def _keeper(self, node: str) -> str:
-        """Who has what a node goes on with."""
+        """The node whose vector `node` continues from."""
         return COORDINATOR if self._course.is_federated else node
 
     def _numbers(self, part: Part, earlier: Mapping[str, Vector]) -> Matrix:
-        """One part of everybody's vector, at the end or earlier."""
+        """One part of every node's vector, from `earlier` or else from the end."""
         columns = [PARTS * self._places[node] + part for node in self.nodes]
         found = np.zeros((len(columns), PARTS * max(self._expected, len(columns))))
         for row, node in zip(found, self.nodes, strict=True):

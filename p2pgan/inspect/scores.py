@@ -1,4 +1,4 @@
-"""Scores of many nodes as a curve, in memory that does not grow with the log."""
+"""Scores over nodes: their curve, in bounded memory, and the latest valid ones."""
 
 import math
 from collections.abc import Collection, Sequence
@@ -9,16 +9,15 @@ import msgspec
 from p2pgan.record.schema import Scores
 
 HELD_MAX: Final = 100_000
-"""Scores that are held one by one, in case that a node scores once more after as many iterations:
-it was started again from a checkpoint. Of older ones, their spread is all that is left."""
+"""Scores kept individually, since a restarted node may replace them; older ones are aggregated."""
 
 
 class Spread(msgspec.Struct, frozen=True, kw_only=True):
-    """One number per node, in four. All are NaN if one of the nodes' is not finite."""
+    """Statistics of a value over nodes; all NaN if any value is not finite."""
 
     mean: float
     std: float
-    """Standard deviation over the nodes, with their number as divisor."""
+    """The population standard deviation."""
     min: float
     max: float
 
@@ -42,12 +41,12 @@ class OfAll(NamedTuple):
 
     fid: float | None
     nodes: int
-    """Whose images they are."""
+    """The number of nodes that contributed test images."""
     images: int
 
 
 class Score(msgspec.Struct, frozen=True, gc=False):
-    """What the curve needs of a node's scores."""
+    """The fields of a `scores` record that the curve needs."""
 
     fid: float | None
     ms: float | None
@@ -57,7 +56,6 @@ class Score(msgspec.Struct, frozen=True, gc=False):
 
     @classmethod
     def of(cls, body: Scores) -> Self:
-        """Of a record."""
         of_all = None
         if body.nodes_all:
             of_all = OfAll(body.fid_all, body.nodes_all, body.images_all or 0)
@@ -76,25 +74,18 @@ def spread(values: Sequence[float | None]) -> Spread:
 
 
 class ScoreCurve:
-    """Takes scores one by one."""
+    """Aggregates the nodes' scores into a curve."""
 
     def __init__(self) -> None:
         self._held: dict[float, dict[str, Score]] = {}
-        """By iterations, or in virtual time by that."""
+        """Individual scores by iterations or virtual time."""
         self._count = 0
-        """Of those that are held."""
         self._points: dict[float, ScorePoint] = {}
-        """Where none is held any more."""
+        """Points whose individual scores were released."""
         self._last: dict[str, tuple[float, Score]] = {}
 
     def add(self, when: float, node: str, body: Scores) -> None:
-        """Takes the scores of a node.
-
-        Args:
-            when: what the curve runs over: iterations, or virtual seconds.
-            node: whose they are.
-            body: the scores.
-        """
+        """Adds a node's scores at `when`, in iterations or virtual seconds."""
         score = Score.of(body)
         if node not in self._last or when >= self._last[node][0]:
             self._last[node] = when, score
@@ -110,21 +101,17 @@ class ScoreCurve:
             self._points[first] = _point(together.values())
 
     def last(self) -> dict[str, Score]:
-        """The latest of each node."""
+        """The latest score of each node."""
         return {node: score for node, (_, score) in self._last.items()}
 
     def points(self) -> dict[float, ScorePoint]:
-        """The curve."""
         held = {when: _point(together.values()) for when, together in self._held.items()}
         return dict(sorted((self._points | held).items()))
 
     def points_at(self, looks: Collection[float], last: Collection[Score]) -> list[ScorePoint]:
-        """The curve of a run in virtual time, whose nodes end one by one, each with scores of its
-        own: those make one point, at the last end.
+        """The curve in virtual time: the `looks` at which all nodes were scored, and the end.
 
-        Args:
-            looks: when all nodes were scored.
-            last: of those nodes that count at the end.
+        Nodes finish at different times; their `last` scores form one final point.
         """
         points = self.points()
         if not points:

@@ -1,7 +1,7 @@
-"""Whether nodes are there, by their own records and by what their peers say of them.
+"""Node liveness, from a node's own records and those of its peers.
 
-A node that was killed says nothing any more: its peers do. A node that is cut off is given up by
-its peers, and writes on: it is doubted, not dead.
+A killed node writes nothing more, so only its peers report it. A node that is cut off keeps
+writing: it is suspect, not dead.
 """
 
 from collections import defaultdict
@@ -31,24 +31,25 @@ STATUSES: Final[tuple[Status, ...]] = (
     "dead",
     "stopped",
 )
-"""In the order of their numbers."""
+"""The statuses by numeric code."""
 
 
 class Standing:
-    """What is known of each node so far."""
+    """Tracks the status of each node."""
 
     def __init__(self) -> None:
         self._own: defaultdict[str, Status] = defaultdict(lambda: "waiting")
-        """By its own records, or, before there is one, by its first peer."""
+        """Status by the node's own records or, until it has any, by its peers'."""
         self.doubts: dict[str, dict[str, Status]] = {}
-        """By node, who takes it for `suspect` or `dead`. Whatever such a node writes matters."""
+        """By node, the peers that hold it `suspect` or `dead`. Every record of such a node
+        counts."""
         self._writes_on: set[str] = set()
         """Doubted nodes that have written since."""
         self._speaks: set[str] = set()
         """Nodes whose own records say whether they are there."""
 
     def status(self, node: str) -> Status:
-        """Where it stands now."""
+        """The node's current status."""
         own, doubts = self._own[node], self.doubts.get(node)
         if own in ("stopped", "dead") or not doubts:
             return own
@@ -56,15 +57,11 @@ class Standing:
         return "dead" if is_dead else "suspect"
 
     def own_status(self, node: str) -> Status | None:
-        """By its own records; `None`: the log has none."""
+        """The status by the node's own records; `None` without any."""
         return self._own[node] if node in self._speaks else None
 
     def add(self, record: Record) -> Iterable[str]:
-        """Takes a record.
-
-        Returns:
-            The nodes that may stand otherwise from here on.
-        """
+        """Applies a record and returns the nodes whose status may have changed."""
         node, body = record.node, record.body
         told: tuple[str, ...] = ()
         if node in self.doubts:
@@ -118,7 +115,7 @@ class Standing:
         return (peer,)
 
     def _write_on(self, node: str) -> None:
-        """A doubted node is there; who has ended since will never say so."""
+        """Notes that a doubted node lives, and drops the doubts of peers that have ended."""
         self._writes_on.add(node)
         doubts = self.doubts[node]
         for by in [by for by in doubts if self._own[by] in ("stopped", "dead")]:

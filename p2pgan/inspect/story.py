@@ -1,4 +1,4 @@
-"""The story of one node: what it did, whom it met, and what others said of it at the time."""
+"""The history of one node: its work, its peers, and what they reported about it."""
 
 from collections import Counter
 from typing import Final
@@ -40,15 +40,15 @@ from p2pgan.record.schema import (
 )
 
 TOGETHER_S: Final = 1.0
-"""What several nodes say of one within such a time is one event."""
+"""Equal reports within this time are merged into one event."""
 
 PARTNERS_MAX: Final = 8
-"""Of more partners, those with the most vectors are shown."""
+"""Most partners listed, busiest first."""
 
 LEFT_OUT: Final = frozenset({"traffic", "overlay_changed", "run_started", "vector_mixed",
                              "vector_judged", "checkpoint_saved", "consensus", "quality",
                              "recognition", "samples_saved"})  # fmt: skip
-"""Kinds that are no event in a node's life, or are told in sum."""
+"""Record kinds that make no event of their own."""
 
 LOST: Final = {
     "left": "{} left",
@@ -56,11 +56,11 @@ LOST: Final = {
     "disconnected": "lost the connection to {}",
     "detached": "no longer a neighbor of {}",
 }
-"""By the reason for which a peer was lost."""
+"""The wording for each reason of `peer_lost`."""
 
 
 class Chapter(msgspec.Struct, kw_only=True):
-    """Something that happened, or some rounds between two such things."""
+    """An event, or the rounds between two events."""
 
     at: str
     """When it began: time of day (UTC), or virtual seconds."""
@@ -68,20 +68,19 @@ class Chapter(msgspec.Struct, kw_only=True):
     """The same in seconds since the run began."""
     until_s: float
     key: str
-    """What it has in common with others that are told together."""
+    """Events with equal keys may be merged."""
     weight: Weight = "news"
     told: str = ""
-    """In words, `{}` for the names of the others."""
+    """The sentence, with `{}` for the names in `others`."""
     others: list[str] = []
-    """Who else had to do with it."""
+    """The other nodes involved."""
 
     def text(self) -> str:
-        """In words, names included."""
         return self.told.replace("{}", names_text(self.others)) if self.others else self.told
 
 
 class Rounds(Chapter, kw_only=True):
-    """Rounds of work, told in sum."""
+    """The totals of consecutive rounds."""
 
     first: int = 0
     last: int = 0
@@ -91,11 +90,10 @@ class Rounds(Chapter, kw_only=True):
     discarded: int = 0
     """Received, and of no use."""
     dropped: int = 0
-    """From it or for it, and never taken."""
+    """Vectors from or to the node that were never received."""
     fids: list[float | None] = []
 
     def text(self) -> str:
-        """What came of them."""
         told = (
             [
                 f"round {self.first}"
@@ -123,7 +121,7 @@ class Rounds(Chapter, kw_only=True):
 
 
 class Story(msgspec.Struct, frozen=True, kw_only=True):
-    """Of one node."""
+    """The events and exchanges of one node."""
 
     run: str
     scorer: str
@@ -150,10 +148,9 @@ class _Teller:
         """Vectors that it had received and that were of no use, by reason."""
         self._is_up = False
         self.tally = Tally()
-        """Of the vectors from this node and for it."""
+        """Counts the vectors from and to this node."""
 
     def add(self, record: Record) -> None:
-        """Takes the next record, of whatever node."""
         self._clock.see(record)
         self.writers.add(record.node)
         is_own = record.node == self._node
@@ -170,7 +167,7 @@ class _Teller:
             self._of_others(record)
 
     def _dropped(self, record: Record, body: VectorDropped, *, is_own: bool) -> None:
-        """Both ends may say so of one vector, or one of its copy: the tally knows what counts."""
+        """Counts a drop only if the tally does, which ignores duplicates."""
         dropped, discarded = self.tally.reasons.total(), self.tally.discarded.total()
         self.tally.add(record)
         if self.tally.reasons.total() > dropped:
@@ -235,7 +232,7 @@ class _Teller:
                 pass
 
     def _event(self, record: Record, told: str, other: str | None = None) -> None:
-        """Something happened; what happened with others just before is the same event."""
+        """Adds an event, or merges it into a recent equal one."""
         now_s = self._clock.since_s(record)
         if other is not None:
             for chapter in reversed(self.chapters):
@@ -259,7 +256,7 @@ class _Teller:
         )
 
     def _rounds(self, record: Record) -> Rounds:
-        """The work that goes on, or that begins anew after an event."""
+        """The current chapter of rounds; a new one after an event."""
         now_s = self._clock.since_s(record)
         last = self.chapters[-1] if self.chapters else None
         if not isinstance(last, Rounds):
@@ -271,11 +268,8 @@ class _Teller:
 
 
 def story_of(log: Log, node: str) -> Story:
-    """The story of a node.
+    """The story of a node; its own log alone lacks the reports of its peers.
 
-    Args:
-        log: a run; the node's own log does not know what others said.
-        node: its id.
     Raises:
         RecordError: if the log cannot be read, or has no record of the node.
     """
@@ -295,7 +289,7 @@ def story_of(log: Log, node: str) -> Story:
 
 
 def story_lines(story: Story) -> list[tuple[str, Weight]]:
-    """Who it is, what happened, and with whom it exchanged most; each line with its weight."""
+    """The story as lines, each with its weight."""
     node = story.node
     made = f"{count_text(node.rounds, 'round')}, {count_text(node.iterations, 'iteration')}"
     head = f"node {node.node} of run {story.run}: {made}, {_end(node)}"
@@ -322,7 +316,7 @@ def _end(node: NodeSummary) -> str:
 
 
 def _partners(story: Story) -> list[str]:
-    """Those with whom it exchanged most, in both directions."""
+    """A table of the busiest partners, in both directions."""
     node = story.node.node
     both: dict[str, tuple[Edge, Edge]] = {}
     for edge in story.partners:

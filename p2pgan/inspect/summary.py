@@ -1,4 +1,4 @@
-"""What a run came to, from its log alone."""
+"""The summary of a run, from its log alone."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -43,7 +43,7 @@ from p2pgan.record.schema import (
 from p2pgan.types import COORDINATOR
 
 QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest", "sure")
-"""Of a `quality` record, those with a spread over nodes."""
+"""The fields of a `quality` record that are aggregated over nodes."""
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed")
 """Keys of the configuration that a summary repeats."""
@@ -54,7 +54,7 @@ class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
 
     round: int
     iterations: int | None
-    """Of each node; `None`: the log does not say."""
+    """Iterations per node, if the log has them."""
     time_s: float | None = None
     """As in `ScorePoint`."""
     g: float | None
@@ -62,14 +62,14 @@ class ConsensusPoint(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Curves(msgspec.Struct, frozen=True, kw_only=True):
-    """What `pictures.score_curves` draws."""
+    """Scores and consensus distance over the run."""
 
     scores: list[ScorePoint]
     consensus: list[ConsensusPoint]
 
 
 class NodeSummary(msgspec.Struct, kw_only=True):
-    """One node: how far it came, its last losses and scores, its vectors."""
+    """A node's progress, last losses and scores, and vector counts."""
 
     node: str
     rounds: int = 0
@@ -83,14 +83,14 @@ class NodeSummary(msgspec.Struct, kw_only=True):
     fid: float | None = None
     ms: float | None = None
     of_all: OfAll | None = None
-    """Against everybody's test images; `None`: those were not known."""
+    """The score against all nodes' test images, if their statistics were shared."""
     stopped: str | None = None
-    """Why it stopped; `crash`: it died without a word; `None`: its log does not say that it did."""
+    """The stop reason; `crash` if the node died, `None` if no end is recorded."""
     traffic: NodeTraffic
 
     @property
     def fid_all(self) -> float | None:
-        """FID against everybody's test images."""
+        """FID against all nodes' test images."""
         return None if self.of_all is None else self.of_all.fid
 
 
@@ -103,16 +103,16 @@ class PeerEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
-    """One run."""
+    """Totals, scores and warnings of a run."""
 
     run: str
     settings: dict[str, Any]
     """Algorithm, data set, partition and seed, where the log or `run.toml` says them."""
     nodes: list[NodeSummary]
     rounds: int
-    """Those of the coordinator, if it has a log; else the most that a node finished."""
+    """The coordinator's rounds if it has a log, else the maximum over nodes."""
     iterations: int
-    """Those of the coordinator, if it has a log; else the most that a node trained."""
+    """Counted like `rounds`."""
     wall_s: float
     """Seconds from the first record to the last."""
     virtual_s: float | None = None
@@ -123,13 +123,13 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     mixed: int
     judged: int
     discarded: int
-    """Received, and of no use."""
+    """Vectors received but unused."""
     discarded_reasons: dict[str, int]
     dropped: int
-    """Sent, and never taken."""
+    """Vectors sent but never received."""
     dropped_reasons: dict[str, int]
     copies: int
-    """Times that a vector came once more, and was refused."""
+    """Duplicates refused."""
     bytes_sent: int
     unrecorded: dict[str, Tally]
     """Batches and feedback of MD-GAN, which have no records one by one, by kind."""
@@ -147,13 +147,13 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """Nodes that died, were started again, suspected, missed, or could not save."""
     faults: int
     scorer: str
-    """By which generators were scored; empty: the log does not say."""
+    """The scorer's name; empty if the log has none."""
     scores: dict[str, dict[str, float]]
     """`score_statistics` of each node's last scores."""
     quality: dict[str, Any] | None
     """`quality_statistics` of each node's last one; `None`: none is on record."""
     recognition: dict[str, list[float | None]]
-    """What each node's discriminator knew of each class in the end; empty: nobody asked."""
+    """Each discriminator's final recognition of each class; empty if not measured."""
     curves: Curves
     warnings: list[str]
     too_large: int = 0
@@ -161,7 +161,7 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_ms(self) -> bool:
-        """Whether MS says anything."""
+        """Whether the scorer knows classes, which MS needs."""
         return self.scorer not in WITHOUT_CLASSES
 
     def to_dict(self) -> dict[str, Any]:
@@ -171,19 +171,17 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Reader(Protocol):
-    """Takes records one by one."""
+    """A consumer of records."""
 
     def add(self, record: Record) -> None:
-        """Takes the next one."""
+        """Consumes the next record."""
 
 
 def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> RunSummary:
-    """What a run came to.
+    """Summarises a run or a single log in one pass.
 
-    Args:
-        log: a run directory, or a single log.
-        others: get every record, too, so that a long log is read once, and all know the same.
-        vectors: counts them, for who needs more of them than a summary says.
+    `others` receive every record too. Pass `vectors` to keep the detailed counts.
+
     Raises:
         RecordError: if the log cannot be read.
         ConfigError: if the log does not say the configuration, and `run.toml` cannot be read.
@@ -204,7 +202,7 @@ def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> 
 
 
 def _warnings_at_end(log: Log, iterations: int) -> list[str]:
-    """Those of `summary.json`, which knows the saved generators; none if the run has gone on."""
+    """The warnings in `summary.json`, unless the run has advanced since."""
     if not isinstance(log, RunDirectory):
         return []
     try:
@@ -216,7 +214,7 @@ def _warnings_at_end(log: Log, iterations: int) -> list[str]:
 
 
 def unaccounted(log: Log) -> list[Loose]:
-    """Vectors of a run that have no end, but for those that a process took along when it died.
+    """The vectors without an outcome, except those lost with a dead process.
 
     Raises:
         RecordError: if the log cannot be read.
@@ -225,7 +223,7 @@ def unaccounted(log: Log) -> list[Loose]:
 
 
 def gate_warnings(refused: int) -> list[str]:
-    """A line on so many vectors that the norm gate has refused, if any."""
+    """A warning if the norm gate refused vectors."""
     if refused <= 0:
         return []
     count = count_text(refused, "vector")
@@ -235,14 +233,7 @@ def gate_warnings(refused: int) -> list[str]:
 def traffic(
     messages: int, bytes_total: int, nodes: int, kinds: Mapping[str, Tally]
 ) -> dict[str, Any]:
-    """`traffic` of `summary.json`: vectors sent, their bytes, and the mean of bytes over nodes.
-
-    Args:
-        messages: vectors sent.
-        bytes_total: of these vectors.
-        nodes: their number.
-        kinds: all messages, by kind.
-    """
+    """`traffic` of `summary.json`: vectors sent, their bytes, and the mean of bytes over nodes."""
     return {
         "messages": messages,
         "bytes_total": bytes_total,
@@ -259,7 +250,7 @@ def score_statistics(
     Args:
         scores: FID and MS of each node; `None` counts as not finite.
         samples: generated images of each score.
-        of_all: of the nodes that know everybody's test images; with them there is `fid_all`.
+        of_all: of the nodes that know the shared test statistics; with them there is `fid_all`.
     """
     pairs = list(scores)
     if not pairs:
@@ -278,12 +269,8 @@ def score_statistics(
 
 
 def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """`quality` of `summary.json`, but for `real`.
-
-    Args:
-        rows: fields of a `quality` record by name, for each of one or more nodes; all on equally
-            many images.
-    """
+    """`quality` of `summary.json` without `real`, from each node's record on equally many
+    images."""
     first = next(iter(rows.values()))
     shares = [list(row["histogram"]) for row in rows.values()]
     return {
@@ -301,7 +288,7 @@ def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
 
 
 class _Collected:
-    """What the records said so far."""
+    """Accumulates a summary."""
 
     def __init__(self, vectors: VectorTally) -> None:
         self.config: dict[str, Any] = {}
@@ -314,7 +301,7 @@ class _Collected:
         self._troubles = Troubles()
         self._is_virtual = False
         self._stopped_s = 0.0
-        """On the run's own clock."""
+        """Time of the last stop, on the run's clock."""
         self._scores = ScoreCurve()
         self._latest = LatestScores()
         self._quality: dict[str, Quality] = {}
@@ -462,8 +449,7 @@ class _Collected:
         return summary
 
     def _last_scores(self) -> dict[str, Score]:
-        """Each node's latest scores, and after the last step if it was scored; of no node that has
-        crashed in virtual time and not come back, and of no training that was lost."""
+        """Each node's latest valid scores, including those after the last step."""
         last = self._latest.without(self._troubles.gone)
         return {node: Score.of(last[node]) for node in sorted(last, key=natural)}
 
@@ -491,13 +477,13 @@ class _Collected:
     def _warnings(
         self, nodes: list[NodeSummary], last: Mapping[str, Score], loose: Loosened
     ) -> Iterable[str]:
-        """What a user should look into, the worst first, a line for each kind of trouble."""
+        """One line per kind of trouble, worst first."""
         yield from self._warnings_of_vectors(loose)
         yield from self._troubles.warnings()
         yield from self._warnings_of_scores(last)
         yield from gate_warnings(self._too_large)
         if any(node.traffic.sent for node in nodes):
-            # MD-GAN's coordinator gets feedback, which is no vector; who is gone gets nothing.
+            # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
             listening = [
                 node.traffic
                 for node in nodes
@@ -517,7 +503,7 @@ class _Collected:
             yield f"not scored since a restart, and in no mean: {names_text(unscored)}"
 
     def _warnings_of_vectors(self, loose: Loosened) -> Iterable[str]:
-        """Where the books do not balance, and why."""
+        """Warnings where the vector counts do not balance."""
         for found, what in (
             (loose.unaccounted, "without an end, though nobody has died"),
             (loose.unsent, "unknown to the log of their sender"),
@@ -539,7 +525,7 @@ class _Collected:
             yield f"{kind} refused {count_text(times, 'time')}: {printable(reason)}"
 
     def _warnings_of_the_last_step(self, nodes: list[NodeSummary]) -> Iterable[str]:
-        """Who was not there, or came when the others had left."""
+        """Warnings about nodes that missed the last step, took it alone, or disagree."""
         absent, alone = [], []
         for node in nodes:
             scores = self._scores_after.get(node.node)

@@ -1,4 +1,4 @@
-"""Summaries and exchanges as plain text, the same on a terminal and in a file."""
+"""Plain-text tables of exchanges, traffic, quality and class recognition."""
 
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -33,13 +33,7 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def exchanges_text(counted: Tally, what: What, by: By | None = None) -> str:
-    """Who sent what to whom, and why some of it was for nothing.
-
-    Args:
-        counted: vectors.
-        what: figure of a matrix.
-        by: `None`: as a matrix, if there is room for one, and else by node.
-    """
+    """Exchanges and drop reasons; by default a matrix of `what` if it fits, else by node."""
     edges = counted.edges()
     if not edges:
         return "no vectors on record"
@@ -114,7 +108,7 @@ def _traffic_row(row: Row) -> list[str]:
 
 
 def _overhead_facts(rows: Sequence[Row]) -> Iterator[str]:
-    """What a network carried beside the payload; nothing where there was none."""
+    """The bytes sent beyond the payload, if the run used a network."""
     if any(row.bytes is None for row in rows):
         return
     payload_bytes = sum(row.payload_bytes for row in rows)
@@ -164,7 +158,7 @@ def quality_lines(quality: Mapping[str, Any]) -> Iterator[str]:
 
 
 def least_share_text(quality: Mapping[str, Any]) -> str:
-    """What a mean over nodes hides: whether one of them has lost a class."""
+    """The smallest share of any class at any node, which a mean would hide."""
     share = quality["least_share"]
     if share is None or math.isnan(share):
         return "nobody knows the classes of a node's images"
@@ -172,7 +166,7 @@ def least_share_text(quality: Mapping[str, Any]) -> str:
 
 
 def quality_head(quality: Mapping[str, Any]) -> str:
-    """On how many images the figures of `quality_statistics` rest, and of how many nodes."""
+    """The node and sample counts behind `quality_statistics`."""
     return (
         f"quality of {count_text(len(quality['nodes']), 'node')} on {quality['samples']} samples "
         f"(precision and recall on {quality['compared']}, nearest training images of "
@@ -196,8 +190,7 @@ def _cell(value: float, what: What) -> str:
 
 
 def _shaded_text(counted: Tally, what: What) -> str:
-    """A character for each pair, since numbers of so many nodes do not fit a terminal: a digit, if
-    all values are digits, or else a shade."""
+    """A matrix with one character per pair: a digit if all values fit, else a shade."""
     matrix = matrix_of(counted, what)
     nothing = None if what == "staleness" else 0.0
     rows = [
@@ -227,7 +220,7 @@ def _shaded_text(counted: Tally, what: What) -> str:
 
 
 def _shade(value: float, most: float) -> str:
-    """The first for whatever is 0 or less."""
+    """The shade of a value; the lightest for 0 or less."""
     share = value / most if most > 0 else 0.0
     return SHADES[max(0, math.ceil(share * len(SHADES)) - 1)]
 

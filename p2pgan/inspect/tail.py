@@ -1,4 +1,4 @@
-"""The log as lines for a reader, and the log as it grows."""
+"""`p2pgan logs tail`: filters, formats and follows records."""
 
 import re
 from collections import deque
@@ -20,10 +20,10 @@ from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
 _ENVELOPE = set(Envelope.__struct_fields__)
 
 FOLLOW_EVERY_S = 0.5
-"""Seconds between two looks at a log that is followed."""
+"""Polling interval of a followed log."""
 
 Retell = Callable[[Record], Record | None]
-"""Takes every record, and gives what is shown in its place."""
+"""Maps each record to the one to show, or to `None`."""
 
 
 def _as_it_is(record: Record) -> Record:
@@ -52,12 +52,12 @@ def plain(kind: str, fields: Mapping[str, Any]) -> str:
 
 
 class Since(msgspec.Struct, frozen=True, kw_only=True):
-    """The earliest that is shown: exactly one of these."""
+    """The start of the output; exactly one field is set."""
 
     time_s: float | None = None
     """Seconds since the run began."""
     round: int | None = None
-    """What each node did from the beginning of its own such round on."""
+    """The first round shown, by each node's own count."""
     of_day: time | None = None
     """Time of day, UTC, of the day on which the run began."""
 
@@ -106,7 +106,7 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
             raise unknown_name(RecordError, "a kind of record", kind, KINDS, "--kind")
 
     def passes(self, record: Record) -> bool:
-        """Whether to show this one, but for `since`."""
+        """Whether a record matches, ignoring `since`."""
         return (
             (not self.nodes or record.node in self.nodes)
             and (not self.kinds or record.kind in self.kinds)
@@ -116,7 +116,7 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Sieve:
-    """Lets the wanted records through. It takes all of them, since time has to be told."""
+    """Applies a `Filter` including `since`; it must see every record to track time."""
 
     def __init__(self, wanted: Filter) -> None:
         self.clock = Clock()
@@ -125,7 +125,7 @@ class Sieve:
         self._wanted = wanted
         self._is_due = wanted.since is None
         self._rounds: dict[str, int] = {}
-        """That each node has finished."""
+        """The last finished round of each node."""
 
     def passes(self, record: Record) -> bool:
         """Whether to show the next record."""
@@ -152,7 +152,7 @@ class Sieve:
 def last_records(
     log: Log, wanted: Filter, last: int, retell: Retell = _as_it_is
 ) -> tuple[list[Record], Clock]:
-    """The last so many of the wanted records, merged by time, and what tells it; 0: all of them.
+    """The `last` matching records (0: all) in time order, and the run's clock.
 
     Raises:
         RecordError: if the log cannot be read, or has no record of a node that is asked for.
@@ -185,17 +185,11 @@ def follow(
     last: int = 0,
     retell: Retell = _as_it_is,
 ) -> Iterator[tuple[list[Record], Clock]]:
-    """The wanted records as a log grows: first all that are there, then look by look, for ever.
+    """Yields the `last` matching records (0: all), then the new ones of each poll, for ever.
 
-    Logs of nodes that join later are taken up. What several nodes wrote between two looks comes
-    in the order of `records_of`.
+    Logs of late nodes are picked up, and merged as by `records_of`. `sleep` is called after a poll
+    that found nothing.
 
-    Args:
-        log: a run directory, or a single log.
-        wanted: which records.
-        sleep: waits that many seconds; called after a look that found nothing new.
-        last: so many at most of those that are there; 0: all.
-        retell: what is shown of each.
     Raises:
         RecordError: if a line is no record.
     """

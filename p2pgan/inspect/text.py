@@ -1,4 +1,4 @@
-"""How names and numbers are put for a reader's eye."""
+"""Formats numbers, sizes, names and times."""
 
 from collections.abc import Iterable
 from datetime import UTC, datetime, time
@@ -41,7 +41,7 @@ def figure_text(value: float | None) -> str:
 
 
 def like(value: float, told: str) -> str:
-    """A number with as many digits after the point as another that is told already."""
+    """Formats a value with as many decimals as the text `told` has."""
     return f"{value:,.{len(told.partition('.')[2])}f}"
 
 
@@ -65,13 +65,13 @@ def names_text(names: Iterable[str], most: int = 6) -> str:
 
 
 # --------------------------------------------------------------------------------------------------
-# How the records of a run tell the time.
+# Record times
 
 
 class Clock:
-    """The time of records for a reader: of day (UTC), or in virtual time its seconds.
+    """Gives the time of records: time of day (UTC), or virtual seconds.
 
-    It takes the records from the first one on, which says whether time is virtual.
+    It must see the first record, which says whether time is virtual.
     """
 
     def __init__(self) -> None:
@@ -79,7 +79,6 @@ class Clock:
         self._first: datetime | None = None
 
     def see(self, record: Record) -> None:
-        """Takes the next record."""
         if self._first is None:
             self._first = record.wall
         if isinstance(record.body, RunStarted):
@@ -97,7 +96,7 @@ class Clock:
         return datetime.combine(self._first.astimezone(UTC).date(), of_day, UTC)
 
     def text(self, record: Record) -> str:
-        """Twelve characters or more."""
+        """A record's time, at least twelve characters wide."""
         if self.is_virtual:
             return f"{record.time_s:>10.3f} s"
         return record.wall.astimezone(UTC).strftime("%H:%M:%S.%f")[:-3]

@@ -1,8 +1,7 @@
-"""Messages and bytes by kind of message, out of the log, beside what formulas say of them.
+"""Messages and bytes by kind, measured from the log and compared with predictions.
 
-A node that writes `traffic` records is counted by them; of one that writes none, as in most
-simulated runs, the vectors that it sent are counted. The formulas are of `p2pgan.run.predictions`,
-since they need the sizes of models, which no log holds.
+A node's `traffic` records count if it has any, else its sent vectors. Predictions come from
+`p2pgan.run.predictions`, since they need model sizes.
 """
 
 from collections import Counter
@@ -70,12 +69,12 @@ def counted_in(body: TrafficBody) -> Iterator[tuple[str, bool, Tally]]:
 
 
 class Prediction(msgspec.Struct, frozen=True, kw_only=True):
-    """What a formula says of one kind of message."""
+    """The predicted traffic of one kind of message."""
 
     messages: int
     payload_bytes: int
     is_most: bool = False
-    """Whether it is an upper bound: a draw may find nobody to send to but the node itself."""
+    """Whether it is an upper bound, since a node may draw itself and send nothing."""
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,7 +85,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     messages: int
     payload_bytes: int
     bytes: int | None
-    """Of all frames, headers included; `None`: nothing was sent over a network."""
+    """Size including headers; `None` without a network."""
     predicted: Prediction | None
 
     @property
@@ -110,11 +109,11 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Measured:
-    """What the records of a run say of its traffic, record by record."""
+    """Accumulates the traffic of a run."""
 
     def __init__(self) -> None:
         self.config: dict[str, Any] = {}
-        """The resolved configuration; empty: nobody says."""
+        """The resolved configuration; empty if unknown."""
         self.spokes: Counter[tuple[str, str]] = Counter()
         """Messages of `COUNTED` by sender and receiver, provided the run has a coordinator."""
         self._told: dict[str, dict[str, Tally]] = {}
@@ -125,7 +124,6 @@ class Measured:
         self._started_again: set[str] = set()
 
     def add(self, record: Record) -> None:
-        """Counts one record; kinds that have nothing to do with traffic are passed over."""
         node, body = record.node, record.body
         match body:
             case RunStarted():
@@ -176,8 +174,7 @@ class Measured:
 
     @property
     def cut_off(self) -> set[str]:
-        """Nodes that were started again after an end without a word: what they had counted since
-        their last record of it is in no total."""
+        """Nodes restarted after a crash, which lost their unrecorded counts."""
         return self._started_again & self._told.keys()
 
     @property
@@ -187,7 +184,7 @@ class Measured:
 
     @property
     def iterations(self) -> int:
-        """Those of the coordinator, if its log says; else the most that a node made."""
+        """The coordinator's iterations if logged, else the maximum over nodes."""
         most = max(self._iterations.values(), default=0)
         return self._iterations.get(COORDINATOR, most)
 
@@ -197,10 +194,8 @@ class Measured:
 
 
 def measure(log: Log) -> Measured:
-    """The traffic of a run.
+    """The traffic of a run; a single log covers only its own nodes.
 
-    Args:
-        log: a run directory, or a single log, which knows only what its own nodes sent.
     Raises:
         RecordError: if the log cannot be read.
         ConfigError: if the log does not say the configuration, and `run.toml` cannot be read.
@@ -214,24 +209,18 @@ def measure(log: Log) -> Measured:
 
 
 def count_sent(counts: dict[str, Tally], body: TrafficBody) -> None:
-    """Adds what a node says that it sent."""
+    """Adds the sent messages of a `traffic` record to `counts`."""
     for kind, tally in body.sent.items():
         _count(counts, kind, tally)
 
 
 def count_vector(counts: dict[str, Tally], sender: str, body: VectorSent) -> None:
-    """Counts a vector as its sender recorded it.
-
-    Args:
-        counts: by kind; changed.
-        sender: id of the node.
-        body: its record.
-    """
+    """Adds a sent vector to `counts`, by kind."""
     _count(counts, _kind_of(sender, body), Tally(messages=1, payload_bytes=body.bytes))
 
 
 def directions_of(kinds: Iterable[str]) -> dict[str, Direction]:
-    """Which way messages of each of these kinds go, all that a run has sent.
+    """The direction of each kind, given all kinds that a run sent.
 
     Nodes that mix have no coordinator: it is a neighbor that judges batches for them, and answers
     with feedback (`gossip-feedback`).
@@ -270,7 +259,7 @@ def kinds_table(kinds: Mapping[str, Tally]) -> dict[str, dict[str, Any]]:
 
 
 def vectors_of(kinds: Mapping[str, Tally]) -> Tally:
-    """All that carries something, the protocol's own messages left out."""
+    """The total of all kinds with a payload."""
     total = {"": Tally(messages=0, payload_bytes=0, bytes=0)}
     for kind in kinds.keys() & DIRECTIONS.keys():
         _count(total, "", kinds[kind])
@@ -287,7 +276,7 @@ def _kind_of(sender: str, body: VectorSent) -> str:
 
 
 def _count(counts: dict[str, Tally], kind: str, tally: Tally) -> None:
-    """Adds to a kind. Of what is partly unknown, the whole is."""
+    """Adds a tally to a kind; `bytes` is unknown if any part of it is."""
     before = counts.get(kind)
     if before is None:
         counts[kind] = tally

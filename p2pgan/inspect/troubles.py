@@ -1,4 +1,4 @@
-"""What went wrong with whom: deaths, restarts, suspicions, refusals, disks that were full."""
+"""Incidents by node: deaths, restarts, suspicions, refusals and failed saves."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
@@ -33,7 +33,7 @@ from p2pgan.record.schema import (
 )
 
 FAILURES: Final = frozenset({"failed", "refused"})
-"""Reasons for which a node stops that are trouble."""
+"""Stop reasons that count as failures."""
 
 
 _ORDINARY: Final = VECTORS | {kind_of(body) for body in (RoundFinished, Traffic, Scores)}
@@ -41,21 +41,21 @@ _ORDINARY: Final = VECTORS | {kind_of(body) for body in (RoundFinished, Traffic,
 
 
 class NodeTroubles(msgspec.Struct, kw_only=True):
-    """What happened to a node, and what others said of it."""
+    """The incidents of one node."""
 
     node: str
     deaths: int = 0
-    """Times that it ended without a word: it was killed, or has crashed."""
+    """Times that it was killed or crashed."""
     is_gone: bool = False
     """Whether it died and has not come back."""
     restarts: int = 0
     """Times that it was started again, after a death or not."""
     suspected_by: list[str] = []
-    """Who has suspected it of being dead since it did not answer."""
+    """Peers that suspected it of being dead."""
     recovered: int = 0
-    """Times that somebody found it there after all."""
+    """Times that a peer withdrew a suspicion."""
     lost_by: list[str] = []
-    """Who has lost it without a farewell: its connection broke, or it was silent for too long."""
+    """Peers that lost it to a broken connection or a timeout."""
     degraded: int = 0
     """Times that its work showed no sign of life."""
     unsaved: int = 0
@@ -63,13 +63,13 @@ class NodeTroubles(msgspec.Struct, kw_only=True):
 
 
 class Troubles:
-    """Takes records one by one, those of no trouble as well."""
+    """Collects incidents; it needs all records, to know when each node last wrote."""
 
     def __init__(self) -> None:
         self.seen: dict[str, datetime] = {}
         """When each node wrote its last record."""
         self._lost: dict[str, datetime] = {}
-        """When each was last missed by another."""
+        """When each node was last lost by a peer."""
         self._running: set[str] = set()
         self.crashed: set[str] = set()
         """Nodes that the simulator has let crash, and not brought back."""
@@ -78,7 +78,7 @@ class Troubles:
         self._missed: defaultdict[str, set[str]] = defaultdict(set)
         self._started: set[str] = set()
         self._refused: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
-        """Who refuses a peer still, by the peer and the reason."""
+        """The nodes that still refuse a peer, by peer and reason."""
         self._failed: dict[str, str] = {}
         self._anew: set[str] = set()
         self._sums: Counter[str] = Counter()
@@ -87,9 +87,8 @@ class Troubles:
         """Records that each node left out."""
 
     def add(self, record: Record) -> None:
-        """Takes the next record."""
         node = record.node
-        if record.kind in _ORDINARY:  # nearly all, and to ask for each class takes its time
+        if record.kind in _ORDINARY:  # the fast path for most records
             self.seen[node] = record.wall
             return
         body = record.body
@@ -136,7 +135,7 @@ class Troubles:
         self.seen[node] = record.wall
 
     def saw(self, records: Iterable[Record]) -> None:
-        """Takes records of vectors, a few hundred at once; others among them change nothing."""
+        """Updates `seen` from the vector records of a batch."""
         self.seen.update({one.node: one.wall for one in records if one.kind in VECTORS})
 
     def _of(self, node: str) -> NodeTroubles:
@@ -154,8 +153,7 @@ class Troubles:
 
     @property
     def gone(self) -> set[str]:
-        """Nodes that died and have not come back: their logs end without a word, and others have
-        missed them since."""
+        """Nodes without a stop record that crashed, or were lost after their last record."""
         return {
             node
             for node in self._running
@@ -163,7 +161,7 @@ class Troubles:
         }
 
     def nodes(self) -> list[NodeTroubles]:
-        """Whoever had any, in natural order."""
+        """The nodes with incidents, in natural order."""
         found = dict(self._nodes)
         gone = self.gone
         for node in gone | self._suspected.keys() | self._missed.keys():
@@ -180,7 +178,7 @@ class Troubles:
         ]
 
     def warnings(self) -> Iterator[str]:
-        """What to look into, the worst first, a line for each kind of trouble."""
+        """One line per kind of incident, worst first."""
         nodes = self.nodes()
         if gone := [one.node for one in nodes if one.is_gone]:
             yield f"died and did not come back: {names_text(gone)}"

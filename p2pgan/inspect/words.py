@@ -1,6 +1,6 @@
-"""Records in words: what people read of a log while it grows.
+"""Turns records into sentences, and selects those worth showing while a run goes on.
 
-A kind that has no sentence here is shown plainly, so that nothing new goes untold.
+A kind without a sentence is shown with its raw fields.
 """
 
 import math
@@ -24,16 +24,16 @@ from p2pgan.record.schema import (
 from p2pgan.types import COORDINATOR
 
 Weight = Literal["warning", "news", "progress", "detail"]
-"""How much a record matters: always told, told, told now and then, left to `p2pgan logs`."""
+"""A record's importance. Live output shows `progress` now and then, and `detail` never."""
 
 PROGRESS_S: Final = 5.0
-"""Seconds between two lines of progress about the same of one node."""
+"""Least interval between progress lines of one kind and node."""
 
 LINES_PER_S: Final = 20
 """Lines of a merged view; more cannot be read, and would slow the supervisor down."""
 
 LINES_AT_ONCE: Final = 60
-"""So many lines may come together, as when twenty nodes start."""
+"""The burst allowance, as when twenty nodes start."""
 
 DETAILS: Final = frozenset(
     {
@@ -61,7 +61,7 @@ REFUSALS: Final[Mapping[str, str]] = {
     "flood": "it fills our memory, and its connection was cut",
     "no_connection": "its address makes no sense, or this machine has no room for a connection",
 }
-"""What people read for the reasons of a handshake that fails, or cannot begin."""
+"""The wording for each reason of a failed handshake."""
 
 LOSSES: Final[Mapping[str, str]] = {
     "left": "left",
@@ -69,7 +69,7 @@ LOSSES: Final[Mapping[str, str]] = {
     "disconnected": "lost a connection",
     "detached": "is no longer a neighbor",
 }
-"""What one neighbor knows of a peer that it has lost, by the reason."""
+"""The wording for each reason of `peer_lost`."""
 
 ENDS: Final[Mapping[str, str]] = {
     "finished": "finished {}",
@@ -99,13 +99,13 @@ OUTAGES: Final[Mapping[str, tuple[str, str]]] = {
 ABOUT_PEERS: Final = frozenset(
     {"peer_joined", "peer_suspected", "peer_recovered", "peer_lost", "peer_degraded"}
 )
-"""What all neighbors of a node say of it."""
+"""Record kinds that every neighbor of a node writes about it."""
 
 ABOUT_ITSELF: Final = frozenset({"node_started", "node_stopped", "node_degraded", "fault_injected"})
 
 
 class Turn(Record, frozen=True, kw_only=True):
-    """A record by which something has happened to a node."""
+    """A record restated as a change in one node's status."""
 
     about: str
     predicate: str
@@ -121,7 +121,7 @@ def node_name(node: str) -> str:
 
 
 def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
-    """How much a record matters to whoever watches."""
+    """The importance of a record."""
     match kind:
         case "peer_refused":
             # A peer that is leaving is told of a moment later than it might have been.
@@ -148,12 +148,7 @@ def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
 
 
 def words(kind: str, fields: Mapping[str, Any]) -> str:
-    """A record as a sentence.
-
-    Args:
-        kind: of the record.
-        fields: its body; what does not apply may be left out.
-    """
+    """A record as a sentence, from its kind and its fields."""
     if kind in VECTORS:
         told = _of_vector(kind, printable(fields["peer"]), fields)
     elif kind == "fault_injected":
@@ -182,7 +177,7 @@ def text_of(record: Record) -> str:
 
 
 def sentence(record: Record) -> str:
-    """As `text_of`, where no column says whose record it is."""
+    """`text_of` with the writing node's name, for output without a node column."""
     is_clear = isinstance(record, Turn) or not record.node
     return text_of(record) if is_clear else f"{node_name(record.node)}: {text_of(record)}"
 
@@ -194,7 +189,7 @@ def line_in_words(record: Record, clock: Clock | None = None) -> str:
 
 
 def way_in_words(link: LinkChanged) -> str:
-    """Which way a link lacks, or takes."""
+    """Describes a link's route, or its missing direction."""
     match link.outward, link.inward:
         case "none", "none":
             told = "has no link with us in either direction"
@@ -237,7 +232,7 @@ def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
 
 
 def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
-    """Ends with the id of the exchange, by which `p2pgan logs path` tells the rest."""
+    """A sentence that ends with the exchange id, for `p2pgan logs path`."""
     what = "+".join(fields["nets"]) or "a message"
     purpose = f" ({printable(fields['purpose'])})" if "purpose" in fields else ""
     vector, exchange = f"{what}{purpose}", printable(fields["exchange"])
@@ -262,7 +257,7 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
 
 
 def _age(fields: Mapping[str, Any]) -> str:
-    """How far a vector is behind who mixes it."""
+    """The staleness of a mixed vector, as a clause."""
     rounds = fields.get("staleness_rounds") or 0
     if not rounds:
         return ""
@@ -387,16 +382,15 @@ class Narrator:
         self._overlay = ""
 
     def explain(self, node: str) -> None:
-        """The caller has told why a node is silent; its neighbors add nothing until it starts."""
+        """Mutes reports on a node until it restarts; the caller has explained its silence."""
         self._explained.add(node)
 
     def has_died(self, node: str) -> bool:
-        """Whether the log so far says so."""
         own, is_dead = self._standing.own_status(node), self._standing.status(node) == "dead"
         return own == "dead" or (is_dead and own is not None and node in self._broken)
 
     def retell(self, record: Record) -> Record | None:
-        """Takes the next record. It comes back as it is, as a `Turn`, or not if it adds nothing."""
+        """Returns the record, its restatement as a `Turn`, or `None` if it is redundant."""
         if record.kind in ABOUT_PEERS:
             return self._of_peer(record, fields_of(record)["peer"])
         if record.kind in ABOUT_ITSELF and record.node:
@@ -452,7 +446,7 @@ class Narrator:
         return None
 
     def _doubted(self, record: Record, peer: str) -> Record | None:
-        """The first doubt is told, and what is known once the peer is given up."""
+        """Reports the first suspicion of a peer, and the verdict once it is given up."""
         reason = record.body.reason if isinstance(record.body, PeerLost) else ""
         told = self._told.setdefault(peer, set())
         if reason == "disconnected":
@@ -492,11 +486,7 @@ def _turn(record: Record, about: str, predicate: str, weight: Weight) -> Turn:
 
 
 class Teller:
-    """Chooses what of growing logs is told: all news, and progress now and then.
-
-    Args:
-        clock: monotonic seconds.
-    """
+    """Selects records for live output: all news, and progress at intervals."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock, self._begun_s = clock, clock()
@@ -523,13 +513,7 @@ class Teller:
 
 
 class MergedView:
-    """The logs of all nodes of a run as one stream of lines, no more of them than can be read.
-
-    Args:
-        say: takes the lines.
-        warnings_only: whether all else is left out, as beside a progress bar.
-        clock: monotonic seconds.
-    """
+    """Sends the logs of all nodes to `say` as one rate-limited stream of lines."""
 
     def __init__(
         self,
@@ -545,11 +529,7 @@ class MergedView:
         self._left_out = 0
 
     def show(self, records: Sequence[Record]) -> None:
-        """Tells of what is new.
-
-        Args:
-            records: in the order in which they are to be told.
-        """
+        """Shows new records in the given order."""
         self._fill()
         for record in filter(None, map(self.narrator.retell, records)):
             if self._warnings_only and weigh(record) != "warning":
@@ -564,7 +544,7 @@ class MergedView:
             self._say(line_in_words(record))
 
     def _fill(self) -> None:
-        """Makes room for lines as time passes; says first how many had none."""
+        """Refills the token bucket, and reports how many lines were omitted."""
         now = self._clock()
         self._free = min(LINES_AT_ONCE, self._free + (now - self._filled_s) * LINES_PER_S)
         self._filled_s = now

@@ -1,4 +1,4 @@
-"""Addresses and public keys of nodes, as ZeroMQ writes them."""
+"""Validation of node addresses and public keys in ZeroMQ's notation."""
 
 import re
 from collections.abc import Iterable
@@ -9,7 +9,7 @@ from p2pgan.errors import OverlayError
 PORT_MAX = 65535
 
 USUAL_PORT: Final = 5550
-"""Where nodes listen if nobody says another port."""
+"""The default listening port."""
 
 _Z85: Final = (
     "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
@@ -27,7 +27,7 @@ _ANY_PORT = re.compile(r":[*0]$")
 
 
 def check_address(address: object, at: str) -> str:
-    """The address itself, if a node can be reached at it.
+    """Returns the address if it can be connected to.
 
     Raises:
         OverlayError: if it is neither `tcp://HOST:PORT` nor `ipc://PATH`.
@@ -43,12 +43,12 @@ def check_address(address: object, at: str) -> str:
 
 
 def check_place(address: str, at: str) -> str:
-    """The address itself, if a node can listen at it: `*` is any interface, `*` or 0 any free port.
+    """Returns the address if it can be bound: host `*` is any interface, port `*` or 0 any port.
 
     ZeroMQ would take a port that is too large modulo 65536.
 
     Raises:
-        OverlayError: if nobody can.
+        OverlayError: for any other address.
     """
     if _is_reachable(_ANY_PORT.sub(f":{PORT_MAX}", _ANY_HOST.sub("tcp://0.0.0.0", address))):
         return address
@@ -68,7 +68,7 @@ def _is_reachable(address: str) -> bool:
 
 
 def host_of(address: str) -> str | None:
-    """The name or number in a `tcp://` address, without brackets; other addresses have none."""
+    """The host of a `tcp://` address, without brackets; `None` for other transports."""
     if not address.startswith("tcp://"):
         return None
     return address.removeprefix("tcp://").rpartition(":")[0].strip("[]")
@@ -93,10 +93,10 @@ def is_public_key(text: str) -> bool:
 
 
 def check_public_key(key: object, at: str) -> str:
-    """The key itself.
+    """Returns the key if it is a valid CURVE public key.
 
     Raises:
-        OverlayError: if it is none.
+        OverlayError: for any other value.
     """
     if isinstance(key, str) and is_public_key(key):
         return key
@@ -108,10 +108,10 @@ def check_public_key(key: object, at: str) -> str:
 
 
 def address_at(host: str, at: str) -> str:
-    """The address of a node on a machine, by its name or in full; without a port the usual one.
+    """Completes `HOST` or `HOST:PORT` to a full address, with the default port if needed.
 
     Raises:
-        OverlayError: if it can be none.
+        OverlayError: if the result is invalid.
     """
     if host.startswith(("tcp://", "ipc://")):
         return check_address(host, at)
@@ -122,12 +122,8 @@ def address_at(host: str, at: str) -> str:
 
 
 def numbered_addresses(base: str, nodes: Iterable[str], at: str) -> dict[str, str]:
-    """`base` for the first node, and for the others the ports that follow it.
+    """Gives the nodes consecutive ports, starting at `base`, a `tcp://HOST:PORT`.
 
-    Args:
-        base: `tcp://HOST:PORT`.
-        nodes: ids in order.
-        at: where `base` comes from, for errors.
     Raises:
         OverlayError: if `base` has no port to count from, or the ports run out.
     """

@@ -1,4 +1,4 @@
-"""Adjacency matrices and adjacency lists in text: they are read, never written."""
+"""Adjacency matrices and adjacency lists, which are read but never written."""
 
 import re
 from collections.abc import Sequence
@@ -60,7 +60,7 @@ def matrix_parts(table: Table) -> Parts | None:
 
 
 def _named(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
-    """Names, and the entries of each, of a matrix below a row of names."""
+    """Node names and entry rows of a matrix with a header row."""
     head, *body = rows
     corner, names = head.cells[: -len(body)], head.cells[-len(body) :]
     if len(body) < 2 or len({*names}) != len(body) or len(corner) > 1 or any(map(readings, corner)):
@@ -73,7 +73,7 @@ def _named(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
 
 
 def _numbered(rows: Sequence[Row]) -> tuple[list[str], list[Row]] | None:
-    """The same of bare numbers, unless they are rather three weighted edges or neighbors."""
+    """As `_named` for a matrix without names; `None` if the rows look more like edges."""
     size = len(rows)
     if size < 3 or any(len(row.cells) != size for row in rows):
         return None

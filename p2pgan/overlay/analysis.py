@@ -1,4 +1,4 @@
-"""How well an overlay spreads what its nodes know.
+"""Graph statistics and mixing rates of an overlay: spectral gap, rumor spreading.
 
 Shape letters: N nodes, T trials.
 """
@@ -18,7 +18,7 @@ PUSH_TRIALS = 101
 """Odd, so that the median is a whole number of rounds."""
 
 CONNECTIVITY_COST_MAX = 2_000_000
-"""Flows times edges that the node connectivity may cost, some seconds; above, it is left out."""
+"""Budget for node connectivity, in flows times edges (some seconds); above, it is skipped."""
 
 
 @dataclass(frozen=True)
@@ -36,26 +36,20 @@ class OverlayStats:
     diameter: int | None
     """Edges on the longest of all shortest paths."""
     connectivity: int | None
-    """Nodes that must go before the rest falls apart; left out where it would take long."""
+    """Fewest nodes whose removal disconnects the graph; skipped if too costly."""
     clustering: float
-    """Mean over nodes of the share of a node's neighbors' pairs that are joined."""
+    """The average clustering coefficient."""
     spectral_gap: float
     """Of the Metropolis-Hastings matrix: 1 mixes in one round, 0 never."""
     push_rounds: float | None
-    """Median rounds for a rumor to reach everybody by push."""
+    """Median rounds for a pushed rumor to reach all nodes."""
 
     def to_dict(self) -> dict[str, Any]:
-        """The fields by name, all of them JSON values."""
         return dataclasses.asdict(self)
 
 
 def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
-    """The figures of an overlay.
-
-    Args:
-        overlay: connected or not.
-        rng: for the trials of `push_rounds`.
-    """
+    """Statistics of an overlay, connected or not; `rng` drives the trials of `push_rounds`."""
     graph = overlay.graph
     degrees = [degree for _, degree in graph.degree]
     components = nx.number_connected_components(graph)
@@ -111,7 +105,7 @@ def spectral_gap(w_NN: npt.NDArray[np.float64]) -> float:
 
 
 def steady_distance(w_NN: npt.NDArray[np.float64]) -> float:
-    """The consensus distance that nodes come to that move all the time, right after mixing.
+    """The steady-state consensus distance, right after mixing, of nodes that keep moving.
 
     In each round every node takes a step of length 1 in a direction of its own, and all mix by the
     same matrix. Then `sqrt(1/n Σ λ² / (1 - λ²))` over all eigenvalues but the first.
@@ -133,17 +127,11 @@ def steady_distance(w_NN: npt.NDArray[np.float64]) -> float:
 def push_rounds(
     overlay: Overlay, rng: np.random.Generator, *, trials: int = PUSH_TRIALS
 ) -> float | None:
-    """Median rounds until a rumor from a random node has reached everybody.
+    """Median rounds until a rumor from a random node reaches all nodes; `None` if disconnected.
 
-    In each round every node that knows it tells one neighbor drawn evenly; those who hear it tell
-    from the next round on.
+    In each round, every informed node tells one uniformly drawn neighbor, which passes it on from
+    the next round.
 
-    Args:
-        overlay: the graph that it spreads on.
-        rng: draws starts and neighbors.
-        trials: independent spreads, advanced together.
-    Returns:
-        The median over the trials; `None` if the overlay is disconnected.
     Source: the push rule of Frieze and Grimmett 1985, "The shortest-path problem for graphs with
     random arc-lengths", which studies the complete graph; here on any graph.
     """
@@ -168,10 +156,10 @@ def push_rounds(
 
 
 def _connectivity(graph: nx.Graph, connected: bool) -> int | None:
-    """The node connectivity, unless its flows would take too long.
+    """The node connectivity, unless computing it would take too long.
 
-    networkx runs one flow for each stranger of a node of least degree, and one for each pair of
-    its neighbors that are strangers.
+    networkx runs one flow for each non-neighbor of a minimum-degree node, and one for each
+    non-adjacent pair of its neighbors.
     """
     if not connected:
         return 0

@@ -1,4 +1,4 @@
-"""The course of edges in a drawing, so that they do not lie under nodes or on each other.
+"""Edge routing: curves that avoid nodes and each other.
 
 N nodes, E edges, K points along an edge. A bent edge is a quadratic Bézier curve.
 """
@@ -28,7 +28,7 @@ STUB: Final = 0.65
 """Length of a stub of a torus, in steps of its grid."""
 
 DODGING_MAX: Final = 2000
-"""More edges than these stay straight: the search for their ways would delay the drawing."""
+"""With more edges, all stay straight: routing would delay the drawing."""
 
 _SWERVES: Final = (0.0, 0.1, -0.1, 0.2, -0.2, 0.35, -0.35, 0.5, -0.5)
 """Sideways offsets of a control point that are tried, in lengths of the edge."""
@@ -47,14 +47,7 @@ def gap(where_N2: Points) -> float:
 
 
 def bends(form: Form, where_N2: Points, ends_E22: Points, center: float = 0.0) -> list[Bend]:
-    """The course of each edge.
-
-    Args:
-        form: how the nodes are arranged.
-        where_N2: places of all nodes.
-        ends_E22: places of both ends of each edge.
-        center: both coordinates of the center of a circle.
-    """
+    """Routes the edges with these end points; a circle's center is `(center, center)`."""
     if not len(ends_E22):
         return []
     if form == "circle":
@@ -75,13 +68,13 @@ def curves(ends_22: Points, bend: Bend) -> list[Points]:
 
 
 def along(curve_32: Points, count: int) -> Points:
-    """So many points of a curve, shape (K, 2); of several curves, (E, K, 2)."""
+    """`count` points on a curve, shape (K, 2); for several curves, (E, K, 2)."""
     t_K = np.linspace(0, 1, count)
     return np.column_stack([(1 - t_K) ** 2, 2 * t_K * (1 - t_K), t_K**2]) @ curve_32
 
 
 def _inward(ends_E22: Points) -> Points:
-    """Longer chords reach deeper, so they nest; by the root, so the shortest leave the rim too."""
+    """Control points of chords: longer ones bend deeper, so that they nest."""
     length_E = np.linalg.norm(ends_E22[:, 1] - ends_E22[:, 0], axis=1)
     diameter_E = np.linalg.norm(ends_E22, axis=2).sum(axis=1)
     return np.asarray(ends_E22.mean(axis=1) * (1 - PULL * np.sqrt(length_E / diameter_E))[:, None])

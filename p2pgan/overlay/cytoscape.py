@@ -1,4 +1,4 @@
-"""JSON of Cytoscape and Cytoscape.js; `json_dialects.py` reads it."""
+"""Writes the JSON of Cytoscape and Cytoscape.js."""
 
 import json
 import re
@@ -12,7 +12,7 @@ def render(overlay: Overlay) -> bytes:
     """The overlay in the form `{"elements": {"nodes": […], "edges": […]}}`.
 
     A node's attribute `position`, such as `{"x": 10, "y": 20}` in pixels, y downwards, is where it
-    is drawn. Attributes of edges named `id` stay behind: no two elements may share one.
+    is drawn. Attributes of edges named `id` are replaced: element ids must be unique.
     """
     tables = to_node_link(overlay)
     prefix = "e"

@@ -1,4 +1,4 @@
-"""Tables with an edge in each row, as people, spreadsheets and collections of graphs write them."""
+"""Reads tables with one edge per row, as typed by hand or exported from spreadsheets."""
 
 import re
 import unicodedata
@@ -15,7 +15,7 @@ from p2pgan.text.table import Row, Table
 _ARROWS: Final = frozenset({"-", "--", "->", "<->", "\u2013", "\u2192", "\u2194"})
 _MISSING: Final = frozenset({"", "-", "NA", "N/A", "n/a", "NaN", "nan", "NULL", "null", "None"})
 _NO_ID: Final = re.compile(r"""^[,;"]|[,;]$|^#[A-Z/0]+[!?]?$|^\*[Vv]ertices$| (--|<?->) """)
-"""What another separator, a failed formula or Pajek's format leaves in the place of a name."""
+"""Debris of a wrong separator, a failed formula or Pajek's format in place of a name."""
 
 _LAYOUTS: Final = (
     "name the columns in a header, such as `source target weight`, and quote names with spaces; "
@@ -183,7 +183,7 @@ def _whole_numbers(places: Mapping[str, str]) -> dict[str, str]:
 
 
 def _check_names(places: Mapping[str, str]) -> None:
-    """No list of nodes would show a slip in a name: it makes a further node."""
+    """Flags likely typos: without a node list, each would silently add a node."""
     spellings: dict[str, str] = {}
     for name, at in places.items():
         if _NO_ID.search(name):

@@ -1,4 +1,4 @@
-"""Edge lists: `u v` on each line, then the edge's attributes as networkx writes them.
+"""Edge lists (`u v` and networkx's attributes on each line), adjacency lists and matrices.
 
 The plain form has no place for node order, isolated nodes, addresses and a description. They stand
 in comment lines, which other readers pass over:
@@ -8,7 +8,7 @@ in comment lines, which other readers pass over:
     # p2pgan node: a {'address': 'tcp://127.0.0.1:5550'}
     a b {'latency_ms': 20.0}
 
-Lists of other origins are tables (`edge_table.py`), adjacency lists or matrices (`adjacency.py`).
+`edge_table.py` reads the edge tables of other programs.
 """
 
 import ast
@@ -104,19 +104,19 @@ def _literal(attributes: dict[str, Any]) -> str:
 
 @dataclass
 class _Found:
-    """What `render` and networkx write beyond a table."""
+    """The non-tabular content of an edge list: comments and attribute literals."""
 
     at: str
     graph: dict[str, Any] = field(default_factory=dict)
     nodes: dict[str, dict[str, Any]] = field(default_factory=dict)
     edges: list[EdgePart] = field(default_factory=list)
-    """Between nodes that a comment has declared, whose ids may hold quotes and separators."""
+    """Edges between nodes declared in a comment, whose ids may hold quotes and separators."""
     literals: dict[int, dict[str, Any]] = field(default_factory=dict)
     """Attributes of other edges, by line."""
     comments: list[str] = field(default_factory=list)
 
     def take(self, line: str, number: int) -> str:
-        """Reads its share of a line, and returns the rest."""
+        """Consumes the non-tabular part of a line and returns the rest."""
         at, words = f"{self.at}: line {number}", line.split(None, 2)
         if len(words) > 1 and all(composed(word) in self.nodes for word in words[:2]):
             self.edges.append(EdgePart(words[0], words[1], _attributes("".join(words[2:]), at), at))

@@ -1,4 +1,4 @@
-"""Overlays in files: which suffix is which format, reading, writing, and the ready ones."""
+"""Reads and writes overlay files by suffix, and finds those that ship with p2pgan."""
 
 import gzip
 import os
@@ -64,20 +64,18 @@ _BEGINNINGS = {
     r"(?=<).*<gexf\b": xml.parse_gexf,
     r"(?=<).*<graphml\b": xml.parse_graphml,
 }
-"""They count for more than a suffix: Notepad and browsers append `.txt` and `.xml`."""
+"""Content patterns that override the suffix: Notepad and browsers append `.txt` or `.xml`."""
 
 
 def read(path: str | os.PathLike[str], *, undirected: bool = False) -> Overlay:
-    """Reads an overlay, in the format of the file's suffix; `.gz` may follow that.
+    """Reads an overlay in the format of the file's suffix, optionally followed by `.gz`.
 
-    Its name is that in the file, else the file's stem.
+    The name defaults to the file's stem. With `undirected`, a one-way edge counts for both
+    directions.
 
-    Args:
-        path: the file.
-        undirected: whether an edge in one direction is taken for both.
     Raises:
         OverlayError: if the file is missing, too large, of an unknown or unreadable format,
-            malformed, or no graph that can serve; it names the file and the place in it.
+            malformed, or no valid overlay; it names the file and the place in it.
     """
     path = Path(path)
     plain = path.with_suffix("") if path.suffix.lower() == ".gz" else path
@@ -113,13 +111,13 @@ def _parser(suffix: str, at: str) -> Callable[[bytes, str], Parts]:
 
 
 def _is_of_run(path: Path) -> bool:
-    """Whether folders and logs beside the file spell the ids as it does."""
+    """Whether this is a run's overlay, whose ids must keep the spelling of its logs."""
     beside = (path.with_name(name) for name in ("run.toml", "events.jsonl"))
     return path.name == "overlay.json" and any(map(Path.exists, beside))
 
 
 def _normalised(parts: Parts) -> Parts:
-    """With accents as keyboards type them, and numbers for those that were stored as text."""
+    """Normalizes ids to NFC, and parses numeric attributes stored as text."""
     nodes = [
         replace(node, id=composed(node.id)) if isinstance(node.id, str) else node
         for node in parts.nodes
@@ -139,12 +137,8 @@ def _with_numbers(edge: EdgePart) -> EdgePart:
 
 
 def write(overlay: Overlay, path: str | os.PathLike[str], format: str | None = None) -> None:
-    """Writes an overlay; an existing file is replaced once the new one is complete.
+    """Writes an overlay atomically; `format` is a key of `FORMATS`, by default the suffix's.
 
-    Args:
-        overlay: what to write.
-        path: where; its folder is made if it is missing.
-        format: a key of `FORMATS`; `None`: that of the suffix.
     Raises:
         OverlayError: for an unknown format, an attribute or id that the format cannot hold, or a
             file that cannot be written.
@@ -155,7 +149,7 @@ def write(overlay: Overlay, path: str | os.PathLike[str], format: str | None = N
 
 
 def render(overlay: Overlay, format: str) -> bytes:
-    """What `write` would write.
+    """The file content that `write` would store.
 
     Raises:
         OverlayError: as `write`.
@@ -166,13 +160,10 @@ def render(overlay: Overlay, format: str) -> bytes:
 
 
 def from_node_link(tables: object, at: str = "overlay") -> Overlay:
-    """The overlay of a node-link dictionary, such as `to_node_link` and networkx give.
+    """Validates a node-link dictionary from `to_node_link`, networkx or any JSON.
 
-    Args:
-        tables: what JSON holds; anything is accepted and checked.
-        at: where it comes from, before `$` in errors.
     Raises:
-        OverlayError: if it is malformed or no graph that can serve.
+        OverlayError: if it is malformed or no valid overlay.
     """
     return _overlay(nodelink.parts_of(tables, at), "overlay", at)
 
@@ -188,7 +179,7 @@ def ready() -> dict[str, Path]:
 
 
 def is_overlay_file(spec: str) -> bool:
-    """Whether a text looks like the path of an overlay, be it there or not."""
+    """Whether a text looks like the path of an overlay file, existing or not."""
     path = Path(spec)
     return (
         path.suffix.lower() in {*_by_suffix(), *_ONLY_READ} or path.name != spec or path.is_file()

@@ -1,4 +1,4 @@
-"""A networkx graph of a user's program as an overlay.
+"""Overlays from networkx graphs that a Python program passes in.
 
 Settings name it `graph:NAME-DIGEST`. It is kept in the user's cache, so that another process can
 replay its run, or go on with its comparison.
@@ -23,8 +23,9 @@ from p2pgan.overlay.graph import Overlay
 
 
 def overlay_of_graph(graph: object) -> Overlay:
-    """A copy that a file can hold. The node `(0, 1)` of a grid is `0-1`; attributes that JSON has
-    no form for, such as the sets of a block model, are left out.
+    """A serializable copy of a graph.
+
+    The grid node `(0, 1)` becomes `0-1`. Attributes without a JSON form, such as sets, are dropped.
 
     Raises:
         OverlayError: if it is no graph, two nodes get one id, or as `Overlay`.
@@ -44,7 +45,7 @@ def overlay_of_graph(graph: object) -> Overlay:
 
 
 def keep(overlay: Overlay) -> str:
-    """Writes an overlay into the cache; its name in settings.
+    """Stores an overlay in the user's cache and returns its name for settings.
 
     Raises:
         OSError, OverlayError: if the disk refuses.

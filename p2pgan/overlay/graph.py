@@ -1,4 +1,4 @@
-"""The overlay: the graph of who may talk to whom.
+"""The overlay, the graph of which nodes may talk to each other, and its validation.
 
 A thin frozen value around a networkx graph. Node ids are text, the order of the nodes is that of
 the file or generator and decides every index (row `i` of a matrix `[N, P]` is `nodes[i]`).
@@ -17,17 +17,16 @@ from p2pgan.overlay.addresses import check_address
 from p2pgan.overlay.parts import assemble, json_text, take_apart
 
 DEFAULT_NODES = 10
-"""Nodes of an overlay when nobody says how many."""
 
 
 @dataclass(frozen=True, eq=False)
 class Overlay:
-    """A named undirected graph without self loops, with at least one node, unchangeable.
+    """An immutable, named, non-empty undirected graph without self loops.
 
     Any networkx graph may be given; ids become text, and the graph is copied, checked and frozen.
 
     Raises:
-        OverlayError: on construction, for what `parts.assemble` refuses.
+        OverlayError: on construction, for what `assemble` refuses.
     """
 
     name: str
@@ -46,12 +45,12 @@ class Overlay:
 
     @property
     def description(self) -> str:
-        """What the overlay is for, in a line; empty if nobody said."""
+        """The overlay's purpose in one line, or empty."""
         return str(self.graph.graph.get("description", ""))
 
     @property
     def family(self) -> str:
-        """The specification it was drawn by, such as `watts-strogatz:4,0.1`; empty if unknown."""
+        """The specification that generated it, such as `watts-strogatz:4,0.1`, or empty."""
         return str(self.graph.graph.get("family", ""))
 
     @cached_property
@@ -164,11 +163,8 @@ class Overlay:
         return Overlay(self.name, graph)
 
     def with_hub(self, hub: str, about: Mapping[str, Any] | None = None) -> "Overlay":
-        """A star: the same nodes, each joined to a further one and to no other.
+        """A star of the same nodes around a new node `hub`, whose attributes are `about`.
 
-        Args:
-            hub: id of the further one.
-            about: its attributes, such as its address.
         Raises:
             OverlayError: if a node has that id already.
         """
@@ -182,7 +178,7 @@ class Overlay:
         return Overlay(self.name, graph)
 
     def components(self) -> list[tuple[str, ...]]:
-        """The connected pieces, each in node order, in the order of their first nodes."""
+        """The connected components, each in node order, sorted by their first nodes."""
         pieces = (sorted(piece, key=self._index.__getitem__) for piece in self._pieces())
         return sorted(map(tuple, pieces), key=lambda piece: self._index[piece[0]])
 
@@ -191,7 +187,7 @@ class Overlay:
         return pieces
 
     def check_connected(self) -> None:
-        """Does nothing if every node can be reached from every other.
+        """Requires a path between any two nodes.
 
         Raises:
             OverlayError: if not; it names the components, shortened where they are many or long.

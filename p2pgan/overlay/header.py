@@ -1,4 +1,4 @@
-"""What stands above the edges of a table: titles, and a header that names the columns.
+"""Detection of titles and the header row above the edges of a table.
 
 A row is a title or a header only if it names no node of the other rows. One that may as well be an
 edge is an error.
@@ -27,7 +27,7 @@ _END_NAMES: Final = (
 _PAIRED: Final = re.compile(
     r"(node|vertex|peer|site|host|id|v|column)_?[1a] \1_?[2b]|u v|start end"
 )
-"""Names of two columns that nodes have as well."""
+"""Pairs of column names that could also be node names."""
 
 _LEADING: Final = "(edge|link)?_?(id|no|nr|index)?|" + "|".join(sorted(NUMERIC))
 """Names of a first column that holds no nodes."""
@@ -37,7 +37,7 @@ _HEAD_MAX: Final = 20
 
 
 def split_header(table: Table) -> tuple[list[str], list[Row]]:
-    """The names of the columns, `ENDS` among them, or none; and the rows of edges.
+    """Returns the column names (including `ENDS`; empty without a header) and the edge rows.
 
     Raises:
         OverlayError: for a row that may be a header or an edge, and for a column that comes twice.
@@ -75,7 +75,7 @@ def split_header(table: Table) -> tuple[list[str], list[Row]]:
 
 
 def with_commented_header(table: Table, lines: Sequence[str]) -> Table:
-    """With the comment above the first row as a header, as NumPy writes one, if it tells news."""
+    """Promotes a NumPy-style comment above the first row to a header, if it adds information."""
     if not table.rows or table.rows[0].line < 2:
         return table
     line, first = table.rows[0]
@@ -112,12 +112,12 @@ def _without_index(table: Table) -> list[Row]:
 
 
 def _is_sentence(names: Sequence[str], last: Row) -> bool:
-    """Such as `Links from Oslo to Rome`."""
+    """Whether the names are a title such as `Links from Oslo to Rome`."""
     return abs(names.index("source") - names.index("target")) > 1 and len(names) > len(last.cells)
 
 
 def is_connected(rows: Sequence[Row]) -> bool:
-    """Whether the first two cells of the rows are the edges of one piece."""
+    """Whether the first two columns form a connected graph."""
     graph = nx.Graph()
     graph.add_edges_from(row.cells[:2] for row in rows if len(row.cells) > 1)
     return bool(graph) and bool(nx.is_connected(graph))
@@ -190,7 +190,7 @@ def _stem(name: str) -> tuple[str, bool]:
 
 
 def note_footer(rows: Sequence[Row], table: Table) -> None:
-    """Tells of a last row that stands apart while all others hang together."""
+    """Notes a last row that is disconnected from an otherwise connected graph."""
     if len(rows) < 3:
         return
     *rest, last = rows
@@ -200,7 +200,7 @@ def note_footer(rows: Sequence[Row], table: Table) -> None:
 
 
 def _check_is_edge(rows: Sequence[Row], table: Table) -> None:
-    """Refuses a first row that stands apart while most rows hang together."""
+    """Refuses an isolated first row above mostly connected rows."""
     first, *rest = rows
     counts = Counter(cell for row in rest for cell in row.cells[:2])
     linked = sum(any(counts[cell] > 1 for cell in row.cells[:2]) for row in rest)
@@ -214,7 +214,7 @@ def _check_is_edge(rows: Sequence[Row], table: Table) -> None:
 
 
 def _check_no_sizes(rows: Sequence[Row], table: Table) -> None:
-    """Questions a first row that holds the numbers of the nodes and edges below it."""
+    """Refuses a first row that may be the node and edge counts of the rest."""
     first, *rest = rows
     nodes = {cell for row in rest for cell in row.cells[:2]}
     if first.cells == [str(len(nodes)), str(len(rest))] and _may_be_sizes(first, rest):

@@ -1,6 +1,6 @@
-"""The JSON of other graph libraries, rewritten as node-link JSON.
+"""JSON dialects of other graph libraries, converted to node-link JSON.
 
-What fits no dialect is passed on as it is, for `nodelink.parts_of` to say what is wrong and where.
+Unrecognized documents pass unchanged, so that `parts_of` reports the error with its place.
 """
 
 from typing import Any
@@ -117,7 +117,7 @@ def _neighbors(document: Tables) -> Tables:
 
 
 def _with_named_ends(document: Tables, name: str) -> Tables:
-    """`from` and `to` of vis.js; `name` for `id` of D3, and its places in the list for ids."""
+    """Converts vis.js's `from` and `to`, and D3's `name` and list indices, to ids."""
     nodes, edges = document["nodes"], document[name]
     if not edges:
         return document

@@ -1,4 +1,8 @@
-"""Where the nodes of an overlay are drawn: by family, where the family has a natural form."""
+"""Node positions and edge curves for drawing an overlay.
+
+A family with a natural form (circle, star, grid) keeps it; other graphs are laid out by stress
+majorization.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -24,10 +28,10 @@ if TYPE_CHECKING:
 # which needs one factorization and then a product of matrices a step: 0.3 s for 1,000 nodes.
 
 LANDMARKS_MAX: Final = 1000
-"""So many nodes are laid out together; the cost grows with their cube. Others come between them."""
+"""Nodes laid out jointly, at cubic cost; the others are placed between them."""
 
 PIVOTS_MAX: Final = 50
-"""Nodes whose distances decide the start."""
+"""Nodes whose distances give the initial layout."""
 
 STEPS_MAX: Final = 40
 
@@ -36,20 +40,14 @@ RELAXATION: Final = 1.5
 and fewer of them are needed."""
 
 STEP_MIN: Final = 0.003
-"""It ends when a step moves the nodes by less than this share of the picture."""
+"""Convergence threshold: the size of a step relative to the layout."""
 
 Places = npt.NDArray[np.float64]
 Hops = npt.NDArray[np.float64]
 
 
 def least_stress(adjacency_NN: "csr_array") -> Places:
-    """Lays out a connected graph; the same one always alike.
-
-    Args:
-        adjacency_NN: 1 for each edge, in both directions.
-    Returns:
-        Shape (N, 2), one unit for a hop, around the origin.
-    """
+    """A deterministic layout of a connected graph: shape (N, 2), centered, one unit per hop."""
     from scipy.sparse.csgraph import shortest_path
 
     count = adjacency_NN.shape[0]
@@ -113,7 +111,7 @@ def _majorized(hops_KK: Hops, places_K2: Places) -> Places:
 
 
 def _between(hops_KN: Hops, places_K2: Places, places_N2: Places) -> Places:
-    """Puts nodes among landmarks that stay where they are, each for itself."""
+    """Places each node independently among the fixed landmarks."""
     near_NK = 1 / np.maximum(hops_KN.T, 1)
     weights_NK = near_NK**2
     weights_NK /= weights_NK.sum(axis=1, keepdims=True)
@@ -129,8 +127,7 @@ def _between(hops_KN: Hops, places_K2: Places, places_N2: Places) -> Places:
 
 
 def _lengths(one_N2: Places, other_K2: Places) -> npt.NDArray[np.float32]:
-    """Distances; never 0, as of a node from itself. In single precision, and in one array: these
-    are most of the time."""
+    """Pairwise distances, never 0; in place and in float32, since they dominate the cost."""
     one_N2, other_K2 = one_N2.astype(np.float32), other_K2.astype(np.float32)
     lengths_NK = (-2 * one_N2) @ other_K2.T
     lengths_NK += (one_N2**2).sum(axis=1)[:, None]
@@ -140,7 +137,7 @@ def _lengths(one_N2: Places, other_K2: Places) -> npt.NDArray[np.float32]:
 
 
 _ROOM = 0.6
-"""Between components, in the unit in which each takes a circle as large as its nodes ask for."""
+"""Gap between components, whose radii grow with the root of their sizes."""
 
 _GRID = re.compile(r"(?:grid|torus):(\d{1,9}),(\d{1,9})", re.ASCII)
 
@@ -182,11 +179,7 @@ def form_of(overlay: Overlay) -> Form:
 
 
 def positions(overlay: Overlay) -> Positions:
-    """Where the nodes are drawn.
-
-    Returns:
-        Shape (N, 2), in node order.
-    """
+    """Node positions, shape (N, 2), in node order."""
     form, count, shape = form_of(overlay), len(overlay.nodes), sides(overlay)
     if form == "circle":
         return _circle(count)
@@ -199,7 +192,7 @@ def positions(overlay: Overlay) -> Positions:
 
 
 def sides(overlay: Overlay) -> tuple[int, int] | None:
-    """Rows and columns of a grid or torus; a file may say what is not so."""
+    """Rows and columns of a grid or torus; `None` unless they match the node count."""
     written = _GRID.fullmatch(overlay.family)
     if written is None:
         return None
@@ -215,8 +208,7 @@ def square_around(where_N2: Positions) -> tuple[Positions, float]:
 
 
 def shape_of_edges(overlay: Overlay) -> Callable[[Positions], list[Positions]]:
-    """What makes lines of an edge's two ends: most are straight, those around a torus have two
-    parts, and chords of a circle are bent."""
+    """A function from an edge's ends to its polylines: straight, a bent chord, or two stubs."""
     form = form_of(overlay)
     if form not in ("circle", "torus"):
         return lambda ends: [ends]
@@ -252,7 +244,7 @@ def _circle(count: int) -> Positions:
 
 
 def _by_pieces(overlay: Overlay) -> Positions:
-    """Each component for itself, the largest first, in rows that fill about a square."""
+    """Lays out each component separately, largest first, in rows that fill about a square."""
     components = sorted(overlay.components(), key=len, reverse=True)
     radii = [0.6 * np.sqrt(len(component)) for component in components]
     width = 3.0 * float(np.sqrt(sum(radius**2 for radius in radii)))

@@ -1,14 +1,13 @@
-"""The overlay as members come and go: who is linked with whom now.
+"""The current overlay as members join and leave.
 
-A pure rule. Every node applies it to what it knows of the members, and nodes that know the same get
-the same overlay, in whatever order they have heard of it. Nobody decides for others.
+Every node applies this pure rule to its own view of the membership. Equal views give equal
+overlays, regardless of the order in which news arrived.
 
-1. Who has come is linked with a few earlier members, by order of arrival: as many as the base's
-   median degree, at least two. Which ones, hashes of the pair's ids say (rendezvous hashing), so
-   that later arrivals change nothing for earlier ones.
-2. Who is gone is taken out, by order of ids, and those that were linked with it then are joined in
-   a path, in the order of such hashes. What was connected stays so, and nobody gains more than one
-   link by it.
+Newcomers attach in order of arrival to as many earlier members as the base's median degree, at
+least two. Rendezvous hashing picks these, so later arrivals change nothing for earlier ones.
+
+Departed members are then removed in order of ids, and the neighbors of each are joined in a path,
+in hash order. This preserves connectivity, and no node gains more than one link by a removal.
 """
 
 import hashlib
@@ -24,7 +23,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.parts import is_id
 
 LINKS_MIN: Final = 2
-"""Of who comes: with one link it would be alone as soon as the other end is gone."""
+"""Fewest links of a newcomer: with one, a single departure would isolate it."""
 
 Adjacency = dict[str, set[str]]
 """The neighbors of every node, in node order."""
@@ -33,14 +32,14 @@ Adjacency = dict[str, set[str]]
 def adjacency_now(
     base: Overlay, joined: Sequence[tuple[int, str]], gone: Collection[str], *, mend: bool = True
 ) -> Adjacency:
-    """Who is linked with whom; nodes in the order of the base, then of arrival.
+    """The neighbors of each current member: base nodes first, then in order of arrival.
 
     Args:
         base: the overlay of the beginning.
-        joined: who has come since, each with its place in the order of arrival; equal places are in
-            the order of ids. Ids that no overlay may have, or that the base has, are left out.
-        gone: who is not there any more, of the base or of those who came.
-        mend: whether the neighbors of who is gone are linked with each other.
+        joined: arrival rank and id of each newcomer; ids break ties. Invalid ids and those of the
+            base are ignored.
+        gone: departed members.
+        mend: whether the neighbors of a departed member are linked with each other.
     """
     links = {node: set(base.graph[node]) for node in base.nodes}
     degree = max(LINKS_MIN, int(median(map(len, links.values())) + 0.5))
@@ -56,10 +55,10 @@ def adjacency_now(
 def overlay_now(
     base: Overlay, joined: Sequence[tuple[int, str]], gone: Collection[str], *, mend: bool = True
 ) -> Overlay:
-    """The same as an overlay; nodes and edges of the base keep what is said of them.
+    """`adjacency_now` as an overlay that keeps the attributes of the base.
 
     Raises:
-        OverlayError: if nobody is left.
+        OverlayError: if no node is left.
     """
     links = adjacency_now(base, joined, gone, mend=mend)
     graph = nx.Graph()
@@ -71,13 +70,7 @@ def overlay_now(
 
 
 def star_now(base: Overlay, hub: str, joined: Sequence[tuple[int, str]]) -> Overlay:
-    """A star with those who have come since, each joined with the hub.
-
-    Args:
-        base: the star of the beginning.
-        hub: its middle.
-        joined: as for `adjacency_now`.
-    """
+    """The star `base` with each newcomer joined to its hub; `joined` as for `adjacency_now`."""
     graph = nx.Graph(base.graph)
     for _, node in sorted(joined):
         if is_id(node):

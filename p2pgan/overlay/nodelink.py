@@ -1,4 +1,4 @@
-"""Node-link JSON, the form of ready overlays and of a run's `overlay.json`.
+"""Overlays in JSON: node-link (ready overlays, a run's `overlay.json`) and other dialects.
 
 networkx has called the list of edges `links` and, since 3.4, `edges`; both are read, the latter is
 written.
@@ -25,7 +25,7 @@ _OF_EDGES = frozenset({"source", "target", "key"})
 def to_node_link(overlay: Overlay) -> dict[str, Any]:
     """The overlay as the dictionary of node-link JSON; all keys and ids are text."""
     tables: dict[str, Any] = nx.node_link_data(overlay.graph, edges="edges")
-    # networkx puts ids behind the attributes, where nobody finds them.
+    # networkx puts ids behind the attributes, where they are hard to find.
     for rows in ("nodes", "edges"):
         tables[rows] = [dict(sorted(row.items(), key=_ids_first)) for row in tables[rows]]
     return tables
@@ -38,9 +38,6 @@ def _ids_first(item: tuple[str, Any]) -> bool:
 def parts_of(tables: object, at: str) -> Parts:
     """The parts of a node-link dictionary.
 
-    Args:
-        tables: what JSON gave; anything.
-        at: the file, before `$` in errors.
     Raises:
         OverlayError: if something is missing or of another type.
     """
@@ -55,7 +52,7 @@ def parts_of(tables: object, at: str) -> Parts:
 
 
 def parse(data: bytes, at: str) -> Parts:
-    """The parts of a JSON file: node-link, or one of `json_dialects`.
+    """The parts of a JSON file, in node-link form or another dialect.
 
     Raises:
         OverlayError: if it is no JSON, or as `parts_of`.
@@ -88,7 +85,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def render(overlay: Overlay) -> bytes:
-    """The overlay as a JSON file with a node or an edge on each line, to be read and compared."""
+    """Node-link JSON with one node or edge per line, for readable diffs."""
     tables = to_node_link(overlay)
     lines = [
         f'  "{key}": {_rows(value) if isinstance(value, list) else _json(value)}'

@@ -1,7 +1,7 @@
-"""The nodes and edges of an overlay as a file or a graph gives them, and the checks they must pass.
+"""Validation of nodes and edges.
 
-Every reader turns its file into `Parts`, in which each node and edge knows its place; `assemble`
-holds the one list of rules, so that every format refuses the same things in the same words.
+Every reader turns its file into `Parts`, whose nodes and edges carry their locations. `assemble`
+applies the one list of rules, so all formats give the same errors.
 """
 
 import json
@@ -42,7 +42,7 @@ _OF_ONE_DIRECTION = frozenset(
 
 @dataclass(frozen=True)
 class NodePart:
-    """A node as it was found: its id in whatever type, and its place for errors."""
+    """An unvalidated node, with its location for errors."""
 
     id: object
     attributes: Attributes
@@ -51,7 +51,7 @@ class NodePart:
 
 @dataclass(frozen=True)
 class EdgePart:
-    """An edge as it was found: its ends in whatever type, and its place for errors."""
+    """An unvalidated edge, with its location for errors."""
 
     source: object
     target: object
@@ -61,7 +61,7 @@ class EdgePart:
 
 @dataclass(frozen=True)
 class Parts:
-    """A graph taken apart. In a directed one, each edge must come in both directions."""
+    """An unvalidated graph. A directed one must list each edge in both directions."""
 
     attributes: Attributes
     nodes: Iterable[NodePart]
@@ -90,13 +90,10 @@ def take_apart(graph: nx.Graph, at: str) -> Parts:
 
 
 def assemble(parts: Parts, at: str) -> nx.Graph:
-    """A frozen undirected graph with text ids, of parts that pass every check.
+    """Validates the parts and builds a frozen undirected graph with text ids.
 
-    An edge that is listed again, in either direction, must say the same, and counts once.
+    A repeated edge, in either direction, must have equal attributes and counts once.
 
-    Args:
-        parts: what was found.
-        at: the file or the overlay's name, for errors.
     Raises:
         OverlayError: for no nodes, an id that is no id or comes twice, an edge to an unknown node
             or to itself, a repeated edge with other attributes, a one-way edge in a directed graph,
@@ -197,7 +194,7 @@ def _known_end(graph: nx.Graph, ids: Mapping[str, str], end: object, at: str) ->
 
 
 def is_id(text: str) -> bool:
-    """Whether a node can be named so."""
+    """Whether a text is a valid node id."""
     fits = text.isprintable() and not _ID_REFUSED.search(text)
     return fits and 1 <= len(text) <= ID_LENGTH_MAX
 

@@ -1,4 +1,4 @@
-"""A drawing of an overlay as a file."""
+"""Draws an overlay with matplotlib."""
 
 import os
 from collections.abc import Sequence
@@ -86,7 +86,7 @@ def _paint_edges(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
     pairs = [(i, j) for i, peers in enumerate(overlay.neighbor_indices()) for j in peers if i < j]
     shape = shape_of_edges(overlay)
     segments = [line for i, j in pairs for line in shape(where_N2[[i, j]])]
-    # A hundred edges stand each by itself; ten thousand are a shade.
+    # The more edges, the thinner and paler each is drawn.
     share = min(1.0, 400 / max(1, len(segments)))
     axes.add_collection(
         LineCollection(

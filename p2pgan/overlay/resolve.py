@@ -1,4 +1,4 @@
-"""From what a user writes after `--overlay` to an overlay."""
+"""Resolves a family, a ready name, a path or a networkx graph to an overlay."""
 
 import numpy as np
 
@@ -20,7 +20,7 @@ def resolve(
         rng: draws random families; files leave it alone.
         allow_disconnected: accept an overlay in more than one piece.
     Raises:
-        OverlayError: for an unknown name, what the family or file is wrong about, a file with fewer
+        OverlayError: for an unknown name, an invalid family or file, a file with fewer
             nodes than asked for, or a disconnected overlay.
     """
     overlay = _found(spec, nodes, rng)

@@ -1,15 +1,13 @@
-"""GraphML and GEXF, by networkx, with what it leaves undone.
+"""GraphML and GEXF, through networkx with additional checks.
 
-On reading: documents that declare entities are refused before they are parsed (a few lines of them
-expand to gigabytes), edges to unknown nodes are errors instead of new nodes, and default values
-apply. On writing: `None` is left out, attributes named `id` stay behind (ids belong to the format),
-and what would come back as something else is an error. GEXF has no attributes of the whole graph:
-the name stands where GEXF has it and the description in the document's `meta`, the rest is lost;
+Reading refuses entity declarations (a few lines can expand to gigabytes) and edges to undeclared
+nodes, and applies default values. Writing omits `None` and attributes named `id`, and refuses
+values that would not round-trip. Of a graph's own attributes GEXF keeps only name and description;
 its `weight` is always a float and its `label` a text.
 
-GEXF alone knows time, in numbers: a node or edge with `spells`, `[[start, end], …]`, is there in
-these spells only; any other attribute of the form `[[value, start, end], …]` has each value in its
-own. And it has places: `viz`, `{"position": {"x": 1.0, "y": 2.0, "z": 0.0}}`.
+Only GEXF has times and positions. A node or edge with `spells`, `[[start, end], …]`, exists during
+those intervals; an attribute `[[value, start, end], …]` changes over time; `viz` is `{"position":
+{"x": 1.0, "y": 2.0, "z": 0.0}}`.
 """
 
 import io
@@ -34,7 +32,7 @@ _DEFAULTS = ("node_default", "edge_default")
 _GEXF_OWN = frozenset(
     {"start", "end", "pid", "viz", "parents", "spells", "slices", "type", "key", "networkx_key"}
 )
-"""Attributes that GEXF, or networkx in it, takes for something of its own."""
+"""Attribute names reserved by GEXF or by networkx's writer."""
 
 _MALFORMED = (
     nx.NetworkXException,
@@ -45,7 +43,7 @@ _MALFORMED = (
     AttributeError,
     RuntimeError,
 )
-"""What networkx raises for documents that are XML and yet not what they should be."""
+"""Exceptions of networkx for well-formed XML that is no valid graph."""
 
 
 def parse_graphml(data: bytes, at: str) -> Parts:
@@ -222,7 +220,7 @@ def _own(defaults: Mapping[str, Any], attributes: Mapping[str, Any]) -> dict[str
 
 
 def _writable(overlay: Overlay, form: str, reserved: frozenset[str]) -> nx.Graph:
-    """A copy with nothing in it that would not come back."""
+    """A copy with only the attributes that round-trip."""
     graph = nx.Graph(overlay.graph)
     if form == "GEXF":
         graph.graph = {"name": overlay.name, "description": overlay.description}
@@ -242,7 +240,7 @@ def _writable(overlay: Overlay, form: str, reserved: frozenset[str]) -> nx.Graph
 
 
 def _timed(name: str, value: object) -> list[tuple[float, ...]]:
-    """Spells, or values with theirs, all as floats: GEXF has one type of time. Empty: neither."""
+    """Spells or timed values as floats, GEXF's one time type; empty for other values."""
     width = 2 if name == "spells" else 3
     rows = value if isinstance(value, list | tuple) else ()
     fit = all(isinstance(row, list | tuple) and len(row) == width for row in rows)

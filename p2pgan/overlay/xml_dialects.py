@@ -1,4 +1,7 @@
-"""GraphML and GEXF of other programs, rewritten in place into the one form that networkx reads."""
+"""GraphML and GEXF dialects of other programs.
+
+They are normalized in place to the one form that networkx reads.
+"""
 
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -23,12 +26,12 @@ _TIMES: Final = frozenset({"start", "end", "startopen", "endopen", "timestamp"})
 
 
 class Directions(NamedTuple):
-    """What a document says of the directions of its edges."""
+    """Edge directions as a document declares them."""
 
     mutual: set[tuple[object, object]]
     """The undirected edges of a graph that also has directed ones."""
     are_incidental: bool
-    """Whether an editor wrote it that gives every edge a direction unasked."""
+    """Whether the document comes from an editor that makes every edge directed."""
 
 
 def tidy_graphml(root: Element, at: str) -> Directions:

@@ -1,1 +1,1 @@
-"""Text that comes from users and their programs, and text that goes to other programs."""
+"""Decoding and parsing of users' text files, and escaping of text for other programs."""

@@ -1,4 +1,4 @@
-"""From the bytes of a file to its text, however an editor, a shell or a spreadsheet saved it."""
+"""Decodes text files as editors, shells and spreadsheets save them."""
 
 import codecs
 import re
@@ -35,7 +35,7 @@ _NOT_WESTERN: Final = re.compile(
     """,
     re.VERBOSE,
 )
-"""What speaks against Windows-1252. Statistical detectors need more text than a few names."""
+"""Evidence against Windows-1252. Statistical detectors need more text than a few names."""
 
 
 def decode(data: bytes, at: str, error: type[P2PGanError], *, declared: str = "") -> str:

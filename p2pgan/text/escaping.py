@@ -1,4 +1,4 @@
-"""Keeps text that peers or users chose from being obeyed by the program that shows it."""
+"""Escapes untrusted text for terminals, spreadsheets, Markdown, shells and matplotlib."""
 
 import os
 import re
@@ -14,7 +14,7 @@ _MARKDOWN: Final = re.compile(r"[\\`*\[\]<>&~$#]|(?<![^\W_])_|_(?![^\W_])")
 
 
 def printable(text: str) -> str:
-    """The text with control characters escaped: peers choose some of it, terminals obey it."""
+    """Escapes control characters, which a terminal would execute."""
     if text.isprintable():
         return text
     return "".join(
@@ -54,7 +54,7 @@ def shell_word(word: str | os.PathLike[str]) -> str:
 
 
 def without_mathtext(figure: "Figure") -> None:
-    """Has a figure draw the dollar signs of its texts; its powers of ten stay formulas."""
+    """Makes dollar signs in a figure literal, except in its powers of ten."""
     from matplotlib.text import Text
 
     for text in figure.findobj(Text):

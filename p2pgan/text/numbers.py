@@ -1,4 +1,4 @@
-"""Numbers as people of different countries write them: `1,234.5`, `1.234,5`, `1 234,5`."""
+"""Parses numbers in regional notations: `1,234.5`, `1.234,5`, `1 234,5`."""
 
 import re
 import unicodedata
@@ -23,7 +23,7 @@ _LENGTH_MAX: Final = 100
 
 
 def readings(text: str) -> dict[str, float]:
-    """What a text is worth by each decimal mark, `.` and `,`, with which it is a number."""
+    """The value of a text under each decimal mark, `.` and `,`, that makes it a number."""
     if len(text) > _LENGTH_MAX:
         return {}
     if text.isdecimal():
@@ -54,7 +54,7 @@ def ambiguous(error: type[P2PGanError], text: str, at: str) -> P2PGanError:
 
 
 class Notation:
-    """The decimal mark of a table, as those of its numbers show that can be read in one way only.
+    """The decimal mark of a table, inferred from its unambiguous numbers.
 
     Args:
         cells: the table's values.

@@ -1,4 +1,4 @@
-"""Rows and cells of a table in text, whatever separates its columns."""
+"""Splits a text table into rows and cells, detecting its column separator."""
 
 import csv
 import re
@@ -58,7 +58,7 @@ class Table(NamedTuple):
 
 
 def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
-    """Splits lines at tabs, semicolons, commas, bars or spaces: at what most of them have.
+    """Splits lines at their most common separator: tab, semicolon, comma, bar or space.
 
     Comments, empty rows and empty columns at the left are left out. Cells lose their quotes and the
     spaces around them, and their accents are composed (NFC).
@@ -87,7 +87,6 @@ def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
 
 
 def is_comment(line: str) -> bool:
-    """Whether a whole line is one."""
     return _COMMENT.match(line) is not None
 
 

@@ -1,5 +1,5 @@
-"""Drawings as inline SVG, for the report and for any other page that loads `static/drawing.css`.
+"""Inline SVG drawings for the report, styled by `static/drawing.css` and `static/theme.css`.
 
-They stretch with their place while their text keeps its size, take their colors from
-`static/theme.css`, and say with shapes, lightness or words whatever they say with colors.
+They stretch with their container while text keeps its size, and never rely on color alone. `told`
+is always the text alternative.
 """

@@ -1,4 +1,4 @@
-"""Curves over iterations or time: lines, each with a band around it and dots where it has few."""
+"""Line charts, bar charts, heat maps and sample sheets."""
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -24,11 +24,11 @@ from p2pgan.inspect.drawing.svg import (
 from p2pgan.inspect.text import number_text, printable
 
 DOTS_MAX: Final = 25
-"""A line of more points has none: they would touch."""
+"""Lines with more points get no dots, which would touch."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
-    """A value, and from where to where others lie around it."""
+    """A value with an optional band."""
 
     x: float
     y: float
@@ -48,14 +48,9 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
 def line_chart(
     lines: Sequence[Line], *, told: str, x: str, log: bool = False, height: int = 190
 ) -> Markup:
-    """Curves with axes.
+    """Curves with axes, `height` pixels high; at least one line must have a point.
 
-    Args:
-        lines: with a point at least in one of them.
-        told: what the chart shows, for those who do not see it; the last values are added.
-        x: what the horizontal axis counts.
-        log: whether the vertical axis is logarithmic; else it begins at 0.
-        height: of the plot in pixels.
+    `x` labels the horizontal axis. The vertical axis starts at 0 unless it is `log`.
     """
     points = [point for line in lines for point in line.points]
     across = axis([0.0, *(point.x for point in points)])
@@ -116,18 +111,13 @@ def _dots(line: Line, across: Axis, up: Axis) -> list[Element]:
 
 
 # --------------------------------------------------------------------------------------------------
-# How often each number occurred, as bars that lie beside their numbers.
+# Bar chart
 
 BAR_PX: Final = 22
 
 
 def bars(rows: Sequence[tuple[str, int]], *, told: str) -> Markup:
-    """A bar for each row, with its name before and its count behind it.
-
-    Args:
-        rows: names and counts; one or more, and a count above 0 among them.
-        told: what they show, for those who do not see it; the counts are added.
-    """
+    """A horizontal bar for each (name, count); at least one count must be positive."""
     most, total = max(count for _, count in rows), sum(count for _, count in rows)
     parts = []
     for number, (name, count) in enumerate(rows):
@@ -143,16 +133,16 @@ def bars(rows: Sequence[tuple[str, int]], *, told: str) -> Markup:
 
 
 # --------------------------------------------------------------------------------------------------
-# Who sent what to whom, as a square: a row for each sender, a column for each receiver.
+# Heat map
 
 WRITTEN_MAX: Final = 12
-"""Up to so many nodes the cells have their numbers in them."""
+"""Most nodes for which cells show their numbers."""
 
 NAMED: Final = 20
-"""About so many rows and columns have names; of more nodes, every fifth, tenth and so on."""
+"""Most labelled rows; with more nodes, every fifth, tenth and so on is labelled."""
 
 SMALL_MAX: Final = 6
-"""Up to so many nodes the square is a small one."""
+"""Most nodes for the small layout."""
 
 _NAME_LENGTH_MAX: Final = 11
 
@@ -165,15 +155,7 @@ def heat_map(
     told: str,
     text: Callable[[float], str],
 ) -> Markup:
-    """A matrix.
-
-    Args:
-        names: of rows and columns.
-        values: by row and column; a cell without a value stays empty.
-        levels: of these values.
-        told: what it shows, for those who do not see it.
-        text: a value in a few letters.
-    """
+    """A square matrix of `values` by (row, column); `text` formats a cell."""
     count = len(names)
     cells: defaultdict[int, list[str]] = defaultdict(list)
     for (row, column), value in sorted(values.items()):
@@ -202,7 +184,7 @@ def heat_map(
 
 
 def _names(names: Sequence[str]) -> list[Element]:
-    """Beside the rows and above the columns, there standing upright where they are long."""
+    """Row and column labels; long column labels are rotated."""
     count = len(names)
     step = next(s for s in (1, 5, 10, 20, 50, *range(100, count + 101, 100)) if count <= s * NAMED)
     parts = []
@@ -218,7 +200,7 @@ def _names(names: Sequence[str]) -> list[Element]:
 
 
 def shortened(name: str, length_max: int) -> str:
-    """A name with its middle left out where it is too long: its end tells it from others."""
+    """Elides the middle of a long name, since names differ at their ends."""
     name = printable(name)  # escapes are longer than what they stand for
     if len(name) <= length_max:
         return name
@@ -227,21 +209,14 @@ def shortened(name: str, length_max: int) -> str:
 
 
 # --------------------------------------------------------------------------------------------------
-# Small images that lie side by side in one file, enlarged, with gaps between them.
+# Sample sheet
 
 LINES_MAX: Final = 100
 """More images in a row or column are shown without gaps."""
 
 
 def sheet(uri: str, size_px: tuple[int, int], grid: tuple[int, int], told: str) -> Markup:
-    """The images of a file.
-
-    Args:
-        uri: of the file.
-        size_px: its width and height.
-        grid: columns and rows of images in it, all of one size.
-        told: what they show, for those who do not see them.
-    """
+    """The image at `uri`, with gaps drawn between its `grid` of (columns, rows)."""
     (width, height), (columns, rows) = size_px, grid
     gaps = ""
     if max(grid) <= LINES_MAX:

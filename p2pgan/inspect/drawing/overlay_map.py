@@ -1,4 +1,4 @@
-"""An overlay as a map: what each node came to, and how much went over each edge."""
+"""The overlay as a map of node states, scores and edge traffic."""
 
 import itertools
 import math
@@ -17,15 +17,14 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import Positions, form_of, positions
 
 State = Literal["ended", "up", "stopped", "gone", "unheard"]
-"""Of a node: it came to its end; is at work; stopped before its end; is gone without a word, or has
-crashed; has no record of its own. Each has the shape that it has on the dashboard."""
+"""A node's state: finished, running, stopped early, dead, or without records. The shapes match the
+dashboard's."""
 
 NAMED_MAX: Final = 60
-"""Of more nodes only those have their names that are worth one."""
+"""With more nodes, only notable ones are labelled."""
 
 CROWD: Final = 600
-"""Of more edges, those that carried nothing are left out, and the others drawn the paler the less
-they carried: where they cross, they add up."""
+"""With more edges, unused ones are omitted and the others are translucent."""
 
 SIDE: Final = 440
 """Units across the map. All in it scales together, so what is apart stays apart on a phone."""
@@ -37,7 +36,7 @@ CROSS: Final = (
 """Corners of the symbol of a dead node, in radii."""
 
 _SHORT: Final = 90
-"""Names leave shorter edges free, since they would hide most of them."""
+"""Labels avoid edges shorter than this, which they would mostly hide."""
 
 _MARGIN: Final = 32
 _RADIUS_MAX: Final = 13.0
@@ -52,24 +51,17 @@ class Mark(msgspec.Struct, frozen=True, kw_only=True):
 
     state: State
     level: int | None = None
-    """Of its score; `None`: it has none."""
+    """The level of its score; `None`: unscored."""
     told: str
-    """What is known of it, shown where a pointer rests."""
+    """The tooltip."""
     is_notable: bool = False
-    """Whether it has its name also among many."""
+    """Whether it is labelled even among many nodes."""
 
 
 def overlay_map(
     overlay: Overlay, marks: Mapping[str, Mark], vectors: Mapping[tuple[str, str], int], told: str
 ) -> Markup:
-    """A map of nodes and edges.
-
-    Args:
-        overlay: who may talk to whom.
-        marks: of every node.
-        vectors: that went over an edge, by its ends in either order, or both.
-        told: what the map shows, for those who do not see it.
-    """
+    """Draws every node by its mark; `vectors` counts traffic by (sender, receiver)."""
     form, where_N2 = form_of(overlay), positions(overlay) * [1, -1]
     if form not in ("circle", "star"):
         where_N2 -= (where_N2.min(axis=0) + where_N2.max(axis=0)) / 2
@@ -180,5 +172,5 @@ def _sides(leaving: Sequence[Positions]) -> Positions:
 
 
 def _width(text: str) -> float:
-    """At least the width of a text in common fonts; the reader's own is not known."""
+    """An upper bound on a text's width in common fonts."""
     return sum(8 if letter in _NARROW else 12 for letter in text)

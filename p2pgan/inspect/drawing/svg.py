@@ -1,8 +1,7 @@
-"""Elements of SVG, and places in them as shares of width and height, y downwards.
+"""SVG primitives: elements, axes and color levels.
 
-Shares are written in percent, so that a drawing fits a phone and a desk while its text, its marks
-and the width of its lines stay as they are. Text of any origin may be handed in: it is escaped by
-Python's own writer of XML, control characters by `printable`.
+Positions are shares of width and height (y downwards), written in percent, so a drawing scales
+while text and strokes keep their size. All text is escaped.
 """
 
 import math
@@ -56,7 +55,7 @@ def drawing(
 
     Args:
         kind: its class in `drawing.css`, which gives it its margins.
-        told: what it shows, in words, for those who do not see it.
+        told: the text alternative.
         parts: what is in it.
         height: in pixels; `None`: the class decides.
         box: units across and down, if all of it grows and shrinks with its place.
@@ -116,20 +115,20 @@ def _markup(svg: Element) -> Markup:
 
 
 # --------------------------------------------------------------------------------------------------
-# Axes: where a number lies between two ends, and the round numbers that are written beside it.
+# Axes
 
 HEADROOM: Final = 1.06
-"""Top of an axis that begins at 0, against the greatest value."""
+"""Top of a zero-based axis, relative to the greatest value."""
 
 TICKS: Final = 5
-"""So many round numbers are written beside an axis at most, and one or two fewer as a rule."""
+"""Most tick intervals on an axis."""
 
 _NARROW: Final = 6.0
 """A logarithmic axis that spans less than this factor has ticks at equal distances."""
 
 
 class Axis(msgspec.Struct, frozen=True, kw_only=True):
-    """From the least to the greatest number that has a place."""
+    """A linear or logarithmic scale."""
 
     low: float
     high: float
@@ -154,12 +153,9 @@ class Axis(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def axis(values: Iterable[float], *, log: bool = False, from_zero: bool = False) -> Axis:
-    """The axis on which all values have a place.
+    """An axis that spans the finite `values`, or 0 to 1 without any.
 
-    Args:
-        values: finite ones, above 0 if `log`; none at all: the axis goes from 0 to 1.
-        log: whether factors count instead of differences.
-        from_zero: whether it begins at 0 and leaves some room above; not with `log`.
+    `log` needs positive values; `from_zero` starts a linear axis at 0 and adds headroom.
     """
     numbers = list(values) or [0.0, 1.0]
     low, high = min(numbers), max(numbers)
@@ -176,26 +172,26 @@ def tick_text(value: float) -> str:
 
 
 # --------------------------------------------------------------------------------------------------
-# Numbers in a few levels, for what is told by lightness: more than four nobody tells apart.
+# Levels of lightness; readers cannot tell more than four apart.
 
 LEVELS: Final = 4
 """Classes `level-1`, the palest, to `level-4` of `drawing.css`."""
 
 
 class Level(msgspec.Struct, frozen=True, kw_only=True):
-    """Numbers that look the same."""
+    """A range of values with one color."""
 
     number: int
-    """Of its class in the sheet."""
+    """The N of its CSS class `level-N`."""
     least: float
     greatest: float
 
 
 class Levels(msgspec.Struct, frozen=True):
-    """Equal parts of the way from the least to the greatest of some numbers."""
+    """Equal-width bins between the least and the greatest value."""
 
     levels: tuple[Level, ...]
-    """Ascending; without gaps for any number that was handed in."""
+    """Ascending, and covering every given value."""
 
     @classmethod
     def of(cls, values: Iterable[float]) -> Self:
@@ -227,7 +223,7 @@ class Levels(msgspec.Struct, frozen=True):
         )
 
     def texts(self, text: Callable[[float], str]) -> list[tuple[int, str]]:
-        """Number of each level and what it holds, for a key."""
+        """The number and value range of each level, for a legend."""
         return [
             (
                 level.number,

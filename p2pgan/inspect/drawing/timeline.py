@@ -1,4 +1,4 @@
-"""What happened to whom and when: a lane for each node, with its life, its outages and marks."""
+"""A timeline with one lane per node: its uptime, outages and events."""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
@@ -23,7 +23,7 @@ from p2pgan.inspect.text import count_text
 LANE_PX: Final = 22
 
 UNITS_S: Final = {"d": 86400, "h": 3600, "min": 60, "s": 1}
-"""The axis has the first one that the run lasts three times."""
+"""The axis takes the first unit that fits three times into the run."""
 
 TOUCHING: Final = 0.008
 """Marks of one kind that are nearer to each other than this share of the width are one."""
@@ -34,13 +34,13 @@ SHORT: Final = 4
 _NAME_LENGTH_MAX: Final = 11
 
 SpanKind = Literal["away", "still", "hindered"]
-"""Not there at all; there without a sign of life; at work with something broken."""
+"""Absent; present but unresponsive; working with a fault."""
 
 EventKind = Literal["suspected", "lost", "recovered", "refused", "failed"]
 
 
 class Span(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that lasts."""
+    """An outage."""
 
     kind: SpanKind
     from_s: float
@@ -49,7 +49,7 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Event(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that happens at once."""
+    """An incident at one instant."""
 
     kind: EventKind
     at_s: float
@@ -57,11 +57,11 @@ class Event(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Lane(msgspec.Struct, frozen=True, kw_only=True):
-    """All that happened to one node."""
+    """The history of one node."""
 
     name: str
     lives: Sequence[tuple[float, float]]
-    """From when to when it was up."""
+    """Start and end of each period of uptime."""
     spans: Sequence[Span]
     events: Sequence[Event]
 
@@ -74,14 +74,9 @@ def timeline(
     x: str = "time",
     count: Callable[[float], float] | None = None,
 ) -> Markup:
-    """A picture of one or more lanes.
+    """Draws one or more lanes from 0 to `end_s`.
 
-    Args:
-        lanes: from the top.
-        end_s: where the axis ends, in seconds; it begins at 0.
-        told: what it shows, for those who do not see it.
-        x: what the axis counts; its unit is added.
-        count: what the axis shows in place of a time, such as the iterations by then; no unit.
+    `x` labels the axis. `count` maps a time to another quantity to show, such as iterations.
     """
     end_s = max(end_s, 1e-3)  # where all happened at once
     unit, unit_s = next((u, s) for u, s in UNITS_S.items() if end_s >= 3 * s or u == "s")
@@ -118,13 +113,7 @@ def sign(kind: EventKind) -> Element:
 
 
 def bar(kind: SpanKind, width: str = "16", x: int = -8) -> Element:
-    """An outage; its height tells its kind without color.
-
-    Args:
-        kind: what is wrong.
-        width: as SVG has it.
-        x: where it begins, in pixels from the origin.
-    """
+    """An outage that starts `x` pixels from the origin; its height shows its kind."""
     height = {"away": 12, "still": 8, "hindered": 4}[kind]
     look = f"outage {kind}"
     return element("rect", x=x, y=-height // 2, width=width, height=height, class_=look)
@@ -146,7 +135,7 @@ def _lane(lane: Lane, y: float, place: Callable[[float], float]) -> Iterator[Ele
 
 
 def _touching(events: Sequence[Event], place: Callable[[float], float]) -> list[list[Event]]:
-    """Events of one kind that follow each other so soon that their marks would cover each other."""
+    """Groups events of one kind whose marks would overlap."""
     groups: defaultdict[str, list[list[Event]]] = defaultdict(list)
     for event in sorted(events, key=lambda event: event.at_s):
         of_kind = groups[event.kind]

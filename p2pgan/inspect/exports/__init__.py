@@ -1,1 +1,1 @@
-"""A run's log in the formats of other tools: graphs, tables, traces, event files."""
+"""Exports of a log: graphs, tables, traces, and experiment trackers."""

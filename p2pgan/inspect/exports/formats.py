@@ -1,4 +1,4 @@
-"""The formats that records are exported to, and writing them whole or not at all."""
+"""The formats of `p2pgan logs export`."""
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -17,18 +17,14 @@ FORMATS: Final[Mapping[str, tuple[Callable[[Log, Path], int], str]]] = {
     "chrome-trace": (write_trace, "event"),
     "tensorboard": (write_events, "value"),
 }
-"""What writes each, and what it counts."""
+"""Each format's writer, and the noun for the items that it counts."""
 
 
 def export(log: Log, format: str, out: Path) -> tuple[int, str]:
-    """Writes a log in another format; it takes its name once it is complete.
+    """Writes a log atomically to `out`, a new path or an empty folder.
 
-    Args:
-        log: a run directory, or a single log.
-        format: a key of `FORMATS`.
-        out: the file or folder, which must not be there; an empty folder may.
-    Returns:
-        How many things were written, and what one of them is.
+    Returns the number of items written and their noun.
+
     Raises:
         RecordError: if there is something at `out`, the log cannot be read, or the disk refuses.
         ConfigError: if the optional package is missing that the format needs.

@@ -1,4 +1,4 @@
-"""The overlay of a run with what happened on it, to be written in any format of overlays."""
+"""A run's overlay annotated with scores and traffic, for graph tools."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
@@ -29,28 +29,23 @@ Pair = tuple[str, str]
 """Two nodes joined by an edge, in the order of their ids as text."""
 
 Spell = tuple[float, float]
-"""From when to when, in seconds of the run."""
+"""Start and end in seconds of the run."""
 
 TICK_S = 1e-6
-"""Between one value and the next: to Gephi, both ends belong to a spell."""
+"""Gap between consecutive values, since Gephi's intervals are closed."""
 
 _WIDTH_PX = 1000.0
-"""Across a drawing."""
 
 _PX_PER_INCH = 72
-"""Graphviz's."""
 
 
 def graph_of(log: Log, format: str) -> Overlay:
-    """The nodes and edges of a run with their totals, and in GEXF with their times.
+    """The nodes and edges of a run with their totals, and positions in the style of `format`.
 
-    The edges are those of the overlay at the start, and all others that carried a vector. Where
-    there is time, an edge is there while a vector is on its way on it; an edge that never carried
-    any is left out, since without times it would be there always.
+    Edges are those of the initial overlay (unknown to a single log) and all that carried a vector.
+    In GEXF an edge exists while a vector is in flight on it; unused edges are omitted, since an
+    edge without times would always exist.
 
-    Args:
-        log: a run directory, or a single log, which knows nothing of edges without vectors.
-        format: a key of `overlay.files.FORMATS`: each has its own way to say where a node is drawn.
     Raises:
         RecordError: if the log cannot be read.
         OverlayError: if the run's `overlay.json` cannot.
@@ -80,7 +75,7 @@ def graph_of(log: Log, format: str) -> Overlay:
         "nodes": [
             {"id": node} | nodes.get(node, {}) | place
             for node, place in zip(plan.nodes, _places(plan, format), strict=True)
-            if node in nodes or format != "gexf"  # who never came would be there always
+            if node in nodes or format != "gexf"  # without times it would always exist
         ],
         "edges": rows,
     }
@@ -88,7 +83,7 @@ def graph_of(log: Log, format: str) -> Overlay:
 
 
 def _plan(log: Log, run: str, nodes: Iterable[str], pairs: Iterable[Pair]) -> Overlay:
-    """The overlay at the start, and whom and what the log knows beyond it."""
+    """The initial overlay, extended by the nodes and edges in the log."""
     start = None
     if isinstance(log, RunDirectory) and log.overlay_json.is_file():
         start = read(log.overlay_json)
@@ -107,7 +102,7 @@ def _plan(log: Log, run: str, nodes: Iterable[str], pairs: Iterable[Pair]) -> Ov
 
 
 def _places(overlay: Overlay, format: str) -> Iterator[dict[str, Any]]:
-    """Where each node is drawn, as the readers of a format look for it."""
+    """Node positions as the attributes that a format's readers expect."""
     place_N2 = positions(overlay)
     place_N2 = place_N2 - (place_N2.min(0) + place_N2.max(0)) / 2
     place_N2 *= _WIDTH_PX / 2 / max(1e-9, abs(place_N2).max())
@@ -124,7 +119,7 @@ def _places(overlay: Overlay, format: str) -> Iterator[dict[str, Any]]:
 
 
 class _Story:
-    """What the records say of nodes and edges."""
+    """Collects totals and times of nodes and edges."""
 
     def __init__(self) -> None:
         self.run = ""
@@ -135,9 +130,8 @@ class _Story:
         self._rounds: dict[str, dict[str, int]] = {}
         self._scores: defaultdict[str, list[tuple[float, dict[str, float | None]]]]
         self._scores = defaultdict(list)
-        """With the time of each."""
         self._half_ways: dict[str, tuple[Pair, float]] = {}
-        """Where and when a vector was sent, or arrived, by exchange; the other end is not known."""
+        """Pair and time of the vectors seen at one end only, by exchange."""
         self._ways: defaultdict[Pair, list[Spell]] = defaultdict(list)
 
     def add(self, record: Record) -> None:
@@ -175,7 +169,7 @@ class _Story:
             self._ways[pair].append((min(half[1], now_s), max(half[1], now_s)))
 
     def node_totals(self) -> dict[str, dict[str, Any]]:
-        """What each node came to, by id."""
+        """The final counts and scores of each node."""
         totals = {}
         for row in self.tally.node_traffic():
             told: dict[str, Any] = msgspec.structs.asdict(row)
@@ -226,7 +220,7 @@ def _edge_totals(edges: list[Edge]) -> dict[str, Any]:
 
 
 def _united(spells: Iterable[Spell]) -> list[Spell]:
-    """The same times in spells that do not touch, none of them a mere moment."""
+    """Merges touching spells, and gives each a positive length."""
     united: list[Spell] = []
     for start_s, end_s in sorted(spells):
         if united and start_s <= united[-1][1] + TICK_S:

@@ -1,4 +1,4 @@
-"""A log sent to a tracker while it grows, here or by a process of its own (`serve`)."""
+"""Streams a growing log to a tracker, in this process or a separate one (`serve`)."""
 
 import hashlib
 import heapq
@@ -27,28 +27,28 @@ from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RunStarted
 from p2pgan.text.escaping import printable
 
 LOOK_S: Final = 1.0
-"""Between two looks at the log."""
+"""Polling interval of the log."""
 
 RETRY_S: Final = 60.0
-"""Until a tracker that has failed is tried again."""
+"""Delay before a failed tracker is tried again."""
 
 PATIENCE_S: Final = 60.0
-"""What a tracker has for the rest, once the training is over."""
+"""Time a tracker gets to finish after the training."""
 
 POINTS_AT_ONCE: Final = 1000
 
 UNSENT: Final = frozenset({"data", "keys", "classes", "daemon.http", "daemon.readers"})
-"""Settings that tell of a site's images, secrets and access."""
+"""Settings that are never sent: they reveal a site's images, secrets or access."""
 
 Say = Callable[[str], None]
 
 
 class Source(NamedTuple):
-    """What is sent."""
+    """The log to send."""
 
     log: Log
     folder: Path
-    """For the files of trackers."""
+    """Where trackers keep their files."""
     node: str = ""
     """The only daemon whose log is read."""
 
@@ -216,7 +216,7 @@ def serve(name: str, place: str, has_samples: bool) -> None:
 
 
 def to_stderr(line: str) -> None:
-    """A reader that has gone stops nothing."""
+    """Prints a line, ignoring a closed stream."""
     with suppress(OSError, ValueError):
         sys.stderr.write(f"{line}\n")
         sys.stderr.flush()

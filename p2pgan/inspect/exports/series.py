@@ -1,4 +1,4 @@
-"""Scores, losses, consensus and samples of a log as points over iterations, while it grows."""
+"""Turns a growing log into metric series by iterations: scores, losses, consensus, samples."""
 
 import math
 from array import array
@@ -17,7 +17,7 @@ OVER_NODES: Final[Mapping[str, Callable[[Iterable[float]], float]]] = {
     "lowest": min,
     "highest": max,
 }
-"""Series of all nodes, and what makes their values."""
+"""The aggregates over all nodes."""
 
 _PNG: Final = b"\x89PNG\r\n\x1a\n"
 
@@ -35,7 +35,7 @@ class Point(NamedTuple):
 
 
 class Series:
-    """Makes points of the records of a log."""
+    """Converts records to points."""
 
     def __init__(self, log: Log, *, has_samples: bool = True) -> None:
         self._log, self._has_samples = log, has_samples
@@ -43,7 +43,7 @@ class Series:
         self._reached: dict[str, int] = {}
         """Iterations of each node."""
         self._waiting: defaultdict[tuple[int, str], array[float]] = defaultdict(lambda: array("d"))
-        """Node number, wall time and value in turn, by step and name, until all have passed it."""
+        """Flat (node number, wall time, value) triples by step and name, awaiting aggregation."""
         self._numbers: dict[str, int] = {}
         self._summed: dict[str, int] = {}
         """The last step of each name that was summed up."""
@@ -55,7 +55,7 @@ class Series:
         return [node for node in self._reached if status(node) not in ("stopped", "dead")]
 
     def points(self, records: Iterable[Record]) -> Iterator[Point]:
-        """Those of single nodes, and the consensus distance; most records have none.
+        """The per-node points and consensus distances in these records.
 
         Raises:
             RecordError: for an id that cannot name a folder.
@@ -122,7 +122,7 @@ class Series:
             yield Point(_of(node), "consensus/generator", step, wall_s, distance)
 
     def _picture(self, saved: SamplesSaved) -> bytes:
-        """Nothing if it is gone, or lies outside the run."""
+        """The saved PNG file; empty if it is missing or outside the run."""
         from p2pgan.inspect.pictures import smoothed_sheet
 
         if not isinstance(self._log, RunDirectory):

@@ -1,7 +1,6 @@
-"""Records as tables, one for each kind: CSV for spreadsheets, Parquet for data frames and DuckDB.
+"""Exports one table per record kind, as CSV or Parquet.
 
-A column for each field of the kind, after those that all records have. What a later version of the
-log has beyond ours is left out.
+The common columns come first, then the kind's fields. Fields of later log versions are omitted.
 """
 
 import csv
@@ -28,13 +27,8 @@ Row = Callable[[list[Any]], object]
 
 
 def write_csv(log: Log, folder: Path) -> int:
-    """A file `KIND.csv` for each kind of record that there is; what is no number or text is JSON.
+    """Creates `folder` with a `KIND.csv` per kind, nested values as JSON; returns the record count.
 
-    Args:
-        log: a run directory, or a single log.
-        folder: is made.
-    Returns:
-        Number of records.
     Raises:
         RecordError: if the log cannot be read.
     """
@@ -48,13 +42,10 @@ def write_csv(log: Log, folder: Path) -> int:
 
 
 def write_parquet(log: Log, folder: Path) -> int:
-    """A file `KIND.parquet` for each kind of record that there is, with lists and maps as such.
+    """Creates `folder` with a `KIND.parquet` per kind; returns the record count.
 
-    Args:
-        log: a run directory, or a single log.
-        folder: is made; takes about the size of the log on the way.
-    Returns:
-        Number of records.
+    Temporary files take about the size of the log.
+
     Raises:
         RecordError: if the log cannot be read, or holds a number that Parquet has no room for.
         ConfigError: without DuckDB.
@@ -90,7 +81,7 @@ def write_parquet(log: Log, folder: Path) -> int:
 
 
 def check_library(module: str, what: str) -> None:
-    """Whoever asks for a format has the optional package that writes it.
+    """Raises `ConfigError` unless the optional package of a format is installed.
 
     Raises:
         ConfigError: if not.
@@ -133,7 +124,7 @@ def _column_type(info: types.Type) -> str:
         case types.StructType():
             inner = (f'"{field.name}" {_column_type(field.type)}' for field in info.fields)
             return f"STRUCT({', '.join(inner)})"
-        case _:  # text, and whatever JSON holds
+        case _:  # text, and untyped JSON
             return "VARCHAR"
 
 

@@ -1,4 +1,4 @@
-"""Scores, losses and consensus as event files, with the pictures that were saved on the way.
+"""Writes scores, losses, consensus and samples as TensorBoard event files.
 
 TensorBoard takes each folder for a run, and draws the same value of all runs into one chart. So
 each node is a run, `nodes/ID`, beside three of all nodes: `mean`, `lowest` and `highest`. Steps are
@@ -18,19 +18,15 @@ from p2pgan.inspect.exports.tables import check_library
 from p2pgan.record.rundir import Log, skimmed_gulps
 
 _CHANNELS: Final = {0: 1, 2: 3, 3: 3, 4: 2, 6: 4}
-"""Of a PNG, by its color type."""
+"""Channel count by PNG color type."""
 
 
 def write_events(log: Log, folder: Path) -> int:
-    """Writes a folder for `tensorboard --logdir`.
+    """Creates a folder for `tensorboard --logdir`; returns the number of values and pictures.
 
-    The consensus distance stands in the run `mean`, how far a node is from the mean in the node's.
+    The consensus distance is in the run `mean`, a node's distance from the mean in its own run. A
+    single log has no pictures.
 
-    Args:
-        log: a run directory, or a single log, whose pictures are not found.
-        folder: is made.
-    Returns:
-        Number of values and pictures.
     Raises:
         RecordError: if the log cannot be read.
         ConfigError: without tensorboardX.
@@ -52,7 +48,7 @@ class EventFiles:
         self._name = self.PATTERN.replace("*", f"{time.time():.6f}")
 
     def write(self, points: Iterable[Point]) -> int:
-        """Appends points; their number."""
+        """Appends points and returns their count."""
         from tensorboardX.proto.event_pb2 import Event
 
         events = defaultdict(list)
@@ -76,7 +72,7 @@ def _content(value: float | bytes) -> dict[str, Any]:
 
 
 def _framed(events: Iterable[Any]) -> Iterator[bytes]:
-    """Length and content of each, both with a checksum."""
+    """TFRecord framing: length and content, each with a checksum."""
     from tensorboardX.record_writer import masked_crc32c
 
     for event in events:

@@ -2,8 +2,8 @@
 
 Each node has two lanes: what it works on (`train`, `exchange`, `score`, `measure`), and what goes
 on between it and its peers. There every vector leaves a mark where it is sent, arrives, and is
-mixed, judged or dropped, and arrows lead from mark to mark. All else that people are told of a run
-stands in the lanes as moments. Scores and consensus distance are counters.
+mixed, judged or dropped, and arrows lead from mark to mark. Other news appears as instant events.
+Scores and consensus distance are counters.
 
 In a lane no slice overlaps another, and the slices stand in the file in their order; the lanes are
 mixed. Times are whole microseconds. Records are read once and not kept.
@@ -59,13 +59,8 @@ Event = dict[str, Any]
 
 
 def write_trace(log: Log, path: Path) -> int:
-    """Writes the timeline as one JSON document.
+    """Writes the trace as one JSON document and returns its event count.
 
-    Args:
-        log: a run directory, or a single log.
-        path: the file.
-    Returns:
-        Number of events.
     Raises:
         RecordError: if the log cannot be read.
     """
@@ -90,7 +85,7 @@ class _Timeline:
         self._free_us: dict[int, int] = {}
         """End of the last slice, by lane."""
         self._busy_us: dict[str, int] = {}
-        """When a node's work was last heard of: what it is scored on was there by then."""
+        """End of each node's last known work, which is when its scoring can have begun."""
         self._ways: dict[str, tuple[int, int]] = {}
         """Last mark of a vector that may leave more: its lane, and its middle."""
         self._arrows = count(1)
@@ -125,7 +120,7 @@ class _Timeline:
                 yield self._moment(record, fields, now_us)
 
     def _moment(self, record: Record, fields: Mapping[str, Any], now_us: int) -> Event:
-        """What people are told. On arrows' lanes it stands beside the marks, not on one."""
+        """An instant event; on a peer lane it is placed beside the marks."""
         lane = self._lane(record.node)
         if "peer" in fields:
             lane += 1
@@ -165,7 +160,7 @@ class _Timeline:
     def _slice(
         self, node: str, name: str, span_us: tuple[int, int], args: Mapping[str, Any]
     ) -> Iterator[Event]:
-        """A stretch of work, as far as it lies after the one before."""
+        """A slice of work, clipped so that it follows the previous one."""
         lane = self._lane(node)
         start_us, end_us = max(span_us[0], self._free_us.get(lane, 0)), span_us[1]
         if end_us > start_us:
@@ -182,7 +177,7 @@ class _Timeline:
         """A mark, and the arrow that leads to it from the vector's last one.
 
         Marks of one moment stand one after another, and none before the one where its arrow begins,
-        whatever the clocks of two machines say.
+        even if two machines' clocks disagree.
         """
         lane = self._lane(record.node) + 1
         before = None if isinstance(body, VectorSent) else self._ways.pop(body.exchange, None)

@@ -1,6 +1,6 @@
-"""Experiment trackers, each by its own client: TensorBoard, Weights & Biases and MLflow.
+"""Adapters for experiment trackers: TensorBoard, Weights & Biases and MLflow.
 
-Servers and credentials are the clients' affair, by their own files and environment variables.
+Each client finds its server and credentials in its own files and environment variables.
 """
 
 import json
@@ -19,7 +19,7 @@ from p2pgan.inspect.exports.tensorboard import EventFiles
 from p2pgan.text.escaping import printable, shell_word
 
 NODES_MAX: Final = 32
-"""So many nodes have curves of their own at a service, where each curve is a chart."""
+"""Most nodes with their own curves at a service, where each curve is a chart."""
 
 PROJECT: Final = "p2pgan"
 
@@ -30,24 +30,24 @@ class Tracked(NamedTuple):
     """A run as a tracker knows it."""
 
     id: str
-    """The same whenever this log is sent, so that the tracker's run goes on."""
+    """Stable for a log, so that sending again resumes the tracker's run."""
     name: str
     config: Mapping[str, Any]
     folder: Path
-    """For the client's files."""
+    """Where the client keeps its files."""
 
 
 class Tracker(Protocol):
     """One run in a tracker."""
 
     where: str
-    """How a user finds it."""
+    """Tells the user where to find the run."""
 
     def write(self, points: Sequence[Point]) -> None:
         """Takes further points of the log, which is sent from its beginning."""
 
     def close(self, end: End) -> None:
-        """Sends what waits."""
+        """Flushes and ends the run."""
 
 
 class TensorBoard:
@@ -68,14 +68,14 @@ class TensorBoard:
         self._files.write(points)
 
     def close(self, end: End) -> None:
-        """Nothing waits."""
+        """Nothing is buffered."""
 
 
 class WeightsAndBiases:
-    """Its own step must never fall, as that of a slow node does; so `iterations` is the axis."""
+    """Plots against `iterations`: W&B's own step must not decrease, as it would for a slow node."""
 
     STEPS: Final = "p2pgan_last_steps"
-    """In the summary: how far each curve has been sent."""
+    """Summary key for the last step sent of each curve."""
 
     def __init__(self, run: Tracked, place: str) -> None:
         import wandb
@@ -203,7 +203,7 @@ class _Keys:
 
 
 def _word(text: str) -> str:
-    """With codes for the signs that a path or a key may not have."""
+    """Escapes the characters that a path or key may not contain."""
     return re.sub(r"[^\w.-]", lambda found: f"_{ord(found[0]):x}", text)
 
 
@@ -219,7 +219,7 @@ TRACKERS: Final[Mapping[str, tuple[Callable[[Tracked, str], Tracker], str, str]]
     "wandb": (WeightsAndBiases, "wandb", "wandb"),
     "mlflow": (MLflow, "mlflow", "mlflow"),
 }
-"""What opens each, the module of its client, and the extra that brings it."""
+"""Each tracker's adapter, client module and pip extra."""
 
 
 class Target(NamedTuple):
@@ -232,10 +232,10 @@ class Target(NamedTuple):
 
     @classmethod
     def parsed(cls, text: str, at: str) -> Self:
-        """One whose client is installed.
+        """Parses a target.
 
         Raises:
-            ConfigError: for any other.
+            ConfigError: if it is invalid or its client is not installed.
         """
         head, _, place = text.partition(":")
         name = head.removesuffix("+samples")
@@ -260,7 +260,7 @@ class Target(NamedTuple):
 
 
 def targets_of(track: object, at: str) -> list[Target]:
-    """Of `None`, one text or several; each once.
+    """The distinct targets in `None`, a text, or a list of texts.
 
     Raises:
         ConfigError: for anything else, and as `Target.parsed`.

@@ -1,1 +1,1 @@
-"""`p2pgan logs report`: a run on one page that needs nothing but itself."""
+"""`p2pgan logs report`: a run as one self-contained HTML page."""

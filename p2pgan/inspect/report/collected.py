@@ -1,4 +1,4 @@
-"""What a report shows beyond a summary, gathered while the summary reads the log."""
+"""The report's data beyond the summary, gathered in the same pass over the log."""
 
 import base64
 import math
@@ -29,14 +29,14 @@ from p2pgan.types import COORDINATOR
 
 
 class Saved(msgspec.Struct, frozen=True, kw_only=True):
-    """Images of a node that a log says were saved."""
+    """A `samples_saved` record with its node."""
 
     node: str
     body: SamplesSaved
 
 
 class Collected:
-    """Takes every record once."""
+    """Collects traffic, incidents, losses and samples."""
 
     def __init__(self) -> None:
         self.traffic = Measured()
@@ -47,12 +47,12 @@ class Collected:
         self.clock = Clock()
         self.losses: defaultdict[int, dict[str, tuple[float | None, float | None]]]
         self.losses = defaultdict(dict)
-        """Of discriminator and generator of each node, by iterations."""
+        """(discriminator, generator) losses by iterations and node."""
         self.staleness: Counter[int] = Counter()
         """Vectors mixed, by rounds that they were behind their receiver."""
         self.samples: list[Saved] = []
         self.distances: dict[str, float] = {}
-        """Of each generator from the mean, when they were last compared."""
+        """Each generator's latest distance from the mean."""
         self.last: datetime | None = None
 
     def add(self, record: Record) -> None:
@@ -81,21 +81,19 @@ class Collected:
 
 
 # --------------------------------------------------------------------------------------------------
-# Images that nodes saved on the way, as data URIs, chosen so that they fit a page.
-#
-# A log may say any path, so only PNG files inside the run directory are read.
+# Saved samples as data URIs. Paths in a log are untrusted: only PNG files in the run are read.
 
 Item = TypeVar("Item")
 
 BYTES_MAX: Final = 3_000_000
-"""Of all images of a page, before they are written as text, which takes a third more."""
+"""Budget for all images of a page, before base64 adds a third."""
 
 NODES_MAX: Final = 2
 MOMENTS_MAX: Final = 10
 
 _PNG: Final = b"\x89PNG\r\n\x1a\n"
 _HEAD: Final = struct.Struct(">8s4x4sII")
-"""Of a PNG file: signature, length and name of the first chunk, width and height."""
+"""The PNG header: signature, length and name of the first chunk, width and height."""
 
 
 class Picture(msgspec.Struct, frozen=True, kw_only=True):
@@ -115,14 +113,7 @@ class Grid(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def over_time(folder: Path, saved: Sequence[Saved]) -> Grid | None:
-    """Images of some nodes at some moments, the first and the last among them.
-
-    Args:
-        folder: the run directory.
-        saved: what its log says.
-    Returns:
-        `None` if there is no image that can be shown.
-    """
+    """Samples of a few nodes at a few moments, including first and last; `None` without any."""
     by_node: defaultdict[str, dict[int, Saved]] = defaultdict(dict)
     for one in saved:
         by_node[one.node][one.body.iterations] = one
@@ -153,15 +144,7 @@ def of_the_end(folder: Path) -> list[Picture]:
 
 
 def picture(folder: Path, inside: str, bytes_max: int) -> Picture | None:
-    """A PNG file of a run, ready for a page.
-
-    Args:
-        folder: the run directory.
-        inside: path of the file as a log gives it, so it may be anything.
-        bytes_max: larger files are left out.
-    Returns:
-        `None`: it is no PNG file in this folder, or too large.
-    """
+    """The PNG file at the untrusted path `inside`; `None` if invalid, outside or too large."""
     try:
         path = (folder / inside).resolve()
         if not path.is_relative_to(folder.resolve()) or path.stat().st_size > bytes_max:
@@ -182,7 +165,7 @@ def picture(folder: Path, inside: str, bytes_max: int) -> Picture | None:
 
 
 def _some(items: Sequence[Item], most: int) -> list[Item]:
-    """At most so many, evenly spread, the first and the last among them."""
+    """At most `most` evenly spaced items, including the first and the last."""
     if len(items) <= most:
         return list(items)
     return [items[round(place * (len(items) - 1) / (most - 1))] for place in range(most)]

@@ -1,4 +1,4 @@
-"""The pictures of a report that are no charts, each with its key."""
+"""The report's figures: incident timeline, charts, overlay map and exchange matrix."""
 
 import math
 from collections import Counter, defaultdict
@@ -57,7 +57,7 @@ from p2pgan.record.schema import (
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
-# Failures and suspicions of a log, sorted by whom they were about, as lanes of a time line.
+# Incidents, in one timeline lane for each affected node
 
 OUTAGES: Final[dict[str, SpanKind]] = {
     "absence": "away",
@@ -68,28 +68,28 @@ OUTAGES: Final[dict[str, SpanKind]] = {
     "no sign of life": "still",
     "pause": "still",
 }
-"""What is wrong with a node while a fault lasts; all others hinder it."""
+"""The span kind of each fault; all others are `hindered`."""
 
 IN_ORDER: Final = frozenset({"left", "finished"})
-"""Reasons for which a peer is gone that are no trouble."""
+"""Reasons for an orderly departure."""
 
 EVERYONE: Final = "overlay"
-"""Lane of what concerns no single node."""
+"""The lane of incidents that concern no single node."""
 
 
 class Lanes:
-    """Takes records in the order of time."""
+    """Collects incidents from records in time order."""
 
     def __init__(self) -> None:
         self.end_s = 0.0
-        """Of the last record."""
+        """Time of the last record."""
         self._events: defaultdict[str, list[Event]] = defaultdict(list)
         self._spans: defaultdict[str, list[Span]] = defaultdict(list)
         self._open: dict[tuple[str, str], float] = {}
-        """When outages began that last still, by node and what is wrong."""
+        """Start times of ongoing outages, by node and fault."""
         self._lives: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
         self._left: set[str] = set()
-        """Who has stopped in good order: that others miss them then is no trouble."""
+        """Nodes that stopped cleanly; losing them is no incident."""
         self._narrator = Narrator()
         self._news: Record | None = None
         """The latest record, as it is told."""
@@ -148,7 +148,7 @@ class Lanes:
         self._turn(node, body.fault, at_s, begins=not (body.detail or "").startswith("ends"))
 
     def _turn(self, node: str, what: str, at_s: float, *, begins: bool) -> None:
-        """An outage begins or ends. What began twice goes on since the first time."""
+        """Opens or closes an outage; a repeated start keeps the first time."""
         if begins:
             self._open.setdefault((node, what), at_s)
         elif (from_s := self._open.pop((node, what), None)) is not None:
@@ -169,23 +169,18 @@ def _span(what: str, from_s: float, to_s: float) -> Span:
 
 
 # --------------------------------------------------------------------------------------------------
-# The overlay that a report draws, also where its file is missing or has not everybody.
+# The overlay to draw, even if its file is missing or lacks nodes
 
 EXCHANGES: Final = "exchanges"
-"""Name of an overlay that only shows who sent something to whom."""
+"""The name of an overlay reconstructed from traffic."""
 
 
 def overlay_of(
     log: Log, nodes: Sequence[str], vectors: Mapping[tuple[str, str], int]
 ) -> Overlay | None:
-    """The overlay at the start, if all nodes are in it; else one of who sent something to whom.
+    """The initial overlay if it has all `nodes`, else one with the pairs in `vectors`.
 
-    Args:
-        log: a run directory, or a single log.
-        nodes: that the log names.
-        vectors: number of them, by sender and receiver.
-    Returns:
-        `None`: there is nobody, or there are ids that no overlay can have.
+    `None` without nodes or with invalid ids.
     """
     start = _at_the_start(log)
     if start is not None and COORDINATOR not in nodes and set(nodes) <= set(start.nodes):
@@ -228,7 +223,7 @@ NETWORKS = ("generators", "discriminators")
 
 
 class Chart(msgspec.Struct, frozen=True, kw_only=True):
-    """A chart with what stands above it."""
+    """A chart with its heading."""
 
     title: str
     hint: str
@@ -239,11 +234,11 @@ class Chart(msgspec.Struct, frozen=True, kw_only=True):
 
 
 Losses = Mapping[int, Mapping[str, tuple[float | None, float | None]]]
-"""Of discriminator and generator of each node, by iterations."""
+"""(discriminator, generator) losses by iterations and node."""
 
 
 def charts(curves: Curves, losses: Losses, nodes: int, pace: Pace | None = None) -> list[Chart]:
-    """A chart of everything that is on record; one node alone agrees with itself.
+    """Charts of all recorded curves; a single node gets no consensus chart.
 
     With `pace`, each is there by time as well as by iterations.
     """
@@ -277,13 +272,9 @@ def on_both_axes(
     is_timed: bool = False,
     log: bool = False,
 ) -> Markup:
-    """A chart by iterations and by time; without a known pace, by what its points have.
+    """A chart by iterations and by time, or on its own axis alone without a known `pace`.
 
-    Args:
-        title: what it shows.
-        lines: whose x are iterations, or with `is_timed` virtual seconds.
-        pace: turns one into the other.
-        log: as in `line_chart`.
+    The x values are iterations, or virtual seconds if `is_timed`.
     """
 
     def chart(x: str, turned: Callable[[list[float]], Iterable[float]] = list) -> Markup:
@@ -366,17 +357,17 @@ EVENTS: Mapping[EventKind, str] = {
 }
 
 LANES_MAX = 40
-"""More nodes with troubles are left out of the time line, those with the least of it."""
+"""Most lanes in the timeline; the nodes with the most incidents are shown."""
 
 STALE_ROWS_MAX = 10
 
 
 class Figure(msgspec.Struct, frozen=True, kw_only=True):
-    """A picture and how to read it."""
+    """A drawing with its caption and legend."""
 
     svg: Markup
     told: str
-    """What stands above it."""
+    """The caption."""
     levels: list[tuple[int, str]] = []
     """Its levels and what they stand for."""
     shapes: list[tuple[Markup, str]] = []
@@ -463,7 +454,7 @@ def exchanges_map(vectors: Tally, spokes: Spokes | None = None) -> Figure | None
 
 
 def staleness_bars(staleness: Counter[int]) -> Figure | None:
-    """How old vectors were when they were mixed; `None`: nothing was, or all were of the round."""
+    """A histogram of staleness; `None` if no stale vector was mixed."""
     if not staleness.keys() - {0}:
         return None
     ages = sorted(staleness)
@@ -475,7 +466,7 @@ def staleness_bars(staleness: Counter[int]) -> Figure | None:
 
 
 def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> Figure | None:
-    """The time line; `None`: nothing happened to anybody."""
+    """The incident timeline; `None` without incidents."""
     lanes = found.all()
     if not lanes:
         return None
@@ -496,7 +487,7 @@ def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> Fi
 
 
 def _told(name: str, node: NodeSummary | None, state: State) -> str:
-    """A line of what is known of a node."""
+    """A node's tooltip."""
     if node is None:
         return f"{name}: {STATES[state]}"
     known = [STATES[state], count_text(node.iterations, "iteration")]
@@ -507,7 +498,7 @@ def _told(name: str, node: NodeSummary | None, state: State) -> str:
 
 
 def _signs(lanes: Sequence[Lane]) -> list[tuple[Markup, str]]:
-    """The key of those signs that some lane has."""
+    """The legend of the symbols in use."""
     spans = {span.kind for lane in lanes for span in lane.spans}
     events = {event.kind for lane in lanes for event in lane.events}
     return [

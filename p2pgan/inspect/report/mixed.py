@@ -1,4 +1,4 @@
-"""What the log says about mixing, as a report shows it."""
+"""The report's section on mixing."""
 
 import math
 from collections.abc import Iterator, Mapping
@@ -21,7 +21,7 @@ from p2pgan.types import Net
 NETWORKS: dict[Net, str] = {"G": "generators", "D": "discriminators"}
 
 NODES_MAX = 200
-"""Of more nodes the matrix has no picture: nearly all of its cells are full, and take room."""
+"""With more nodes the influence matrix is omitted: it is dense, and would bloat the file."""
 
 
 class Mixed(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,12 +36,9 @@ class Mixed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list[Mixed]:
-    """Every group of networks; none where no matrix describes the mixing, or nobody mixed.
+    """A section per group of networks; none for a single log, or if no matrix applies.
 
-    Args:
-        log: of the run with all its nodes, so a single log has none.
-        config: what it says of the configuration, which may be anything.
-        pace: for charts by iterations and time; `None`: they are by rounds.
+    `config` is the log's and may be invalid. Without `pace`, charts are by rounds.
     """
     if not isinstance(log, RunDirectory):
         return []
@@ -65,7 +62,7 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
 
 
 def _facts(group: Mixing) -> Iterator[tuple[str, str]]:
-    """Names of nodes stand in backticks."""
+    """Labelled values, with node names in backticks."""
     yield "spectral gap of a round", number_text(group.gap)
     if group.overlay_gap is not None:
         yield "the same if all averaged with all their neighbors", number_text(group.overlay_gap)
@@ -80,7 +77,7 @@ def _facts(group: Mixing) -> Iterator[tuple[str, str]]:
 
 
 def _influence(group: Mixing) -> Figure:
-    """A row for each node whose networks they are, a column for each whose training is in them."""
+    """The influence matrix: rows own the networks, columns did the training."""
     values = {
         (row, column): round(100 * share, 1)
         for row, shares in enumerate(group.influence_NN.tolist())

@@ -1,4 +1,4 @@
-"""Iterations and time of a run in terms of each other, so that every chart has both axes."""
+"""Converts between a run's iterations and its time, so that every chart has both axes."""
 
 from collections.abc import Sequence
 from functools import cached_property
@@ -12,7 +12,7 @@ from p2pgan.types import COORDINATOR
 
 
 class Pace:
-    """Takes records in the order of time, and answers once it has them all."""
+    """Add all records in time order before converting."""
 
     def __init__(self) -> None:
         self.is_virtual = False
@@ -24,7 +24,7 @@ class Pace:
         """By iterations: the sum of the times at which nodes reached them, and how many did."""
         self._made: dict[str, int] = {}
         self._steps: list[tuple[str, float, int]] = []
-        """Which node had made how many more iterations, and when."""
+        """(node, time, further iterations) of each advance."""
 
     def add(self, record: Record, at_s: float) -> None:
         """Takes a record and its time on the run's common clock."""
@@ -56,7 +56,7 @@ class Pace:
         return list(map(float, np.interp(iterations, [made for made, _ in reached], means_s)))
 
     def iterations_at(self, at_s: float) -> float:
-        """Those of the coordinator at a time; without one, the mean of the surviving nodes."""
+        """The coordinator's iterations at a time, or else the mean of the surviving nodes."""
         return float(np.interp(at_s, *self._course))
 
     @cached_property

@@ -1,7 +1,7 @@
-"""The report of a run: one HTML file that loads nothing, runs nothing, and opens from a disk.
+"""Assembles the report: one HTML file without scripts or external resources.
 
-Peers choose some of what a log says. All of it is escaped by jinja2 or by the writer of SVG, and a
-content policy lets the page have its own style and embedded images, and nothing else.
+Peers control parts of a log, so all text is escaped, and a content security policy allows only the
+page's own style and embedded images.
 """
 
 import base64
@@ -40,26 +40,22 @@ from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
-# The configuration of a run as rows: what somebody chose first, then all of it.
+# The settings table
 
 
 class Setting(msgspec.Struct, frozen=True, kw_only=True):
-    """A key, and what it had."""
+    """A row of the settings table."""
 
     key: str
     value: str
     default: str | None
-    """What it has where nobody says; `None`: this version does not know the key."""
+    """`None` if this version does not know the key."""
     is_chosen: bool
-    """Whether that is something else."""
+    """Whether the value differs from the default."""
 
 
 def settings(tables: Mapping[str, Any]) -> list[Setting]:
-    """Every setting, in the order of the configuration.
-
-    Args:
-        tables: nested, as `run.toml` or a log has them; what is missing had its default.
-    """
+    """Every setting in configuration order; keys missing from `tables` have their defaults."""
     defaults = flat(msgspec.to_builtins(RunConfig()))
     given = flat({key: value for key, value in tables.items() if key != RUN_TABLE})
     found = []
@@ -85,30 +81,24 @@ def _text(value: object) -> str:
 
 
 # --------------------------------------------------------------------------------------------------
-# The figures that a report begins with.
+# The headline figures
 
 BETTER = {"fid": "lower is better", "ms": "higher is better"}
 
 
 class Tile(msgspec.Struct, frozen=True, kw_only=True):
-    """A figure."""
+    """A headline figure."""
 
     name: str
     value: str
     deviation: str = ""
     """Standard deviation over the nodes."""
     notes: list[str]
-    """What it rests on, a line each."""
+    """Lines of small print."""
 
 
 def tiles(summary: RunSummary, result: Mapping[str, Any], collected: Collected) -> list[Tile]:
-    """Those figures that are known.
-
-    Args:
-        summary: of the log.
-        result: `summary.json`, or nothing.
-        collected: what the log says beyond its summary.
-    """
+    """The headline figures that are known; `result` is `summary.json` or empty."""
     found = []
     for name, score in summary.scores.items():
         if name == "ms" and not summary.has_ms:
@@ -151,14 +141,14 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: Collected) 
 
 
 def _number(result: Mapping[str, Any], table: str, key: str) -> float | None:
-    """A number of `summary.json`, which may be anybody's."""
+    """A number in an untrusted `summary.json`."""
     below = result.get(table)
     value = below.get(key) if isinstance(below, dict) else None
     return float(value) if isinstance(value, int | float) else None
 
 
 SHEETS: Final = ("static/theme.css", "static/drawing.css", "report/templates/report.css")
-"""Of the page, within `p2pgan/inspect`."""
+"""The page's style sheets, within `p2pgan/inspect`."""
 
 
 def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
@@ -273,7 +263,7 @@ def _template() -> jinja2.Template:
 
 
 def marked(text: str) -> Markup:
-    """A sentence in which what stands in backticks is code."""
+    """Escapes a sentence and turns its backtick spans into `<code>`."""
     parts = printable(text).split("`")
     return Markup("").join(
         Markup("<code>{}</code>").format(part) if number % 2 else part

@@ -1,4 +1,4 @@
-"""How a run stands, in a word and a sentence, and how each of its nodes does."""
+"""The overall state of a run and of each node, as the report words it."""
 
 from datetime import datetime
 from typing import Final, Literal
@@ -11,11 +11,11 @@ from p2pgan.inspect.text import count_text
 from p2pgan.types import COORDINATOR
 
 Standing = Literal["finished", "stopped", "running", "silent", "empty"]
-"""Of a run: all that were left came to the end; it was stopped before; it goes on; it has ended
-without a word; nothing is on record."""
+"""`finished`: all surviving nodes completed; `stopped`: ended early; `silent`: the log breaks off;
+`empty`: no records."""
 
 SILENT_AFTER_S: Final = 120.0
-"""A run whose nodes have not stopped is taken for one that goes on, if a record is as young."""
+"""An unfinished run counts as running while its last record is younger than this."""
 
 TITLES: Final[dict[Standing, str]] = {
     "finished": "Finished",
@@ -27,36 +27,23 @@ TITLES: Final[dict[Standing, str]] = {
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
-    """What a reader wants to know first."""
+    """The report's opening statement."""
 
     standing: Standing
     title: str
     told: str
-    """A sentence or two; names of nodes are in it as they are."""
+    """A sentence or two, with node names unescaped."""
 
 
 def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_over: bool) -> Verdict:
-    """How a run stands.
-
-    Args:
-        summary: of its log.
-        last: when the last record was written.
-        now: when this is asked.
-        is_over: whether its result is there, so that nobody is at work any more.
-    """
+    """The state of a run whose last record is from `last`; `is_over`: it has a summary file."""
     silent_s = (now - last).total_seconds() if last else 0.0
     standing = _standing(summary, is_live=not is_over and silent_s < SILENT_AFTER_S)
     return Verdict(standing=standing, title=TITLES[standing], told=_told(standing, summary, last))
 
 
 def state_of(node: NodeSummary, standing: Standing, *, has_log: bool) -> State:
-    """How a node does.
-
-    Args:
-        node: what its records say.
-        standing: of its run.
-        has_log: whether there is a record of its own.
-    """
+    """A node's state in a run of this `standing`; `has_log`: it wrote records itself."""
     if not has_log:
         return "unheard"
     if node.stopped is None:
