@@ -316,11 +316,8 @@ class _Look:
         return known or figure_in(self.summary, "real", "fid") or None
 
 
-async def _glance(run: WatchedRun, request: Request) -> Response:
+async def get_glance(run: WatchedRun, request: Request) -> Response:
     """With `live`, the silence since the last record counts, if that is the moment asked for."""
     at_s = number(request, "at_s")
     is_now = "live" in request.query_params and at_s == run.timeline.end_s
     return Json(glance(run, None if is_now else at_s))
-
-
-ROUTES: Final = {"/glance": _glance}

@@ -3,21 +3,19 @@
 N nodes.
 """
 
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.dashboard.moment import FLIGHTS_MAX
 from p2pgan.dashboard.rows import thinned
 from p2pgan.dashboard.timeline import Timeline
 from p2pgan.inspect.traffic import COUNTED
 from p2pgan.types import COORDINATOR
 
-FLIGHTS_MAX: Final = 200
-"""Messages that are shown on their way in one frame."""
 
-
-def totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
+def message_totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
     """Number and bytes of the messages sent in the first `end` records, by kind."""
     rows = timeline.messages.between(0, end)
     sent = rows[rows["is_sent"]]
@@ -25,7 +23,7 @@ def totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
     return {COUNTED[kind]: [int(counts[kind]), int(sizes[kind])] for kind in np.flatnonzero(counts)}
 
 
-def flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]:
+def message_flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]:
     """As `flights`; one flight stands for all messages of a kind over an edge."""
     rows, senders, receivers = _spokes(timeline, first, end)
     ways = np.unique(np.column_stack([senders, receivers, rows["kind"]]), axis=0)
@@ -33,7 +31,7 @@ def flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]:
     return [[sender, receiver, COUNTED[kind], "sent"] for sender, receiver, kind in shown]
 
 
-def by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
+def messages_by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
     """What the messages add to the matrix of `what`: shape (N * N,), a row for each sender."""
     rows, senders, receivers = _spokes(timeline, 0, timeline.count)
     count = len(timeline.nodes)
@@ -43,7 +41,7 @@ def by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
     return np.bincount(senders * count + receivers, weights, minlength=count * count)
 
 
-def by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.NDArray[np.int64]]:
+def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.NDArray[np.int64]]:
     """Messages that a node has `sent` to each peer and `received` from it: shape (N,)."""
     rows, senders, receivers = _spokes(timeline, 0, end)
     count = len(timeline.nodes)

@@ -55,8 +55,5 @@ def _skew(counts: list[list[int]]) -> float:
     return float((abs(counts_NC - even_NC) - chance_NC).sum() / (2 * total))
 
 
-async def _mix(run: WatchedRun, _: Request) -> Response:
+async def get_mix(run: WatchedRun, _: Request) -> Response:
     return Json(mix_of(run.timeline))
-
-
-ROUTES: Final = {"/mix": _mix}

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from p2pgan.dashboard.messages import by_pair, by_peer
+from p2pgan.dashboard.messages import messages_by_pair, messages_by_peer
 from p2pgan.dashboard.moment import TOTALS, counted
 from p2pgan.dashboard.rows import thinned
 from p2pgan.dashboard.timeline import DROPPED, MIXED, RECEIVED, SENT, UNKNOWN, Timeline
@@ -70,7 +70,7 @@ def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
     for name, step in TOTALS.items():
         rows, other = (outward, "receiver") if name == "sent" else (inward, "sender")
         columns[name] = counted(rows["step"], step, rows[other], len(nodes))
-    for name, counts in by_peer(timeline, index, end).items():
+    for name, counts in messages_by_peer(timeline, index, end).items():
         columns[name] += counts
     met = np.flatnonzero(sum(columns.values()))
     return [
@@ -97,5 +97,5 @@ def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
         values = np.bincount(pairs[is_it], vectors[what][is_it], minlength=count * count)
     if what == "staleness":
         values = np.divide(values, times, out=np.full(len(values), np.nan), where=times > 0)
-    values = values + by_pair(timeline, what)
+    values = values + messages_by_pair(timeline, what)
     return {"what": what, "ids": ids, "values": values.reshape(count, count).tolist()}

@@ -53,7 +53,11 @@ _NUMBERED_MAX: Final = 12
 """Nodes of a matrix whose cells have room for numbers."""
 
 
-class CardPart(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=str.lower):
+def _kind(class_name: str) -> str:
+    return class_name.removesuffix("Part").lower()
+
+
+class CardPart(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", tag=_kind):
     """A piece of a card."""
 
     def inches_wide(self) -> float:

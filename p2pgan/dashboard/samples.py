@@ -13,9 +13,10 @@ from starlette.responses import Response
 from p2pgan.config.training import SAMPLED_MAX
 from p2pgan.dashboard.answers import Json, number
 from p2pgan.dashboard.timeline import Samples
-from p2pgan.dashboard.watched import WatchedRun, file_inside
+from p2pgan.dashboard.watched import WatchedRun
 from p2pgan.data.sheets import PIXELS_MAX, rearranged
 from p2pgan.errors import RecordError
+from p2pgan.inspect.pictures import file_inside
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.types import COORDINATOR
 
@@ -74,7 +75,7 @@ async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "Made | None
     except RecordError:  # a name that no folder can have
         return None
     kept = last, last.with_name("best.safetensors")
-    paths = [path for path in kept if file_inside(run.log, path)]
+    paths = [path for path in kept if file_inside(run.log.path, path)]
     iterations = math.inf if len(rows) == len(own) else int(rows["iterations"].max())
     return await run_in_threadpool(_make, run.log.run_toml, paths, iterations) if paths else None
 
@@ -102,16 +103,13 @@ def _count(request: Request, name: str, usual: int) -> int:
     return int(value or usual)
 
 
-async def _film(run: WatchedRun, request: Request) -> Response:
+async def get_film(run: WatchedRun, request: Request) -> Response:
     return Json(await film_of(run, *_asked(run, request)))
 
 
-async def _sheet(run: WatchedRun, request: Request) -> Response:
+async def get_sheet(run: WatchedRun, request: Request) -> Response:
     layout = _count(request, "images", SAMPLED_MAX), _count(request, "columns", 8)
     png = await sheet_of(run, *_asked(run, request), *layout)
     if png is None:
         raise HTTPException(404, "expected a node that has saved samples or a generator by then")
     return Response(png, media_type="image/png")
-
-
-ROUTES: Final = {"/nodes/{node}/film": _film, "/nodes/{node}/sheet.png": _sheet}

@@ -1,14 +1,12 @@
 """The dashboard's read-only HTTP routes, and the server that runs them."""
 
 import asyncio
-import hmac
 import ipaddress
 import socket
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar, get_args
@@ -16,124 +14,32 @@ from typing import Any, Final, TypeVar, get_args
 import uvicorn
 from starlette.applications import Starlette
 from starlette.concurrency import run_in_threadpool
-from starlette.datastructures import Headers, MutableHeaders, QueryParams
 from starlette.exceptions import HTTPException
-from starlette.requests import HTTPConnection, Request
+from starlette.requests import Request
 from starlette.responses import FileResponse, PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from p2pgan.config.toml import flat
 from p2pgan.dashboard import saving
 from p2pgan.dashboard.access import Access
 from p2pgan.dashboard.answers import Json, number
 from p2pgan.dashboard.catalog import Catalog, edition_of
+from p2pgan.dashboard.glance import get_glance
+from p2pgan.dashboard.mix import get_mix
 from p2pgan.dashboard.nodes import matrix_of, node_of
 from p2pgan.dashboard.overview import Overview
-from p2pgan.dashboard.proxy import Proxy, prefix_of
-from p2pgan.dashboard.routes import ROUTES, Answer
+from p2pgan.dashboard.proxy import HEADERS as HEADERS
+from p2pgan.dashboard.proxy import OPEN, Guard, Proxy, prefix_of
+from p2pgan.dashboard.samples import get_film, get_sheet
 from p2pgan.dashboard.watched import FRAME_S, Player, WatchedRun
 from p2pgan.errors import P2PGanError, TransportError
 from p2pgan.inspect.exchanges import What
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import encode
 
-# --------------------------------------------------------------------------------------------------
-# Who may ask the dashboard, and what browsers are told to allow it.
-#
-# A run's log and pictures are nobody else's business. The server listens on this machine only
-# unless told otherwise, and asks for a token: in the address that the command prints, then as a
-# cookie that no other site can use. A page elsewhere that lets its name point here is turned away
-# by the `Host` that it has to send.
-
-HEADERS: Final = {
-    "Content-Security-Policy": (
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; "
-        "font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
-        "frame-ancestors 'none'"
-    ),
-    "X-Content-Type-Options": "nosniff",
-    "X-Frame-Options": "DENY",
-    "Referrer-Policy": "no-referrer",
-    "Cross-Origin-Opener-Policy": "same-origin",
-    "Cross-Origin-Resource-Policy": "same-origin",
-}
-"""Security headers of every response."""
-
-OPEN: Final = "/healthz"
-"""The health check, the only path that needs no token."""
-
-
-class Guard:
-    """Admits requests with the token whose host is an IP address or matches one of `names`."""
-
-    def __init__(self, app: ASGIApp, token: str, names: frozenset[str]) -> None:
-        self._app, self._token = app, token
-        self._names = names | {"localhost", "*.localhost"}
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "lifespan":
-            await self._app(scope, receive, send)
-            return
-        if scope["type"] != "http":
-            return
-        asked = HTTPConnection(scope)
-        cookie = f"p2pgan_{(scope.get('server') or ('', 0))[1]}"
-        given = QueryParams(scope["query_string"]).get("token", "")
-
-        async def send_safely(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                headers = MutableHeaders(scope=message)
-                headers.update(HEADERS)
-                headers.setdefault("Cache-Control", "no-store")
-                if self._is_token(given):
-                    # No `Path`: a browser takes that of the page, and sends the cookie to nothing
-                    # else behind the same proxy.
-                    value = f"{cookie}={self._token}; HttpOnly; SameSite=Strict"
-                    headers.append("Set-Cookie", value)
-            await send(message)
-
-        # A link may hold an earlier token, or that of a proxy.
-        token = given if self._is_token(given) else asked.cookies.get(cookie, "")
-        refusal = self._refusal(scope, asked.headers, token)
-        await (refusal or self._app)(scope, receive, send_safely)
-
-    def _refusal(self, scope: Scope, headers: Headers, token: str) -> PlainTextResponse | None:
-        is_saving = (scope["method"], scope["path"]) == ("POST", saving.PATH)  # stores nothing
-        if scope["method"] not in ("GET", "HEAD") and not is_saving:
-            return _say(405, f"expected GET, got {scope['method'][:20]}", {"Allow": "GET, HEAD"})
-        if not self._is_ours(headers.get("host", "")):
-            return _say(
-                421,
-                "expected an address of this machine, or `localhost`, as host (hint: start "
-                "`p2pgan dashboard` with `--allow-host` and the name in your browser, or behind a "
-                "proxy with `--url` and the whole address)",
-            )
-        if scope["path"] != OPEN and not self._is_token(token):
-            return _say(403, "expected the token: open the address that `p2pgan dashboard` printed")
-        return None
-
-    def _is_token(self, given: str) -> bool:
-        return hmac.compare_digest(given.encode(errors="replace"), self._token.encode())
-
-    def _is_ours(self, host: str) -> bool:
-        """Whether the host is an allowed name, or an IP address, which cannot be rebound."""
-        name = host.rpartition("]")[0].removeprefix("[") or host.partition(":")[0]
-        if any(fnmatchcase(name.lower().removesuffix("."), ours) for ours in self._names):
-            return True
-        try:
-            ipaddress.ip_address(name)
-        except ValueError:
-            return False
-        return True
-
-
-def _say(status: int, line: str, headers: dict[str, str] | None = None) -> PlainTextResponse:
-    return PlainTextResponse(f"{line}\n", status, headers)
-
-
 T = TypeVar("T")
+CardRoute = Callable[[WatchedRun, Request], Awaitable[Response]]
 
 PAGE: Final = Path(__file__).parent / "static"
 
@@ -176,7 +82,10 @@ class Dashboard:
             Route(f"{run}/state", self._state),
             Route(f"{run}/events", self._events),
             Route(f"{run}/matrix", self._matrix),
-            *(Route(run + path, partial(self._card, answer)) for path, answer in ROUTES.items()),
+            Route(f"{run}/glance", partial(self._card, get_glance)),
+            Route(f"{run}/mix", partial(self._card, get_mix)),
+            Route(f"{node}/film", partial(self._card, get_film)),
+            Route(f"{node}/sheet.png", partial(self._card, get_sheet)),
             Route(node, self._node),
             Route(node + "/samples/{iterations:int}.png", self._samples),
         ]
@@ -217,9 +126,8 @@ class Dashboard:
     async def _settings(self, request: Request) -> Response:
         return Json(flat((await self._run(request)).timeline.settings))
 
-    async def _card(self, answer: Answer, request: Request) -> Response:
-        answered = await run_in_threadpool(answer, await self._run(request), request)
-        return answered if isinstance(answered, Response) else await answered
+    async def _card(self, answer: CardRoute, request: Request) -> Response:
+        return await answer(await self._run(request), request)
 
     async def _state(self, request: Request) -> Response:
         run = await self._run(request)

@@ -18,6 +18,7 @@ from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
 from p2pgan.dashboard.news import UNTOLD, Chronicle
 from p2pgan.dashboard.rows import BEFORE, Rows
 from p2pgan.inspect.accounts import Accounts, Drop
+from p2pgan.inspect.exchanges import AnyVector
 from p2pgan.inspect.latest_scores import KINDS as OF_SCORES
 from p2pgan.inspect.latest_scores import LatestScores
 from p2pgan.inspect.standing import STATUSES, Standing, Status
@@ -148,7 +149,7 @@ class Timeline:
         """Round, iterations and time of each node's first one since its start."""
         self._had_losses: set[str] = set()
         self._diverged: set[str] = set()
-        self._takers = self._all_takers()
+        self._handlers = self._handlers_by_kind()
         if overlay is not None:
             self._begin(overlay)
         self.count = 0
@@ -218,23 +219,21 @@ class Timeline:
         self.end_s, self.wall = at_s, record.wall
         self._times.append(at_s)
         kind = record.kind
-        if (take := self._takers.get(kind)) is not None:
+        if (take := self._handlers.get(kind)) is not None:
             take(record.node, record.body)
         if kind not in _BEFORE_START:
             self._worked_s = at_s
         if kind in OF_SCORES:
             self._scored(record)
-        if kind not in UNTOLD:
-            is_turn = self._stand(record)
-            self.chronicle.tell(record, self.count, self.end_s, is_turn=is_turn)
-        elif record.node in self._standing.doubts:
-            self.chronicle.tell(record, self.count, self.end_s, is_turn=self._stand(record))
+        if kind not in UNTOLD or record.node in self._standing.doubts:
+            self._update_status(record)
+            self.chronicle.tell(record, self.count, self.end_s)
         self.count += 1
         if self.count % SETTLED_EVERY == 0:
             for table in self._tables:
                 table.settle()
 
-    def _all_takers(self) -> Mapping[str, Callable[[str, Any], None]]:
+    def _handlers_by_kind(self) -> Mapping[str, Callable[[str, Any], None]]:
         """Handlers by record kind; a lookup is faster than `match` over millions of records."""
         return {
             "vector_sent": self._sent,
@@ -242,17 +241,17 @@ class Timeline:
             "vector_mixed": self._mixed,
             "vector_judged": self._judged,
             "vector_dropped": self._dropped,
-            "round_finished": self._finished,
-            "consensus": self._agreed,
-            "samples_saved": self._saved,
-            "peer_joined": self._met,
-            "run_started": self._started,
-            "node_started": self._came,
-            "node_stopped": self._went,
-            "fault_injected": self._broke,
-            "checkpoint_saved": self._kept,
-            "scores": self._kept,
-            "traffic": self._counted,
+            "round_finished": self._round_finished,
+            "consensus": self._consensus,
+            "samples_saved": self._samples_saved,
+            "peer_joined": self._peer_joined,
+            "run_started": self._run_started,
+            "node_started": self._node_started,
+            "node_stopped": self._node_stopped,
+            "fault_injected": self._fault_injected,
+            "checkpoint_saved": self._networks_saved,
+            "scores": self._networks_saved,
+            "traffic": self._traffic,
         }
 
     def _is_born(self) -> None:
@@ -264,20 +263,17 @@ class Timeline:
             self._linked.add(pair)
             self.links.add((self.count, *pair))
 
-    def _stand(self, record: Record) -> bool:
+    def _update_status(self, record: Record) -> None:
         """Records changes of node status."""
-        changed = False
         for node in self._standing.add(record):
             status = self._standing.status(node)
             if self._shown.get(node, "waiting") != status:
                 self._shown[node] = status
                 self.statuses.add((self.count, self._index[node], STATUSES.index(status)))
-                changed = True
                 if self.is_lockstep and status != "dead":
-                    self._stand_for_coordinator(status)
-        return changed
+                    self._update_coordinator(status)
 
-    def _stand_for_coordinator(self, status: Status) -> None:
+    def _update_coordinator(self, status: Status) -> None:
         """FL-GAN's coordinator writes no records in lockstep, so it takes its workers' status."""
         hub = self.index(COORDINATOR)
         if hub is not None and COORDINATOR not in self.started:
@@ -287,20 +283,20 @@ class Timeline:
 
     def _sent(self, node: str, body: VectorSent) -> None:
         self._accounts.sent(node, body)
-        self._note(node, body.peer, SENT, body)
+        self._add_vector(node, body.peer, SENT, body)
 
     def _received(self, node: str, body: VectorReceived) -> None:
         if self._accounts.received(node, body):
-            self._note(body.peer, node, FOUND, body)
-        self._note(body.peer, node, RECEIVED, body)
+            self._add_vector(body.peer, node, FOUND, body)
+        self._add_vector(body.peer, node, RECEIVED, body)
 
     def _mixed(self, node: str, body: VectorMixed) -> None:
         self._accounts.used(node, body)
-        self._note(body.peer, node, MIXED, body)
+        self._add_vector(body.peer, node, MIXED, body)
 
     def _judged(self, node: str, body: VectorJudged) -> None:
         self._accounts.used(node, body)
-        self._note(body.peer, node, JUDGED, body)
+        self._add_vector(body.peer, node, JUDGED, body)
 
     def _dropped(self, node: str, body: VectorDropped) -> None:
         """Counts a drop once, though both ends may record it and duplicates are refused too."""
@@ -308,21 +304,15 @@ class Timeline:
             return
         match self._accounts.dropped(node, body):
             case Drop.GIVEN_UP:
-                self._note(node, body.peer, DROPPED, body)
+                self._add_vector(node, body.peer, DROPPED, body)
             case Drop.REFUSED:
-                self._note(body.peer, node, DROPPED, body)
+                self._add_vector(body.peer, node, DROPPED, body)
             case Drop.DISCARDED:
-                self._note(body.peer, node, DISCARDED, body)
+                self._add_vector(body.peer, node, DISCARDED, body)
             case Drop.KNOWN | Drop.COPY:
                 pass
 
-    def _note(
-        self,
-        sender: str,
-        receiver: str,
-        step: int,
-        body: VectorSent | VectorReceived | VectorMixed | VectorJudged | VectorDropped,
-    ) -> None:
+    def _add_vector(self, sender: str, receiver: str, step: int, body: AnyVector) -> None:
         ends = self._index[sender], self._index[receiver]
         nets = ("G" in body.nets) + 2 * ("D" in body.nets)  # of a refused one, in any order
         staleness = UNKNOWN
@@ -330,14 +320,14 @@ class Timeline:
             staleness = _whole(body.staleness_rounds)
         self.vectors.add((self.count, *ends, step, nets, _whole(body.bytes or 0), staleness))
 
-    def _counted(self, node: str, body: Traffic) -> None:
+    def _traffic(self, node: str, body: Traffic) -> None:
         for kind, is_sent, tally in counted_in(body):
             what = COUNTED.index(kind), is_sent, tally.messages, tally.payload_bytes
             self.messages.add((self.count, self._index[node], *what))
 
     # -- the rest ----------------------------------------------------------------------------------
 
-    def _finished(self, node: str, body: RoundFinished) -> None:
+    def _round_finished(self, node: str, body: RoundFinished) -> None:
         losses = _number(body.loss_d), _number(body.loss_g)
         round_, done, at_s = _whole(body.round), _whole(body.iterations), self.end_s
         if self.is_lockstep and self.settings.get("algorithm") == "fl-gan":
@@ -363,7 +353,7 @@ class Timeline:
             self._diverged ^= {node}
             self.divergences.add((self.count, self._index[node], is_diverged))
 
-    def _came(self, node: str, _: NodeStarted) -> None:
+    def _node_started(self, node: str, _: NodeStarted) -> None:
         self._note_restart(node)
         self.started.add(node)
         self._first_rounds.pop(node, None)
@@ -376,15 +366,15 @@ class Timeline:
             is_pause = silent_s > PAUSE_S and not (self.is_virtual or self.is_lockstep)
             self.restarts.add((self.count, self._index[node], silent_s * is_pause))
 
-    def _went(self, node: str, body: NodeStopped) -> None:
+    def _node_stopped(self, node: str, body: NodeStopped) -> None:
         if body.reason != "crash":
             self.stops.add((self.count, self._index[node], body.reason == "finished"))
 
-    def _broke(self, node: str, body: FaultInjected) -> None:
+    def _fault_injected(self, node: str, body: FaultInjected) -> None:
         if body.fault == "attack":
             self.hostile.add(node)
 
-    def _kept(self, node: str, body: CheckpointSaved | Scores) -> None:
+    def _networks_saved(self, node: str, body: CheckpointSaved | Scores) -> None:
         """Notes that a node has saved networks; a scored node saves its best ones."""
         if isinstance(body, Scores) and body.samples:
             self._diverge(node, is_diverged=not math.isfinite(_number(body.fid)))
@@ -408,13 +398,13 @@ class Timeline:
         scored = _NAN if body is None else _whole(body.iterations)
         self.scores.add((self.count, self._index[record.node], _number(fid), _number(ms), scored))
 
-    def _agreed(self, _: str, body: Consensus) -> None:
+    def _consensus(self, _: str, body: Consensus) -> None:
         iterations = _whole(body.iterations or 0)
         self.consensus.add((self.count, _number(body.g), _number(body.d), iterations))
         for node, distance in (body.distances or {}).items():
             self.distances.add((self.count, self._index[node], _number(distance)))
 
-    def _saved(self, node: str, body: SamplesSaved) -> None:
+    def _samples_saved(self, node: str, body: SamplesSaved) -> None:
         self._picture(node, body.iterations, is_sampled=True)
         self.samples.setdefault(node, {})[body.iterations] = Samples(
             record=self.count,
@@ -427,12 +417,12 @@ class Timeline:
             self.is_lockstep and COORDINATOR in self._index and COORDINATOR not in self.started
         )
         if is_matrix and COORDINATOR != node == next(iter(self.samples)):
-            self._saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
+            self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
 
-    def _met(self, node: str, body: PeerJoined) -> None:
+    def _peer_joined(self, node: str, body: PeerJoined) -> None:
         self._link(self._index[node], self._index[body.peer])
 
-    def _started(self, node: str, body: RunStarted) -> None:
+    def _run_started(self, node: str, body: RunStarted) -> None:
         if not self.starts:
             self._first_wall, self.is_virtual = self.wall, body.time == "virtual"
             self.is_lockstep = not (node or self.is_virtual)

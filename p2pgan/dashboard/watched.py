@@ -1,6 +1,5 @@
 """A watched run: follows its log, and builds the states and frames that the page receives."""
 
-import os
 import time
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
@@ -13,12 +12,13 @@ from urllib.parse import quote
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.dashboard import messages
+from p2pgan.dashboard.messages import message_flights, message_totals
 from p2pgan.dashboard.moment import FIGURES, Frame, curves, flights, plain, points
 from p2pgan.dashboard.news import News
 from p2pgan.dashboard.rows import BEFORE, thinned
 from p2pgan.dashboard.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
+from p2pgan.inspect.pictures import file_inside
 from p2pgan.overlay.bends import NODE_SHARE, Form, bends
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
@@ -192,7 +192,7 @@ class WatchedRun:
                 **figures,
             },
             **self._network(moment),
-            "messages": messages.totals(run, record),
+            "messages": message_totals(run, record),
             "totals": moment.totals,
             "curves": self._curves(record),
             "news": self.news(0, record),
@@ -249,8 +249,8 @@ class WatchedRun:
         if count > known or len(run.links.between(first, end)):
             frame |= self._network(after)
         if len(run.messages.between(first, end)):
-            frame["messages"] = messages.totals(run, end)
-            shown += messages.flights(run, first, end)
+            frame["messages"] = message_totals(run, end)
+            shown += message_flights(run, first, end)
         added = points(run, after, first)
         return frame | {
             "flights": shown,
@@ -269,17 +269,8 @@ class WatchedRun:
         saved = self.timeline.samples.get(node, {}).get(iterations)
         if saved is None or not isinstance(self.log, RunDirectory):
             return None
-        path = file_inside(self.log, self.log.path / saved.path)
+        path = file_inside(self.log.path, self.log.path / saved.path)
         return path if path and path.suffix == ".png" else None
-
-
-def file_inside(run: RunDirectory, path: Path) -> Path | None:
-    """The file that a path leads to, if it lies in the run's folder and can be read."""
-    with suppress(OSError, RuntimeError, ValueError):  # too long, a loop of links, a null byte
-        found = path.resolve()
-        if found.is_relative_to(run.path.resolve()) and found.is_file():
-            return found if os.access(found, os.R_OK) else None
-    return None
 
 
 def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:

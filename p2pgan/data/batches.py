@@ -1,12 +1,10 @@
 """Batch samplers: shuffled passes over a shard, or Poisson sampling for differential privacy."""
 
 import numpy as np
-import numpy.typing as npt
 
+from p2pgan.data.types import Indices as Indices
 from p2pgan.errors import DataError
 from p2pgan.seeds import go_to, position
-
-Indices = npt.NDArray[np.int64]
 
 
 class BatchSampler:

@@ -107,7 +107,7 @@ def records_of_pickle(plain: bytes, path: Path) -> bytes:
         DataError: if it is damaged or no such batch.
     """
     numbers: dict[str, list[int]] = {}
-    """Those behind each short string."""
+    """The integers that follow each short string."""
     behind: list[int] = []
     arrays, flag = [], False
     expected = f"a batch with a list `labels` and {_CIFAR_VALUES} bytes of `data` for each"

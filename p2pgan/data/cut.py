@@ -7,13 +7,11 @@ earlier choices are kept.
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-TEST_MIN: Final = 2
-"""FID needs a covariance."""
+from p2pgan.data.sources import TEST_MIN
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,10 +28,8 @@ from p2pgan.data.greys import evened
 from p2pgan.data.image_cache import Cache, FileEntry, PageEntry, digest_of, write_cache
 from p2pgan.data.image_file import fit, read_image
 from p2pgan.data.tree import Found, Tree
+from p2pgan.data.types import Say as Say
 from p2pgan.errors import DataError
-
-Say = Callable[[str], None]
-"""Prints a line on the image owner's terminal; it may name files."""
 
 DARK: Final = 64
 """Images with no brighter pixel are reported: their value range may have been misread."""

@@ -14,18 +14,13 @@ from p2pgan.data.formats import ImagesU8, Labels
 from p2pgan.data.image_cache import forget_withdrawn, shape_name
 from p2pgan.data.image_file import MODES as MODES
 from p2pgan.data.image_file import SUFFIXES as SUFFIXES
-from p2pgan.data.sources import Arrays, images_at, kept_folder, labelled
+from p2pgan.data.sources import IMAGES_MIN, TEST_MIN, Arrays, images_at, kept_folder, labelled
 from p2pgan.data.tree import Tree, classified
 from p2pgan.errors import DataError
 from p2pgan.files import natural
 
 TEST_SHARE = 1 / 20
 """Share of test images, as in the thesis (10,000 of CelebA's 200,000)."""
-
-TEST_MIN = 2
-"""FID needs a covariance."""
-
-IMAGES_MIN = 2 * TEST_MIN
 
 
 @dataclass(frozen=True, eq=False)

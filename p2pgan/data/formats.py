@@ -11,12 +11,10 @@ from pathlib import Path
 from typing import IO
 
 import numpy as np
-import numpy.typing as npt
 
+from p2pgan.data.types import ImagesU8 as ImagesU8
+from p2pgan.data.types import Labels as Labels
 from p2pgan.errors import DataError
-
-ImagesU8 = npt.NDArray[np.uint8]
-Labels = npt.NDArray[np.int64]
 
 _IDX_UBYTE = 0x08
 """IDX's code of the only element type that MNIST uses: unsigned bytes."""

@@ -17,12 +17,12 @@ import numpy as np
 from p2pgan.data.archive import archive_of, archive_stem
 from p2pgan.data.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.arrays import ArrayPart
-from p2pgan.data.cut import TEST_MIN, Origin, chosen_for_tests
+from p2pgan.data.cut import Origin, chosen_for_tests
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.fitting import Fitted, Say, fitted, fitted_arrays, tests_first
 from p2pgan.data.image_cache import forget_withdrawn, private, shape_name
 from p2pgan.data.image_file import SUFFIXES
-from p2pgan.data.sources import IMAGES_MIN, Arrays, images_at, kept_folder, labelled
+from p2pgan.data.sources import IMAGES_MIN, TEST_MIN, Arrays, images_at, kept_folder, labelled
 from p2pgan.data.tree import (
     DICOM,
     Found,

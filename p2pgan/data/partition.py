@@ -12,10 +12,10 @@ import numpy.typing as npt
 
 from p2pgan.data.datasets import Dataset
 from p2pgan.data.formats import Labels
+from p2pgan.data.types import Indices as Indices
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.seeds import stream
 
-Indices = npt.NDArray[np.int64]
 Shards = list[Indices]
 
 SCHEMES = ("iid", "by-class:K", "dirichlet:ALPHA", "quantity:ALPHA")

@@ -5,8 +5,11 @@ K images, C channels, H and W pixels.
 
 import io
 import math
+from collections.abc import Iterable
 from typing import Final
 
+import numpy as np
+import numpy.typing as npt
 from PIL import Image
 
 TILE_PX: Final = 64
@@ -16,6 +19,32 @@ GAP_PX: Final = 2
 
 PIXELS_MAX: Final = 2**25
 """Size limit of a sheet that is read."""
+
+
+def png_sheet(images_KCHW: npt.NDArray[np.float32], columns: int) -> bytes:
+    """Tiles images in [-1, 1] into a PNG file without gaps; NaN and spare cells are black."""
+    count, channels, height, width = images_KCHW.shape
+    assert count >= 1
+    assert channels in (1, 3)
+    rows = math.ceil(count / columns)
+    levels = np.nan_to_num(images_KCHW, nan=-1.0).clip(-1, 1) * 127.5 + 127.5
+    places = np.zeros((rows * columns, channels, height, width), dtype=np.uint8)
+    places[:count] = levels.round()
+    grid = places.reshape(rows, columns, channels, height, width).transpose(0, 3, 1, 4, 2)
+    pixels = grid.reshape(rows * height, columns * width, channels)
+    file = io.BytesIO()
+    Image.fromarray(pixels[..., 0] if channels == 1 else pixels).save(file, "PNG")
+    return file.getvalue()
+
+
+def gif(frames_HW3: Iterable[npt.NDArray[np.uint8]], frame_ms: int) -> bytes:
+    """One or more frames as a GIF file that loops; each has 256 colours, so greys are exact."""
+    frames = map(Image.fromarray, frames_HW3)
+    file = io.BytesIO()
+    next(frames).save(
+        file, "GIF", save_all=True, append_images=frames, duration=frame_ms, loop=0, optimize=False
+    )
+    return file.getvalue()
 
 
 def rearranged(png: bytes, count: int, columns: int, images: int, across: int) -> bytes | None:

@@ -7,13 +7,15 @@ from pathlib import Path
 from p2pgan.data.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.arrays import ArrayPart, read_arrays
 from p2pgan.data.catalog import LABELS
-from p2pgan.data.cut import TEST_MIN
 from p2pgan.data.fitting import Say
 from p2pgan.data.image_cache import private_folder
 from p2pgan.data.layouts import files_at, published_in
 from p2pgan.data.published import MissingDataError, read_published
 from p2pgan.data.tree import Tree, images_below, plain, spellings
 from p2pgan.errors import DataError, unknown_name
+
+TEST_MIN = 2
+"""Fewest test images: FID needs a covariance."""
 
 IMAGES_MIN = 2 * TEST_MIN
 

@@ -77,8 +77,6 @@ class _Rounds:
                 now = self._finished[node] + 1
                 weight = None if body.weight is None else round(body.weight, 9)
                 self.mixed[now, node][body.peer, body.round, weight] += 1
-            case _:
-                pass
 
 
 def compare(one: Log, other: Log) -> Difference:

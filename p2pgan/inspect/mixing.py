@@ -98,8 +98,6 @@ class Spreading:
                 # After the last round there may be another look, at what a last step has left.
                 if body.round not in self._seen:
                     self._seen[body.round] = _Seen(body, self._distance())
-            case _:
-                pass
 
     def _train(self, node: str, vector: Vector) -> Vector:
         if node not in self._streams:
@@ -245,7 +243,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
                 watch.add(record)
     if not all(watch.lineage.last_round for watch in watches):
         raise RecordError(
-            expected=f"a run in which somebody has finished round {window.start}",
+            expected=f"a run in which a node has finished round {window.start}",
             got="none",
             at=str(log),
         )
@@ -336,8 +334,6 @@ class Watch:
                     self._staleness[late] += 1
             case FaultInjected(fault="attack"):
                 self._is_attacked = True
-            case _:
-                pass
 
     def result(self, overlay_NN: Matrix | None) -> Mixing:
         """The analysis; `overlay_NN` is the overlay's Metropolis-Hastings matrix, if any."""

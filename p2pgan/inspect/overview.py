@@ -89,10 +89,9 @@ def _settings(settings: Mapping[str, Any]) -> str:
 
 def _standing(nodes: Sequence[NodeSummary]) -> str:
     """How the nodes ended: `finished`, or `3 finished, 1 died`."""
-    words = {None: "no end on record", "crash": "died"}
     # The end of a node without a log is unknown.
     logged = [node for node in nodes if node.stopped or node.rounds]
-    ends = Counter(words.get(node.stopped, node.stopped or "") for node in logged)
+    ends = Counter(node.ending for node in logged)
     if len(ends) < 2 and len(logged) == len(nodes):
         return printable("".join(ends)) or "nothing on record"
     return printable(
@@ -216,7 +215,12 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     if len(nodes) > NODES_MAX and not every_node:
         return _spreads(nodes, columns)
     rows = [
-        [node.node, *(_cell(column.of(node)) for column in columns), _end(node)] for node in nodes
+        [
+            node.node,
+            *(_cell(column.of(node)) for column in columns),
+            node.ending if node.stopped else "-",
+        ]
+        for node in nodes
     ]
     return table(["node", *(column.title for column in columns), "end"], rows)
 
@@ -235,7 +239,3 @@ def _spreads(nodes: Sequence[NodeSummary], columns: Sequence[Column]) -> str:
 
 def _cell(value: float | None) -> str:
     return str(value) if isinstance(value, int) else figure_text(value)
-
-
-def _end(node: NodeSummary) -> str:
-    return {None: "-", "crash": "died"}.get(node.stopped, node.stopped or "")

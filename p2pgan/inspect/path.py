@@ -134,12 +134,7 @@ def _unknown(log: Log, exchange: str) -> RecordError:
     for record in skimmed(log):
         if isinstance(record.body, VectorSent):
             known = record.body.exchange
-            same = sum(
-                1
-                for _ in takewhile(
-                    lambda pair: pair[0] == pair[1], zip(known, exchange, strict=False)
-                )
-            )
+            same = sum(takewhile(bool, map(str.__eq__, known, exchange)))
             if same > length:
                 near, length = known, same
     like = f"did you mean `{printable(near)}`? " if near else ""

@@ -6,8 +6,10 @@ display is needed. K samples, C channels, H and W pixels.
 
 import io
 import math
+import os
 import textwrap
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -230,6 +232,15 @@ def image_grid(images_KCHW: npt.NDArray[Any], path: Path) -> None:
     """
     columns = math.ceil(math.sqrt(len(images_KCHW)))
     write_atomic(path, _grid_png(images_KCHW, columns), RecordError)
+
+
+def file_inside(folder: Path, path: Path) -> Path | None:
+    """Resolves an untrusted path from a log; `None` unless it is a readable file in `folder`."""
+    with suppress(OSError, RuntimeError, ValueError):  # too long, a loop of links, a null byte
+        found = path.resolve()
+        if found.is_relative_to(folder.resolve()) and found.is_file():
+            return found if os.access(found, os.R_OK) else None
+    return None
 
 
 def smoothed_sheet(file: bytes, count: int, columns: int) -> bytes:

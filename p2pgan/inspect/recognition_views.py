@@ -1,15 +1,14 @@
 """What discriminators have forgotten, as a table and as a picture."""
 
-import math
-from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import numpy as np
 
 from p2pgan.inspect.pictures import save
-from p2pgan.inspect.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
-from p2pgan.inspect.tables import table
+from p2pgan.inspect.recognition import Recognitions
+from p2pgan.inspect.tables import MEANING as MEANING
+from p2pgan.inspect.tables import recognition_text as recognition_text
 from p2pgan.paper import SCORES, color_bar, new_figure, ramp, short, styled
 
 if TYPE_CHECKING:
@@ -17,50 +16,6 @@ if TYPE_CHECKING:
 
 PICTURED_NODES = 10
 """Most nodes in the forgetting map."""
-
-MEANING = (
-    "how often a real test image of a class looks more real to a node's discriminator than\n"
-    f"what the node generates; below {FORGOTTEN:g} (*) the class is forgotten"
-)
-
-
-def recognition_text(recognitions: Recognitions) -> str:
-    """Tables of class recognition by node at the end, and of forgetting over time."""
-    last, looks = recognitions.last, recognitions.looks
-    if not last:
-        return "nothing on record; `--set score.discriminators=true` tries discriminators"
-    classes = range(max(map(len, last.values())))
-    rows = [[node, *map(_cell, known), _forgotten(known)] for node, known in last.items()]
-    parts = [
-        f"{MEANING}\n\nat the end:",
-        table(["node", *map(str, classes), "forgotten"], rows),
-        "over time, of all nodes and classes:",
-        table(["iterations", "mean", "least", "forgotten"], list(map(_look_row, looks.items()))),
-    ]
-    return "\n\n".join(parts)
-
-
-def _cell(known: float | None) -> str:
-    if known is None or math.isnan(known):
-        return "-"
-    return f"{known:.2f}{'*' if known < FORGOTTEN else ' '}"
-
-
-def _forgotten(classes: Classes) -> str:
-    count = sum(known is not None and known < FORGOTTEN for known in classes)
-    return str(count)
-
-
-def _look_row(look: tuple[int, Mapping[str, Classes]]) -> list[str]:
-    iterations, rows = look
-    told = recognition_statistics(rows)
-    assert told is not None
-    figures = [told["mean"], told["least"]]
-    return [
-        f"{iterations:,}",
-        *("-" if math.isnan(figure) else f"{figure:.2f}" for figure in figures),
-        "-" if math.isnan(told["forgotten"]) else f"{100 * told['forgotten']:.0f} %",
-    ]
 
 
 @styled()

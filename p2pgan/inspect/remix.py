@@ -155,8 +155,6 @@ class Remix:
                 self._restored.discard(node)
             case NodeStarted():
                 self._nodes.pop(node, None)  # back to its initial networks
-            case _:
-                pass
 
     def _of(self, node: str) -> Held:
         if node not in self._nodes:

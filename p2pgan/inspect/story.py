@@ -94,15 +94,12 @@ class Rounds(Chapter, kw_only=True):
     fids: list[float | None] = []
 
     def text(self) -> str:
-        told = (
-            [
-                f"round {self.first}"
-                if self.first == self.last
-                else f"rounds {self.first} to {self.last}"
-            ]
-            if self.last
-            else []
+        span = (
+            f"round {self.last}"
+            if self.first == self.last
+            else f"rounds {self.first} to {self.last}"
         )
+        told = [span] if self.last else []
         counts = {
             "sent": self.sent,
             "received": self.received,
@@ -111,12 +108,8 @@ class Rounds(Chapter, kw_only=True):
         }
         told += [f"{count} {what}" for what, count in counts.items() if count]
         if self.fids:
-            told.append(
-                "FID "
-                + " → ".join(
-                    figure_text(fid) for fid in dict.fromkeys([self.fids[0], self.fids[-1]])
-                )
-            )
+            ends = dict.fromkeys([self.fids[0], self.fids[-1]])
+            told.append("FID " + " → ".join(map(figure_text, ends)))
         return ", ".join(told)
 
 
@@ -208,8 +201,6 @@ class _Teller:
                 self._event(record, words(record.kind, fields_of(record)))
             case _ if record.kind not in LEFT_OUT:
                 self._event(record, words(record.kind, fields_of(record)).replace("{}", "{ }"))
-            case _:
-                pass
 
     def _of_others(self, record: Record) -> None:
         match record.body:
@@ -228,8 +219,6 @@ class _Teller:
             case PeerRefused() if record.body.by == "us" and record.body.reason != "leaving":
                 why = REFUSALS.get(record.body.reason) or printable(record.body.reason)
                 self._event(record, f"refused by {{}}: {why}", record.node)
-            case _:
-                pass
 
     def _event(self, record: Record, told: str, other: str | None = None) -> None:
         """Adds an event, or merges it into a recent equal one."""
@@ -292,7 +281,7 @@ def story_lines(story: Story) -> list[tuple[str, Weight]]:
     """The story as lines, each with its weight."""
     node = story.node
     made = f"{count_text(node.rounds, 'round')}, {count_text(node.iterations, 'iteration')}"
-    head = f"node {node.node} of run {story.run}: {made}, {_end(node)}"
+    head = f"node {node.node} of run {story.run}: {made}, {node.ending}"
     lines: list[tuple[str, Weight]] = [(printable(head), "news")]
     if node.is_scored:
         ms = "" if story.scorer in WITHOUT_CLASSES else f", MS {figure_text(node.ms)}"
@@ -308,11 +297,6 @@ def story_lines(story: Story) -> list[tuple[str, Weight]]:
     for line in ("", *_partners(story), "", *rest):
         lines.append((line, "progress"))
     return lines if rest else lines[:-1]
-
-
-def _end(node: NodeSummary) -> str:
-    ends = {None: "no end on record", "crash": "died"}
-    return ends.get(node.stopped, node.stopped or "")
 
 
 def _partners(story: Story) -> list[str]:

@@ -89,6 +89,11 @@ class NodeSummary(msgspec.Struct, kw_only=True):
     traffic: NodeTraffic
 
     @property
+    def ending(self) -> str:
+        """`stopped` in words."""
+        return {None: "no end on record", "crash": "died"}.get(self.stopped, self.stopped or "")
+
+    @property
     def fid_all(self) -> float | None:
         """FID against all nodes' test images."""
         return None if self.of_all is None else self.of_all.fid
@@ -140,7 +145,7 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     elsewhere: list[Loose]
     """Vectors that went to nodes whose logs are not here."""
     unaccounted: list[Loose]
-    """Vectors that have no end, though nobody has died: this must never be."""
+    """Vectors without an outcome although no node died, which indicates a bug."""
     peers_lost: list[PeerEvent]
     peers_refused: list[PeerEvent]
     troubled: list[NodeTroubles]
@@ -375,8 +380,6 @@ class _Collected:
                 self._refused.append(PeerEvent(node=node, peer=body.peer, reason=reason))
             case FaultInjected() if not (body.detail or "").startswith("ends"):
                 self._faults += 1
-            case _:
-                pass
 
     def summary(self) -> RunSummary:
         last_scores = self._last_scores()
@@ -386,8 +389,8 @@ class _Collected:
             if node.node in gone:
                 node.stopped = "crash"
         edges = self._tally.edges()
-        # A worker of FL-GAN counts rounds that were made without it, too.
         loose = self._tally.loose()
+        # A worker of FL-GAN counts rounds that were made without it, too.
         hub = [n for n in nodes if n.node == COORDINATOR and (n.rounds or n.stopped is not None)]
         return RunSummary(
             run=self._run,

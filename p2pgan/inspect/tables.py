@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from p2pgan.inspect.exchanges import By, Edge, NodeTraffic, Tally, What, matrix_of
+from p2pgan.inspect.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.text import bytes_text, count_text, natural, number_text, printable
 from p2pgan.inspect.traffic import Direction, Prediction, Row
@@ -254,3 +255,50 @@ def _edges_text(edges: Sequence[Edge]) -> str:
         for edge in edges
     ]
     return table(header.split(), rows)
+
+
+MEANING = (
+    "how often a real test image of a class looks more real to a node's discriminator than\n"
+    f"what the node generates; below {FORGOTTEN:g} (*) the class is forgotten"
+)
+
+
+def recognition_text(recognitions: Recognitions) -> str:
+    """Tables of class recognition by node at the end, and of forgetting over time."""
+    last, looks = recognitions.last, recognitions.looks
+    if not last:
+        return "nothing on record; `--set score.discriminators=true` tries discriminators"
+    classes = range(max(map(len, last.values())))
+    rows = [
+        [node, *map(_recognition_cell, known), _forgotten(known)] for node, known in last.items()
+    ]
+    parts = [
+        f"{MEANING}\n\nat the end:",
+        table(["node", *map(str, classes), "forgotten"], rows),
+        "over time, of all nodes and classes:",
+        table(["iterations", "mean", "least", "forgotten"], list(map(_look_row, looks.items()))),
+    ]
+    return "\n\n".join(parts)
+
+
+def _recognition_cell(known: float | None) -> str:
+    if known is None or math.isnan(known):
+        return "-"
+    return f"{known:.2f}{'*' if known < FORGOTTEN else ' '}"
+
+
+def _forgotten(classes: Classes) -> str:
+    count = sum(known is not None and known < FORGOTTEN for known in classes)
+    return str(count)
+
+
+def _look_row(look: tuple[int, Mapping[str, Classes]]) -> list[str]:
+    iterations, rows = look
+    told = recognition_statistics(rows)
+    assert told is not None
+    figures = [told["mean"], told["least"]]
+    return [
+        f"{iterations:,}",
+        *("-" if math.isnan(figure) else f"{figure:.2f}" for figure in figures),
+        "-" if math.isnan(told["forgotten"]) else f"{100 * told['forgotten']:.0f} %",
+    ]

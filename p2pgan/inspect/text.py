@@ -1,5 +1,6 @@
 """Formats numbers, sizes, names and times."""
 
+import math
 from collections.abc import Iterable
 from datetime import UTC, datetime, time
 
@@ -24,14 +25,14 @@ def count_text(count: int, noun: str) -> str:
 
 def number_text(value: float | None) -> str:
     """Four digits, or a dash for a number that is missing or not finite."""
-    if value is None or value != value or value in (float("inf"), float("-inf")):
+    if value is None or not math.isfinite(value):
         return "-"
     return f"{value:.4g}"
 
 
 def figure_text(value: float | None) -> str:
     """Three digits, or all before the point, for tables and pages: `0.421`, `5.91`, `1,303`."""
-    if value is None or value != value or value in (float("inf"), float("-inf")):
+    if value is None or not math.isfinite(value):
         return "–"
     if abs(value) >= 10:
         return f"{value:,.{0 if abs(value) >= 100 else 1}f}"

@@ -143,8 +143,6 @@ class Measured:
             case NodeStopped():
                 self._running.discard(node)
                 self._came_to(node, body.rounds, body.iterations)
-            case _:
-                pass
 
     @property
     def kinds(self) -> dict[str, Tally]:

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from p2pgan.inspect.text import count_text, names_text, natural, printable
-from p2pgan.inspect.words import REFUSALS
+from p2pgan.inspect.words import refusal_text
 from p2pgan.record.schema import (
     VECTORS,
     CheckpointFailed,
@@ -130,8 +130,6 @@ class Troubles:
                 self._clipped += 1
             case RecordsDropped():
                 self._unwritten[node] += sum(body.kinds.values())
-            case _:
-                pass
         self.seen[node] = record.wall
 
     def saw(self, records: Iterable[Record]) -> None:
@@ -211,5 +209,4 @@ class Troubles:
         for reason in sorted({reason for _, reason in lasting}):
             by = set[str]().union(*(who for (_, why), who in lasting.items() if why == reason))
             peers = names_text(peer for peer, why in lasting if why == reason)
-            why = f"{REFUSALS[reason]} (`{reason}`)" if reason in REFUSALS else printable(reason)
-            yield f"{names_text(by, 3)} refused {peers}: {why}"
+            yield f"{names_text(by, 3)} refused {peers}: {refusal_text(reason)}"

@@ -224,9 +224,9 @@ def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
             reason = fields["reason"]
             return f"{peer} {LOSSES.get(reason) or f'is gone ({printable(reason)})'}"
         case "peer_refused" if fields["by"] == "us":
-            return f"refused {peer}: {_why(fields.get('detail') or fields['reason'])}"
+            return f"refused {peer}: {refusal_text(fields.get('detail') or fields['reason'])}"
         case "peer_refused":
-            return f"{peer} refuses us: {_why(fields.get('detail') or fields['reason'])}"
+            return f"{peer} refuses us: {refusal_text(fields.get('detail') or fields['reason'])}"
         case _:
             return ""
 
@@ -355,7 +355,7 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             return ""
 
 
-def _why(reason: str) -> str:
+def refusal_text(reason: str) -> str:
     """A reason in words, and as it stands in the log."""
     return f"{REFUSALS[reason]} (`{reason}`)" if reason in REFUSALS else printable(reason)
 

@@ -1,0 +1,1 @@
+"""The overlay: its graph, generators, analysis and drawing; file formats are in `formats/`."""

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay import adjacency
+from p2pgan.overlay.adjacency import is_list, list_parts, matrix_parts
 from p2pgan.overlay.edge_table import table_parts
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.header import with_commented_header
@@ -77,11 +77,11 @@ def parse(data: bytes, at: str) -> Parts:
     lines = decode(data, at, OverlayError).split("\n")
     table = table_of([found.take(line, n) for n, line in enumerate(lines, 1)], at, OverlayError)
     comments = "\n".join(found.comments).lower()
-    if re.search(r"(?m)^\W*adjacency list\W*$", comments) or adjacency.is_list(table):
-        rest = adjacency.list_parts(table)
+    if re.search(r"(?m)^\W*adjacency list\W*$", comments) or is_list(table):
+        rest = list_parts(table)
     else:
         table = with_commented_header(table, lines)
-        rest = adjacency.matrix_parts(table) or table_parts(table, comments, found.literals)
+        rest = matrix_parts(table) or table_parts(table, comments, found.literals)
     nodes = [NodePart(node, about, f"{at}: node `{node}`") for node, about in found.nodes.items()]
     nodes += [node for node in rest.nodes if node.id not in found.nodes]
     return Parts(found.graph, nodes, [*found.edges, *rest.edges], rest.directed)
@@ -94,7 +94,7 @@ def parse_adjacency(data: bytes, at: str) -> Parts:
         OverlayError: if it is no text.
     """
     lines = decode(data, at, OverlayError).split("\n")
-    return adjacency.list_parts(table_of(lines, at, OverlayError))
+    return list_parts(table_of(lines, at, OverlayError))
 
 
 def _literal(attributes: dict[str, Any]) -> str:

@@ -13,6 +13,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Body,
     NodeStarted,
+    NodeStopped,
     Record,
     RoundFinished,
     RunStarted,
@@ -110,3 +111,15 @@ class Folder:
 @pytest.fixture
 def folder(tmp_path: Path, say: Say) -> Folder:
     return Folder(tmp_path / "runs", say)
+
+
+def train(run, node, round_, at_s, fid):
+    when = {"round": round_, "iterations": 10 * round_}
+    run.write(node, RoundFinished(loss_d=1, loss_g=1, train_s=1, **when), at_s)
+    run.write(node, Scores(fid=fid, samples=5, **when), at_s)
+
+
+def stop(run, nodes, at_s, reason="finished"):
+    for node in nodes:
+        run.write(node, NodeStopped(reason=reason, iterations=100, rounds=10), at_s)
+    run.finish()

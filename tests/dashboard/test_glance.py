@@ -5,7 +5,7 @@ import pytest
 from p2pgan.dashboard.glance import Ranked, glance
 from p2pgan.dashboard.watched import WatchedRun
 from p2pgan.record import schema
-from tests.dashboard.conftest import BEGUN
+from tests.dashboard.conftest import BEGUN, stop, train
 
 
 def begin(run, node="a", time=None, **config):
@@ -14,18 +14,6 @@ def begin(run, node="a", time=None, **config):
     run.write(node, schema.RunStarted(config=config, versions={}, time=time, real_fid=9.0), 0)
     for name in "ab":
         run.write(name, schema.NodeStarted(), 0)
-
-
-def train(run, node, round_, at_s, fid):
-    when = {"round": round_, "iterations": 10 * round_}
-    run.write(node, schema.RoundFinished(loss_d=1, loss_g=1, train_s=1, **when), at_s)
-    run.write(node, schema.Scores(fid=fid, samples=5, **when), at_s)
-
-
-def stop(run, nodes, at_s, reason="finished"):
-    for node in nodes:
-        run.write(node, schema.NodeStopped(reason=reason, iterations=100, rounds=10), at_s)
-    run.finish()
 
 
 def look(run, at_s=None, now_s=0):

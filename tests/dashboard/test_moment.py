@@ -1,27 +1,36 @@
 """Any moment of a run, and what differs between two."""
 
 from collections.abc import Callable
+from datetime import UTC, datetime
 from typing import Any
 
 import numpy as np
 import pytest
 
 from p2pgan.dashboard.moment import FLIGHTS_MAX, Frame, curves, flights, points
+from p2pgan.dashboard.nodes import matrix_of, node_of
 from p2pgan.dashboard.timeline import Timeline
+from p2pgan.dashboard.watched import Player, WatchedRun
+from p2pgan.inspect.report.page import report
 from p2pgan.inspect.standing import STATUSES
 from p2pgan.record.schema import (
     Body,
     Consensus,
     FaultInjected,
     NodeStarted,
+    PeerJoined,
     Record,
     RoundFinished,
+    RunStarted,
     Scores,
+    Tally,
+    Traffic,
     VectorDropped,
     VectorMixed,
     VectorReceived,
     VectorSent,
 )
+from p2pgan.types import COORDINATOR
 
 Say = Callable[..., Record]
 
@@ -31,7 +40,7 @@ def scored(fid: float | None, round: int = 1) -> Scores:
 
 
 @pytest.fixture
-def run(say: Say) -> Timeline:
+def timeline(say: Say) -> Timeline:
     """Two nodes, two rounds a second apart; `b` crashes in between."""
     lines: list[tuple[float, str, Body]] = [
         (0, "a", NodeStarted()),
@@ -57,8 +66,8 @@ def plain(moment: Frame) -> dict[str, list[Any]]:
     return {name: values.tolist() for name, values in moment.figures.items()}
 
 
-def test_a_moment_has_the_last_word_of_each_node(run: Timeline) -> None:
-    moment = Frame(run, run.number_at(1.2))
+def test_a_moment_has_the_last_word_of_each_node(timeline: Timeline) -> None:
+    moment = Frame(timeline, timeline.number_at(1.2))
     assert moment.figures["fid"].tolist() == [10, 30]
     assert moment.figures["round"].tolist() == [1, 0]
     assert moment.totals == {
@@ -69,7 +78,7 @@ def test_a_moment_has_the_last_word_of_each_node(run: Timeline) -> None:
         "dropped": 0,
         "bytes": 40,
     }
-    end = Frame(run, run.count)
+    end = Frame(timeline, timeline.count)
     assert end.figures["distance"].tolist() == [0.25, 0.75]
     assert end.figures["dropped"].tolist() == [0, 1]
     assert end.totals["bytes"] == 120
@@ -87,33 +96,33 @@ def test_a_vector_is_of_no_use_once_at_most(say: Say) -> None:
             fields: dict[str, Any] = {"round": 1, "nets": ["G"], "exchange": exchange}
             match step:
                 case "sent":
-                    run.add(say("a", VectorSent(peer="b", bytes=1, **fields)))
+                    timeline.add(say("a", VectorSent(peer="b", bytes=1, **fields)))
                 case "received":
-                    run.add(say("b", VectorReceived(peer="a", bytes=1, **fields)))
+                    timeline.add(say("b", VectorReceived(peer="a", bytes=1, **fields)))
                 case "mixed":
-                    run.add(say("b", VectorMixed(peer="a", **fields)))
+                    timeline.add(say("b", VectorMixed(peer="a", **fields)))
                 case "given up":
-                    run.add(say("a", VectorDropped(peer="b", reason=step, **fields)))
+                    timeline.add(say("a", VectorDropped(peer="b", reason=step, **fields)))
                 case _:
-                    run.add(say("b", VectorDropped(peer="a", reason=step, **fields)))
-    moment = Frame(run, run.count)
+                    timeline.add(say("b", VectorDropped(peer="a", reason=step, **fields)))
+    moment = Frame(timeline, timeline.count)
     counts = {"sent": 3, "received": 2, "mixed": 1, "discarded": 1, "dropped": 1}
     assert moment.totals == {**counts, "bytes": 3}
     assert moment.figures["dropped"].tolist() == moment.figures["discarded"].tolist() == [0, 1]
 
 
-def test_step_by_step_or_at_once_is_the_same(run: Timeline) -> None:
-    stepped = Frame(run)
-    for end in range(run.count + 1):
+def test_step_by_step_or_at_once_is_the_same(timeline: Timeline) -> None:
+    stepped = Frame(timeline)
+    for end in range(timeline.count + 1):
         stepped.advance(end)
-        at_once = Frame(run, end)
+        at_once = Frame(timeline, end)
         np.testing.assert_equal(plain(stepped), plain(at_once))
         assert stepped.totals == at_once.totals
 
 
-def test_the_differences_lead_from_one_moment_to_the_other(run: Timeline) -> None:
-    for first in range(run.count + 1):
-        before, after = Frame(run, first), Frame(run, run.count)
+def test_the_differences_lead_from_one_moment_to_the_other(timeline: Timeline) -> None:
+    for first in range(timeline.count + 1):
+        before, after = Frame(timeline, first), Frame(timeline, timeline.count)
         shown = plain(before)
         for column in shown.values():
             column += [None] * (after.known - len(column))
@@ -129,26 +138,26 @@ def test_the_differences_lead_from_one_moment_to_the_other(run: Timeline) -> Non
             np.testing.assert_equal(got, values)
 
 
-def test_curves_leave_out_who_is_gone(run: Timeline) -> None:
-    found = curves(run, run.count)
+def test_curves_leave_out_who_is_gone(timeline: Timeline) -> None:
+    found = curves(timeline, timeline.count)
     assert [point[1:] for point in found["fid"]] == [[20, 10, 30], [10, 10, 10], [4, 4, 4]]
     assert [point[0] for point in found["fid"]] == pytest.approx([1, 1.5, 2])
     assert [point[1] for point in found["consensus_g"]] == [0.5]
     assert np.isnan(found["consensus_d"][0][1])
-    assert curves(run, 0)["fid"] == []
+    assert curves(timeline, 0)["fid"] == []
 
 
-def test_a_frame_adds_the_point_that_the_curve_has_there(run: Timeline) -> None:
-    first = run.number_at(1.7)
-    added = points(run, Frame(run, run.count), first)
-    whole = curves(run, run.count)
+def test_a_frame_adds_the_point_that_the_curve_has_there(timeline: Timeline) -> None:
+    first = timeline.number_at(1.7)
+    added = points(timeline, Frame(timeline, timeline.count), first)
+    whole = curves(timeline, timeline.count)
     assert added["fid"] == whole["fid"][-1]
     assert added["consensus_g"] == whole["consensus_g"][-1]
     assert "loss_d" not in added
 
 
-def test_flights_are_what_was_sent_and_dropped(run: Timeline) -> None:
-    shown, flown = flights(run, run.number_at(1.7), run.count)
+def test_flights_are_what_was_sent_and_dropped(timeline: Timeline) -> None:
+    shown, flown = flights(timeline, timeline.number_at(1.7), timeline.count)
     assert (shown, flown) == ([[0, 1, "GD", "dropped"], [0, 1, "GD", "sent"]], 2)
 
 
@@ -156,10 +165,10 @@ def test_of_many_flights_some_are_shown_and_all_counted(say: Say) -> None:
     run = Timeline()
     for number in range(1000):
         body = VectorSent(peer="b", round=1, nets=["D"], exchange=str(number), bytes=1)
-        run.add(say("a", body))
+        timeline.add(say("a", body))
     lost = VectorDropped(peer="b", round=1, nets=["D"], exchange="7", reason="gone")
-    run.add(say("a", lost))
-    shown, flown = flights(run, 0, run.count)
+    timeline.add(say("a", lost))
+    shown, flown = flights(timeline, 0, timeline.count)
     assert (len(shown), flown) == (FLIGHTS_MAX, 1001)
     assert shown[0][-1] == "dropped", "the rare ones are not lost among the others"
 
@@ -189,3 +198,69 @@ def test_what_became_of_vectors_adds_up_as_in_the_summary(say: Say) -> None:
         "dropped": 0,
         "bytes": 18,
     }
+
+
+def tell(run, node, count, sent="feedback", received="batches"):
+    tally = Tally(messages=count, payload_bytes=10 * count)
+    run.write(node, Traffic(round=1, sent={sent: tally}, received={received: tally}), 1)
+
+
+def watched(log):
+    found = WatchedRun("demo", log)
+    list(found.look())
+    return found
+
+
+@pytest.fixture
+def star(run):
+    run.directory.run_toml.write_text('algorithm = "md-gan"\n')
+    tell(run, "a", 3)
+    tell(run, "b", 4)
+    tell(run, COORDINATOR, 7, "batches", "feedback")
+    run.write("a", PeerJoined(peer="b"), 2)
+    return run.directory
+
+
+@pytest.mark.parametrize("at_s", [0, None])
+def test_it_is_a_star_whatever_the_overlay(star, at_s):
+    state = watched(star).state(at_s)
+    assert [state["nodes"][key][0] for key in ("ids", "x", "y")] == [COORDINATOR, 0.5, 0.5]
+    assert state["edges"] == [[0, 1], [0, 2]]
+
+
+def test_a_single_log_is_a_star_too(star):
+    state = watched(star.events).state(None)
+    assert [state["nodes"][key][2] for key in ("ids", "x", "y")] == [COORDINATOR, 0.5, 0.5]
+    assert state["edges"] == [[0, 2], [1, 2]]
+
+
+def test_each_message_counts_once(star):
+    found = watched(star)
+    assert found.state(None)["messages"] == {"batches": [7, 70], "feedback": [7, 70]}
+    assert matrix_of(found.timeline, "bytes")["values"] == [[0, 30, 40], [30, 0, 0], [40, 0, 0]]
+    (peer,) = node_of(found, "b", None)["peers"]
+    assert (peer["id"], peer["sent"], peer["received"]) == (COORDINATOR, 4, 4)
+    assert "14 of them are images, feedback or keys" in report(star, datetime.now(UTC), {})
+
+
+def test_images_fly_out_and_feedback_back(star):
+    flights = Player(watched(star), 0, 1, 0).frame(9)["flights"]
+    ways = [[0, 1, "batches"], [0, 2, "batches"], [1, 0, "feedback"], [2, 0, "feedback"]]
+    assert [flight[:3] for flight in flights] == ways
+
+
+def test_feedback_between_peers_has_a_total_but_no_edge(run):
+    tell(run, "a", 3)
+    found = watched(run.directory)
+    assert found.state(None)["messages"] == {"feedback": [3, 30]}
+    assert matrix_of(found.timeline, "count")["values"] == [[0, 0], [0, 0]]
+
+
+def test_the_report_has_the_curves_of_a_coordinator_in_virtual_time(run):
+    run.write("", RunStarted(config={}, versions={}, time="virtual"), 0)
+    for n in (1, 2):
+        run.write("a", RoundFinished(round=n, iterations=20 * n, loss_d=1.0, loss_g=2.0), n)
+        run.write(COORDINATOR, RoundFinished(round=n, iterations=20 * n), n)
+        run.write(COORDINATOR, Scores(round=n, iterations=20 * n, fid=8 / n, samples=9), n)
+    page = report(run.directory, datetime.now(UTC), {})
+    assert all(text in page for text in ("mean: 8 at 20<", "mean: 4 at 40<", "Losses against"))

@@ -6,12 +6,22 @@ from collections.abc import Generator
 from pathlib import Path
 from typing import Any
 
+import networkx as nx
+import numpy as np
 import pytest
 
-from p2pgan.dashboard.watched import LAST_WORDS_S, QUIET_S, WatchedRun
+from p2pgan.dashboard.watched import LAST_WORDS_S, MARGIN, QUIET_S, Places, Player, WatchedRun
 from p2pgan.errors import RecordError
+from p2pgan.overlay.graph import Overlay
 from p2pgan.record.parts import old_part
-from p2pgan.record.schema import NodeStarted, PeerJoined, RoundFinished, SamplesSaved, encode
+from p2pgan.record.schema import (
+    NodeStarted,
+    NodeStopped,
+    PeerJoined,
+    RoundFinished,
+    SamplesSaved,
+    encode,
+)
 
 
 def watched(run: Any) -> WatchedRun:
@@ -182,3 +192,97 @@ def test_a_single_log_has_no_pictures_and_no_overlay(run: Any, tmp_path: Path) -
     read(found)
     assert found.picture("a", 20) is None
     assert found.state(None)["edges"] == []
+
+
+def test_the_overlay_fills_the_square() -> None:
+    places = Places(Overlay("path", nx.path_graph(5))).upto(5)
+    assert places.min() >= MARGIN - 1e-9
+    assert places.max() <= 1 - MARGIN + 1e-9
+    assert np.ptp(places, axis=0).max() > 0.9
+
+
+def test_y_points_down() -> None:
+    """The first node of a ring is at the top."""
+    places = Places(Overlay("ring", nx.Graph(nx.cycle_graph(8), family="ring"))).upto(8)
+    assert places[0, 1] == places[:, 1].min()
+
+
+def test_who_comes_later_takes_an_empty_place_and_nobody_moves() -> None:
+    places = Places(Overlay("ring", nx.cycle_graph(8)))
+    before = places.upto(8).copy()
+    after = places.upto(12)
+    np.testing.assert_array_equal(after[:8], before)
+    apart = np.linalg.norm(after[:, None] - after[None], axis=2)
+    assert apart[~np.eye(12, dtype=bool)].min() > 0.1
+
+
+def test_without_an_overlay_the_first_is_in_the_middle() -> None:
+    assert Places(None).upto(1).tolist() == [[0.5, 0.5]]
+    assert Places(None).upto(0).shape == (0, 2)
+
+
+STOPPED = NodeStopped(reason="finished", iterations=1, rounds=1)
+
+
+@pytest.fixture
+def started(run: Any) -> WatchedRun:
+    run.write("a", NodeStarted(), 10)
+    run.write("b", NodeStarted(), 20)
+    run.write("c", PeerJoined(peer="a"), 30)
+    return look(WatchedRun("demo", run.directory))
+
+
+def look(run: WatchedRun) -> WatchedRun:
+    for _ in run.look():
+        pass
+    return run
+
+
+def test_the_past_is_played_at_its_speed(started: WatchedRun) -> None:
+    player = Player(started, started.timeline.number_at(0), speed=10, now_s=100)
+    quiet = player.frame(100.5)
+    assert quiet is not None
+    assert (quiet["at_s"], quiet["nodes"], quiet["news"]) == (pytest.approx(5), {}, [])
+    first, second = player.frame(101.1), player.frame(102.2)
+    assert first is not None
+    assert second is not None
+    assert (first["nodes"], second["nodes"]) == ({"0": {"status": "up"}}, {"1": {"status": "up"}})
+    assert "joined" not in second
+    last = player.frame(200)
+    assert last is not None
+    assert last["at_s"] == last["end_s"] == started.timeline.end_s
+    assert last["joined"]["ids"] == ["c"]
+    assert last["edges"] == [[0, 1], [0, 2]]
+    assert player.frame(201) is None
+
+
+def test_after_the_past_comes_the_present(run: Any, started: WatchedRun) -> None:
+    player = Player(started, 0, speed=1, now_s=0)
+    player.frame(1000)
+    run.write("a", STOPPED, 40)
+    assert player.frame(1001) is None
+    look(started)
+    frame = player.frame(1002)
+    assert frame is not None
+    assert frame["nodes"] == {"0": {"status": "stopped"}}
+
+
+def test_who_comes_back_is_sent_what_it_has_missed(run: Any, started: WatchedRun) -> None:
+    player = Player(started, started.timeline.count, speed=1, now_s=0)
+    run.write("a", STOPPED, 40)
+    look(started)
+    again = Player(started, player.record, speed=1e6, now_s=5)
+    frame = again.frame(6)
+    assert frame is not None
+    assert [news.kind for news in frame["news"]] == ["node_stopped"]
+
+
+def test_it_is_over_when_the_run_is_and_all_was_shown(run: Any, started: WatchedRun) -> None:
+    def is_over(record: int) -> bool:
+        return Player(started, record, speed=1, now_s=0).is_over
+
+    assert not is_over(10**15)
+    run.finish()
+    os.utime(run.directory.summary)
+    assert is_over(10**15)
+    assert not is_over(0)

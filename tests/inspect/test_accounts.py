@@ -9,6 +9,8 @@ import pytest
 
 from p2pgan.inspect.accounts import GIVEN_UP_MAX, Accounts, Drop, Loosened
 from p2pgan.inspect.exchanges import Tally
+from p2pgan.inspect.holders import holders
+from p2pgan.record import schema
 from p2pgan.record.schema import (
     Body,
     NodeStarted,
@@ -20,6 +22,7 @@ from p2pgan.record.schema import (
     VectorSent,
     kind_of,
 )
+from tests.inspect.moves import record
 
 Step = tuple[str, Body]
 COMMON: dict[str, Any] = {"round": 3, "nets": ["G"], "exchange": "a.1.7"}
@@ -37,11 +40,11 @@ def counted(steps: Sequence[Step]) -> Tally:
     """What comes of these records, whatever their times."""
     tally = Tally()
     for seq, (node, body) in enumerate(steps):
-        tally.add(record(node, body, seq))
+        tally.add(numbered(node, body, seq))
     return tally
 
 
-def record(node: str, body: Any, seq: int = 0) -> Record:
+def numbered(node: str, body: Any, seq: int = 0) -> Record:
     return Record(
         schema="1.0", kind=kind_of(type(body)), run="r", node=node, seq=seq,
         wall=datetime(2031, 1, 1, tzinfo=UTC), time_s=0.0, clock=0, body=body,
@@ -149,3 +152,30 @@ def test_memory_is_bounded_by_what_is_on_its_way() -> None:
             )
     assert len(accounts._open) == GIVEN_UP_MAX
     assert not list(chain(*(getattr(accounts.loose({"a", "b"}), n) for n in ("on_way", "held"))))
+
+
+def told(kind: Any, origin: str, **fields: Any) -> Any:
+    about = {"peer": "x", "round": 1, "nets": ["D"], "exchange": "x.1", "purpose": "swap"}
+    return kind(origin=origin, **about, **fields)
+
+
+def test_a_node_holds_what_it_has_taken_last() -> None:
+    records = [
+        record("a", told(schema.VectorSent, "a.1", bytes=4)),
+        record("b", told(schema.VectorSent, "b.1", bytes=4)),
+        record("a", told(schema.VectorMixed, "b.1")),
+        record("b", told(schema.VectorMixed, "a.1")),
+        record("a", told(schema.VectorSent, "b.1", bytes=4)),
+    ]
+    assert holders(records) == {"a": "b.1", "b": "a.1"}
+    returned = record("a", told(schema.VectorReturned, "a.1"))
+    assert holders([*records, returned])["a"] == "a.1"
+
+
+def test_a_new_start_is_a_new_discriminator() -> None:
+    records = [
+        record("a", told(schema.VectorMixed, "b.1")),
+        record("a", schema.NodeStarted()),
+        record("a", told(schema.VectorSent, "a.2", bytes=4)),
+    ]
+    assert holders(records) == {"a": "a.2"}

@@ -1,11 +1,13 @@
 """Vectors that follow a log: what each node holds is worked out by hand."""
 
-from collections.abc import Iterable
+import sys
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
 
 import numpy as np
 import pytest
 
-from p2pgan.inspect.remix import Course, Remix, Vector, as_long
+from p2pgan.inspect.remix import Course, Lineage, Remix, Vector, as_long
 from p2pgan.record.schema import (
     CheckpointRestored,
     CheckpointSaved,
@@ -145,3 +147,85 @@ def test_vectors_grow_with_the_nodes() -> None:
     vector: Vector = np.array([1.0, 2.0])
     assert as_long(vector, 4).tolist() == [1, 2, 0, 0]
     assert as_long(vector, 1) is vector
+
+
+def chain(rounds: int, nodes: str = "abc") -> Iterator[Record]:
+    """In every round each node sends to the next, which takes half of it; the first hears nobody.
+
+    `W` has halves on the diagonal and below it, and a 1 at the top.
+    """
+    for round_ in range(1, rounds + 1):
+        for sender, receiver in pairwise(nodes):
+            yield sent(f"{sender}>{receiver}", round_)
+            yield mixed(f"{sender}>{receiver}", round_, 0.5)
+        yield from (finished(node, round_) for node in nodes)
+
+
+W = np.array([[1, 0, 0], [0.5, 0.5, 0], [0, 0.5, 0.5]])
+
+
+def lineage_of(
+    records: Iterator[Record], window: range | None = None, expected: int = 3, **course: bool
+) -> Lineage:
+    lineage = Lineage(Course(nets=NETS, **course), window or range(1, sys.maxsize), expected)
+    for record in records:
+        lineage.add(record)
+    return lineage
+
+
+@pytest.mark.parametrize(
+    ("window", "rounds"), [(range(1, sys.maxsize), 5), (range(1, 4), 3), (range(3, 5), 2)]
+)
+def test_the_matrix_is_the_product_of_all_rounds(window: range, rounds: int) -> None:
+    lineage = lineage_of(chain(5), window, is_lockstep=True)
+    np.testing.assert_allclose(lineage.matrix(), np.linalg.matrix_power(W, rounds), atol=1e-15)
+    assert lineage.last_round == min(window.stop - 1, 5)
+
+
+def test_matrices_of_the_first_rounds_are_kept() -> None:
+    lineage = lineage_of(chain(5), is_lockstep=True)
+    for rounds in (1, 2, 4):
+        expected = np.linalg.matrix_power(W, rounds)
+        np.testing.assert_allclose(lineage.matrix(rounds), expected, atol=1e-15)
+
+
+def test_training_is_mixed_from_the_round_on_in_which_it_was_made() -> None:
+    lineage = lineage_of(chain(2), is_lockstep=True)
+    np.testing.assert_allclose(lineage.training(), W @ W + W, atol=1e-15)
+
+
+def test_reach_is_told_in_rounds_of_those_who_hear() -> None:
+    """Nobody hears `c`, and `a` hears nobody."""
+    assert lineage_of(chain(5), is_lockstep=True).reach() == {"a": 2, "b": None, "c": None}
+
+
+def test_who_has_stopped_is_not_waited_for() -> None:
+    """`c` trains one round, hears nothing, and is gone before `a` could have reached it."""
+
+    def records() -> Iterator[Record]:
+        yield finished("c", 1)
+        yield from chain(4, "ab")
+
+    assert lineage_of(records(), is_lockstep=True).reach()["a"] == 1
+
+
+def test_more_nodes_may_come_than_are_expected() -> None:
+    lineage = lineage_of(chain(3), expected=1, is_lockstep=True)
+    np.testing.assert_allclose(lineage.matrix(), np.linalg.matrix_power(W, 3), atol=1e-15)
+
+
+def test_nodes_are_in_natural_order() -> None:
+    records = (finished(node, 1) for node in ("n10", "n2"))
+    assert lineage_of(records).nodes == ["n2", "n10"]
+
+
+def test_of_a_federated_run_all_have_what_the_coordinator_has() -> None:
+    def records() -> Iterator[Record]:
+        for node, weight in (("a", 0.75), ("b", 0.25)):
+            yield sent(f"{node}>{COORDINATOR}", 1)
+            yield mixed(f"{node}>{COORDINATOR}", 1, weight)
+        yield from (finished(node, 1) for node in "abc")
+
+    lineage = lineage_of(records(), is_lockstep=True, is_federated=True)
+    np.testing.assert_allclose(lineage.matrix(), [[0.75, 0.25, 0]] * 3, atol=1e-15)
+    assert lineage.reach() == {"a": 1, "b": 1, "c": None}

@@ -3,7 +3,10 @@
 import pytest
 
 from p2pgan.inspect import scores
+from p2pgan.inspect.latest_scores import LatestScores
 from p2pgan.inspect.scores import ScoreCurve
+from p2pgan.record import schema
+from p2pgan.record.reader import read
 from p2pgan.record.schema import Scores
 
 
@@ -40,3 +43,62 @@ def test_in_virtual_time_ends_make_one_point() -> None:
     points = curve.points_at({20, 40}, curve.last().values())
     assert [(point.time_s, point.nodes) for point in points] == [(20, 4), (40, 4), (200, 4)]
     assert ScoreCurve().points_at(set(), []) == []
+
+
+UP = schema.NodeStarted()
+END = schema.NodeStopped(reason="finished", iterations=60, rounds=3)
+CRASH = schema.FaultInjected(fault="crash", detail="begins")
+
+
+def scored(iterations):
+    return schema.Scores(round=1, iterations=iterations, fid=1.0, ms=1.0, samples=9)
+
+
+def saved(iterations):
+    return schema.CheckpointSaved(path="p", iterations=iterations)
+
+
+def restored(iterations):
+    return schema.CheckpointRestored(path="p", iterations=iterations)
+
+
+LIFE = [UP, scored(20), saved(20), scored(40), saved(40), scored(60)]
+
+
+@pytest.fixture
+def after(tmp_path, write):
+    def of(*bodies):
+        write(tmp_path / "log", [("a", body) for body in bodies])
+        latest = LatestScores()
+        for record in read(tmp_path / "log"):
+            latest.add(record)
+        return latest
+
+    return of
+
+
+@pytest.mark.parametrize(
+    ("then", "left"),
+    [
+        ([], 60),
+        ([CRASH], None),
+        ([UP], None),
+        ([UP, scored(10)], 10),
+        ([CRASH, restored(40), UP], 40),
+        ([restored(20), UP], 20),
+        ([restored(40), UP, scored(50), restored(40), UP], 40),
+        ([restored(40), UP, UP], None),
+        ([saved(60), END, CRASH], 60),
+    ],
+)
+def test_scores_are_lost_with_the_training_that_they_are_of(after, then, left):
+    assert after(*LIFE, *then).current.get("a") == (left and scored(left))
+
+
+def test_a_killed_daemon_leaves_the_scores_of_its_checkpoint(after):
+    latest = after(*LIFE)
+    assert latest.without({"a"})["a"] == latest.of_checkpoint("a") == scored(40)
+
+
+def test_a_killed_daemon_without_a_checkpoint_leaves_none(after):
+    assert after(UP, scored(20)).without({"a"}) == {}

@@ -2,6 +2,7 @@ import contextlib
 import gzip
 import json
 import os
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -67,20 +68,19 @@ def said(overlay: Overlay) -> tuple[Any, ...]:
     return overlay.name, overlay.description, nodes, edges
 
 
-@pytest.mark.parametrize("format", [name for name, form in FORMATS.items() if form.parse])
-@settings(deadline=None)
-@given(overlay=overlays())
-def test_every_format_gives_back_what_it_was_given(format: str, overlay: Overlay) -> None:
-    form = FORMATS[format]
-    assert form.parse is not None
-    graph = assemble(form.parse(render(overlay, format), "file"), "file")
-    assert said(Overlay(graph.graph["name"], graph)) == said(overlay)
-
-
-@settings(deadline=None)
 @given(overlays())
-def test_node_link_dictionaries_round_trip_through_json(overlay: Overlay) -> None:
+def test_every_format_gives_back_what_it_was_given(overlay: Overlay) -> None:
+    """One test for all formats: drawing an overlay costs more than its round trips."""
+    for name, form in FORMATS.items():
+        if form.parse:
+            graph = assemble(form.parse(render(overlay, name), "file"), "file")
+            assert said(Overlay(graph.graph["name"], graph)) == said(overlay), name
     assert said(from_node_link(json.loads(json.dumps(to_node_link(overlay))))) == said(overlay)
+
+
+@cache
+def intact(format: str) -> bytes:
+    return render(read(ready()["two-hosts-2"]), format)
 
 
 @pytest.mark.parametrize("format", [name for name, form in FORMATS.items() if form.parse])
@@ -90,7 +90,7 @@ def test_a_damaged_file_is_read_or_refused(format: str, data: st.DataObject) -> 
     """Nothing but an `OverlayError` may come of a file, whatever is in it."""
     parse = FORMATS[format].parse
     assert parse is not None
-    whole = render(read(ready()["two-hosts-2"]), format)
+    whole = intact(format)
     start = data.draw(st.integers(0, len(whole)))
     end = data.draw(st.integers(start, min(len(whole), start + 12)))
     damaged = whole[:start] + data.draw(st.binary(max_size=6)) + whole[end:]

@@ -1,9 +1,11 @@
 from pathlib import Path
 
+import networkx as nx
 import numpy as np
 import pytest
 
 from p2pgan.errors import OverlayError
+from p2pgan.overlay.given import keep, overlay_of_graph
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import resolve
 
@@ -102,3 +104,26 @@ def test_values_that_do_not_fit_name_the_option() -> None:
     with pytest.raises(OverlayError, match="from 2 to 3, got `4`") as caught:
         resolved("watts-strogatz:4,0.2", 4)
     assert "`--overlay`" in caught.value.hint
+
+
+@pytest.mark.parametrize(
+    "graph",
+    [
+        nx.grid_2d_graph(2, 3),
+        nx.karate_club_graph(),
+        nx.random_geometric_graph(5, 2, seed=0),
+        nx.planted_partition_graph(2, 3, 1, 1),
+    ],
+)
+def test_a_graph_is_found_by_its_name_with_its_edges_and_order(graph):
+    found = resolve(keep(overlay_of_graph(graph)), None, None, allow_disconnected=False)
+    assert (nx.to_numpy_array(found.graph) == nx.to_numpy_array(graph)).all()
+
+
+@pytest.mark.parametrize(
+    ("graph", "said"),
+    [(nx.DiGraph([(0, 1)]), "directed"), (nx.Graph([(1, "1")]), "twice"), ([(0, 1)], "`list`")],
+)
+def test_what_is_no_overlay_is_refused(graph, said):
+    with pytest.raises(OverlayError, match=said):
+        overlay_of_graph(graph)

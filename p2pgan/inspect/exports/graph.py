@@ -152,8 +152,6 @@ class _Story:
                 self._rounds[node] = {"rounds": body.round, "iterations": body.iterations}
             case Scores():
                 self._scores[node].append((now_s, {"fid": body.fid, "ms": body.ms}))
-            case _:
-                pass
 
     def _be_there(self, node: str, now_s: float, *, begins: bool) -> None:
         spells = self._there.setdefault(node, [])

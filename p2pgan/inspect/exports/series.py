@@ -123,14 +123,12 @@ class Series:
 
     def _picture(self, saved: SamplesSaved) -> bytes:
         """The saved PNG file; empty if it is missing or outside the run."""
-        from p2pgan.inspect.pictures import smoothed_sheet
+        from p2pgan.inspect.pictures import file_inside, smoothed_sheet
 
         if not isinstance(self._log, RunDirectory):
             return b""
-        place = (self._log.path / saved.path).resolve()
-        if not place.is_relative_to(self._log.path.resolve()) or not place.is_file():
-            return b""
-        data = place.read_bytes()
+        file = file_inside(self._log.path, self._log.path / saved.path)
+        data = file.read_bytes() if file else b""
         is_png = data.startswith(_PNG) and len(data) > 25
         return smoothed_sheet(data, saved.count, saved.columns) if is_png else b""
 

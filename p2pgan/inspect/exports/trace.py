@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.inspect.accounts import REPEATED
+from p2pgan.inspect.exchanges import AnyVector
 from p2pgan.inspect.tail import fields_of
 from p2pgan.inspect.text import Clock, natural
 from p2pgan.inspect.words import weight_of, words
@@ -168,12 +169,7 @@ class _Timeline:
             span = {**_at(start_us, lane), "dur": end_us - start_us}
             yield {"ph": "X", "name": name, **span, "args": args}
 
-    def _vector(
-        self,
-        record: Record,
-        body: VectorSent | VectorReceived | VectorMixed | VectorJudged | VectorDropped,
-        now_us: int,
-    ) -> Iterator[Event]:
+    def _vector(self, record: Record, body: AnyVector, now_us: int) -> Iterator[Event]:
         """A mark, and the arrow that leads to it from the vector's last one.
 
         Marks of one moment stand one after another, and none before the one where its arrow begins,

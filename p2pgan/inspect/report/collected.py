@@ -13,6 +13,7 @@ import msgspec
 from markupsafe import Markup
 
 from p2pgan.inspect.drawing.charts import sheet
+from p2pgan.inspect.pictures import file_inside
 from p2pgan.inspect.report.figures import Lanes
 from p2pgan.inspect.report.pace import Pace
 from p2pgan.inspect.text import Clock, natural
@@ -72,8 +73,6 @@ class Collected:
                 self.samples.append(Saved(node=record.node, body=body))
             case Consensus() if body.distances:
                 self.distances = body.distances
-            case _:
-                pass
         at_s = max(0.0, self.clock.since_s(record))  # clocks are set back, too
         self.lanes.add(record, at_s)
         self.pace.add(record, at_s)
@@ -146,11 +145,11 @@ def of_the_end(folder: Path) -> list[Picture]:
 def picture(folder: Path, inside: str, bytes_max: int) -> Picture | None:
     """The PNG file at the untrusted path `inside`; `None` if invalid, outside or too large."""
     try:
-        path = (folder / inside).resolve()
-        if not path.is_relative_to(folder.resolve()) or path.stat().st_size > bytes_max:
+        path = file_inside(folder, folder / inside)
+        if path is None or path.stat().st_size > bytes_max:
             return None
         data = path.read_bytes()
-    except (OSError, ValueError):  # a path with a NUL is no path
+    except OSError:
         return None
     if len(data) < _HEAD.size:
         return None

@@ -126,8 +126,6 @@ class Lanes:
                 self._event("failed", node, record, at_s)
             case CheckpointFailed() | SumFailed():
                 self._event("failed", node, record, at_s)
-            case _:
-                pass
 
     def all(self) -> list[Lane]:
         """A lane for each node that something happened to, in natural order."""
@@ -191,14 +189,14 @@ def overlay_of(
     if COORDINATOR in nodes:  # also where what it sends has no records one by one
         joined |= {frozenset((COORDINATOR, node)) for node in nodes if node != COORDINATOR}
     # The one in the middle of a star comes first.
-    everybody = sorted(
+    ids = sorted(
         {*nodes, *(start.nodes if start else ())},
         key=lambda node: (node != COORDINATOR, natural(node)),
     )
     family = "star" if COORDINATOR in nodes else ""
     tables = {
         "graph": {"name": EXCHANGES, "family": family},
-        "nodes": [{"id": node} for node in everybody],
+        "nodes": [{"id": node} for node in ids],
         "edges": [{"source": a, "target": b} for a, b in sorted(map(sorted, joined))],
     }
     try:

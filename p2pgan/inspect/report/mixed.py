@@ -97,19 +97,15 @@ def _distances(group: Mixing, pace: Pace | None) -> Iterator[tuple[str, Markup]]
     """Logged distances beside those that the mixing alone would leave."""
     for net, spread in group.spread.items():
         made = pace.rounds if pace and all(x.round in pace.rounds for x in spread.looks) else {}
+        xs = [made.get(look.round, look.round) for look in spread.looks]
+        curves = {
+            "logged": [look.logged for look in spread.looks],
+            "by the mixing alone": [look.predicted for look in spread.looks],
+        }
         lines = [
-            Line(name=name, series=number, points=[Point(x=made.get(x, x), y=y) for x, y in points])
-            for number, (name, points) in enumerate(
-                (
-                    ("logged", [(look.round, look.logged) for look in spread.looks]),
-                    (
-                        "by the mixing alone",
-                        [(look.round, look.predicted) for look in spread.looks],
-                    ),
-                ),
-                1,
-            )
-            if points and all(math.isfinite(y) for _, y in points)
+            Line(name=name, series=n, points=[Point(x=x, y=y) for x, y in zip(xs, ys, strict=True)])
+            for n, (name, ys) in enumerate(curves.items(), 1)
+            if ys and all(map(math.isfinite, ys))
         ]
         name = f"Distance of {NETWORKS[net]}"
         if lines and made:

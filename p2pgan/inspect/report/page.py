@@ -83,7 +83,7 @@ def _text(value: object) -> str:
 # --------------------------------------------------------------------------------------------------
 # The headline figures
 
-BETTER = {"fid": "lower is better", "ms": "higher is better"}
+BETTER = {"fid": "lower is better", "ms": "higher is better", "fid_all": "lower is better"}
 
 
 class Tile(msgspec.Struct, frozen=True, kw_only=True):
@@ -114,7 +114,8 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: Collected) 
             notes.append(f"real images: {figure_text(real)}")
         mean = figure_text(score["mean"])
         deviation = like(score["std"], mean) if score["std"] > 0 else ""
-        found.append(Tile(name=name.upper(), value=mean, deviation=deviation, notes=notes))
+        title = "FID (all)" if name == "fid_all" else name.upper()
+        found.append(Tile(name=title, value=mean, deviation=deviation, notes=notes))
     last = summary.curves.consensus[-1] if summary.curves.consensus else None
     g = last.g if last else _number(result, "consensus", "g")
     d = last.d if last else _number(result, "consensus", "d")

@@ -5,8 +5,8 @@ from playwright.sync_api import expect
 
 from p2pgan.data.picture import png_sheet
 from p2pgan.record import schema
+from tests.dashboard.conftest import stop, train
 from tests.dashboard.page.conftest import scrolled_to
-from tests.dashboard.test_glance import stop, train
 from tools.page_server import dashboard
 
 

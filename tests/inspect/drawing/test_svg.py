@@ -2,7 +2,25 @@
 
 from xml.etree import ElementTree
 
-from p2pgan.inspect.drawing.svg import at, drawing, element, label, path, percent, stretched, swatch
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from p2pgan.inspect.drawing.svg import (
+    LEVELS,
+    Axis,
+    Levels,
+    at,
+    axis,
+    drawing,
+    element,
+    label,
+    path,
+    percent,
+    stretched,
+    swatch,
+    tick_text,
+)
 
 HOSTILE = "</text><script>alert(1)</script>\x00\ud800"
 
@@ -38,3 +56,67 @@ def test_a_drawing_has_a_name_and_a_swatch_has_none() -> None:
     assert 'role="img"' in drawing("chart", "what it shows", [])
     assert 'aria-label="what it shows"' in drawing("chart", "what it shows", [])
     assert 'aria-hidden="true"' in swatch(element("circle", r=1.5))
+
+
+@pytest.mark.parametrize("log", [False, True])
+def test_all_values_have_a_place(log: bool) -> None:
+    values = [3.0, 8.0, 700.0]
+    found = axis(values, log=log)
+    assert [found.place(value) for value in (3.0, 700.0)] == [0, 1]
+    assert 0 < found.place(8.0) < 1
+
+
+def test_factors_count_on_a_logarithmic_axis() -> None:
+    found = Axis(low=1, high=100, is_log=True)
+    assert found.place(10) == pytest.approx(0.5)
+    assert found.ticks() == [1, 2, 5, 10, 20, 50, 100]
+
+
+def test_a_narrow_logarithmic_axis_has_ticks_too() -> None:
+    assert Axis(low=281, high=900, is_log=True).ticks() == [400, 600, 800]
+
+
+def test_an_axis_from_zero_leaves_room_above() -> None:
+    found = axis([2.0, 4.0], from_zero=True)
+    assert found.low == 0
+    assert found.place(4.0) < 1
+
+
+@pytest.mark.parametrize("values", [[], [0.0], [5.0], [0.0, 0.0]])
+@pytest.mark.parametrize("from_zero", [False, True])
+def test_one_value_or_none_has_an_axis(values: list[float], from_zero: bool) -> None:
+    found = axis(values, from_zero=from_zero)
+    assert found.low < found.high
+    assert found.ticks()
+    assert all(0 <= found.place(value) <= 1 for value in values)
+
+
+def test_one_value_lies_inside_a_logarithmic_axis() -> None:
+    assert axis([7.0], log=True).place(7.0) == pytest.approx(0.5)
+
+
+def test_ticks_are_written_plainly() -> None:
+    texts = [tick_text(value) for value in (0.0, 0.1 + 0.2, 2000.0, 1e6)]
+    assert texts == ["0", "0.3", "2,000", "1,000,000"]
+
+
+@given(st.lists(st.integers(0, 50) | st.floats(-1e6, 1e6), min_size=1))
+def test_every_value_has_a_level_and_larger_ones_no_lower(values: list[float]) -> None:
+    levels = Levels.of(values)
+    numbers = [levels(value) for value in sorted(values)]
+    assert numbers == sorted(numbers)
+    assert set(numbers) == {level.number for level in levels.levels} <= set(range(1, LEVELS + 1))
+
+
+def test_few_values_have_a_level_each_and_are_far_apart() -> None:
+    assert Levels.of([5, 1, 5]).texts(str) == [(1, "1"), (4, "5")]
+    assert [number for number, _ in Levels.of([1, 2, 3, 4]).texts(str)] == [1, 2, 3, 4]
+
+
+def test_a_level_of_many_values_says_from_where_to_where() -> None:
+    assert Levels.of(range(1, 9)).texts(str)[0] == (1, "1 to 2")
+
+
+@pytest.mark.parametrize("values", [[], [3]])
+def test_one_value_or_none(values: list[int]) -> None:
+    assert len(Levels.of(values).levels) == len(values)

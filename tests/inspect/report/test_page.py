@@ -6,8 +6,15 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from html.parser import HTMLParser
 from pathlib import Path
+from typing import Any
 
-from p2pgan.inspect.report.page import marked, report
+import pytest
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from, to_tables
+from p2pgan.inspect.report.collected import Collected
+from p2pgan.inspect.report.page import Tile, marked, report, settings, tiles
+from p2pgan.inspect.summary import summarise
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Body,
@@ -138,3 +145,52 @@ def _page_of(texts: list[str], folder: Path, write: Write) -> str:
 
 def test_backticks_make_code() -> None:
     assert marked("a `<b>` c") == "a <code>&lt;b&gt;</code> c"
+
+
+def test_what_somebody_chose_is_marked() -> None:
+    tables = {**to_tables(config_from({"seed": 7, "train": {"loss": "hinge"}}, at="")), "run": {}}
+    chosen = {row.key: (row.value, row.default) for row in settings(tables) if row.is_chosen}
+    assert chosen == {"seed": ("7", "0"), "train.loss": ("hinge", "nonsaturating")}
+
+
+def test_the_default_has_no_marks() -> None:
+    assert not [row for row in settings(to_tables(RunConfig())) if row.is_chosen]
+    assert not [row for row in settings({}) if row.is_chosen]
+
+
+def test_a_key_of_another_version_is_shown() -> None:
+    last = settings({"novelty": [1, True]})[-1]
+    assert (last.key, last.value, last.default, last.is_chosen) == (
+        "novelty",
+        "1, true",
+        None,
+        True,
+    )
+
+
+def _tiles(run: RunDirectory, result: dict[str, Any]) -> dict[str, Tile]:
+    collected = Collected()
+    summary = summarise(run, collected)
+    return {tile.name: tile for tile in tiles(summary, result, collected)}
+
+
+def test_each_figure_says_what_it_rests_on(run: RunDirectory) -> None:
+    found = _tiles(run, {"real": {"ms": 9.5, "samples": 50}})
+    assert (found["FID"].value, found["FID"].deviation) == ("–", "")  # one node has diverged
+    assert "real images: 9.50" in found["MS"].notes
+    assert found["Consensus distance"].value == "2.00"
+    assert found["Vectors sent"].value == "5"
+
+
+@pytest.mark.parametrize("result", [{}, {"real": 7, "consensus": [1]}, {"real": {"fid": "<b>"}}])
+def test_a_result_that_is_none_changes_nothing(run: RunDirectory, result: dict[str, Any]) -> None:
+    assert _tiles(run, result) == _tiles(run, {})
+
+
+def test_the_fid_against_all_test_images_has_a_tile(run: RunDirectory, write) -> None:
+    run.events.unlink()
+    shared = {"fid_all": 12.0, "nodes_all": 2, "images_all": 40}
+    write(
+        run.events, [("a", Scores(round=1, iterations=20, fid=9.0, ms=2.0, samples=50, **shared))]
+    )
+    assert _tiles(run, {})["FID (all)"].value == "12.0"

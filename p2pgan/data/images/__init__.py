@@ -1,0 +1,1 @@
+"""Finds, decodes, resizes and caches users' images; `sources` is the entry point."""

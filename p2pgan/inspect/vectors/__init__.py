@@ -1,0 +1,1 @@
+"""Analysis of exchanged vectors: their outcomes, counts, traffic and mixing."""

@@ -1,0 +1,1 @@
+"""Readers and writers of overlay files; `overlay.files` picks one by suffix."""
