@@ -1,6 +1,5 @@
 """Finds the runs and comparisons below some paths, without reading their logs."""
 
-import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import count
@@ -8,24 +7,14 @@ from pathlib import Path
 from typing import Final
 
 from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.search import RUNS, search
 from p2pgan.dashboard.watched import WatchedRun
-from p2pgan.errors import RecordError
 from p2pgan.record.rundir import Log, RunDirectory, open_log
-
-RUNS: Final = Path("runs")
-"""The default output folder; it may be watched before it exists."""
-
-DEPTH_MAX: Final = 3
-"""Levels of folders that are searched."""
-
-ENTRIES_MAX: Final = 50_000
-"""Files and folders, outside of runs, that one search passes."""
 
 OPEN_MAX: Final = 6
 """Most recently used runs that stay in memory."""
 
 Stamp = tuple[tuple[int, int, int], ...]
-_Found = Iterator[tuple[tuple[str, ...], Path, Log | ComparisonDirectory]]
 
 
 def stamp_of(*files: Path) -> Stamp:
@@ -43,18 +32,11 @@ def edition_of(log: Log) -> Stamp:
     return stamp_of(log.run_toml, log.overlay_json) if isinstance(log, RunDirectory) else ()
 
 
-def default_path() -> Path:
-    """`runs`, unless that is missing and the working directory is or holds a run."""
-    marks = ("compare.toml", "events.jsonl", "nodes/*/events.jsonl", "*/run.toml", "*/compare.toml")
-    is_here = not RUNS.is_dir() and any(any(Path().glob(mark)) for mark in marks)
-    return Path() if is_here else RUNS
-
-
 class Catalog(Mapping[str, WatchedRun]):
     """Runs by name, each opened when it is asked for.
 
-    A name is the path below the folder that was given, with `:` for `/`, so it stays the same
-    whatever other runs the folder holds.
+    A name is the path below the folder that was given, with `:` for `/`, so it does not
+    depend on the other runs in that folder.
 
     Args:
         paths: runs, single logs, archives, comparisons, or folders of runs and comparisons.
@@ -102,7 +84,7 @@ class Catalog(Mapping[str, WatchedRun]):
         logs, comparisons = {name: run.log for name, run in self._given.items()}, {}
         taken = {*logs, *self._names.values()}
         for number, (root, log) in enumerate(self._roots):
-            for parts, path, found in _below(root) if log is None else [((), root, log)]:
+            for parts, path, found in search(root) if log is None else [((), root, log)]:
                 if (number, path) not in self._names:
                     self._names[number, path] = _free(":".join(parts) or _name_of(root), taken)
                 name = self._names[number, path]
@@ -126,35 +108,3 @@ def _free(wanted: str, taken: set[str]) -> str:
     base = wanted.encode(errors="replace").decode()
     names = (base if number == 1 else f"{base}-{number}" for number in count(1))
     return next(name for name in names if name not in taken)
-
-
-def _below(root: Path) -> _Found:
-    passed, seen = count(1), set[Path]()
-
-    def search(folder: Path, parts: tuple[str, ...], depth: int) -> _Found:
-        run, comparison = RunDirectory(folder), ComparisonDirectory(folder)
-        with suppress(OSError):  # closed to this user, or removed just now
-            if run.run_toml.is_file():
-                yield parts, folder, run
-            elif comparison.is_there:
-                yield parts, folder, comparison
-                yield from search(folder / "runs", parts or (_name_of(root),), 1)
-            elif depth and folder.resolve() not in seen:
-                seen.add(folder.resolve())
-                for name in sorted(folders_in(folder)):
-                    yield from search(folder / name, (*parts, name), depth - 1)
-
-    def folders_in(folder: Path) -> Iterator[str]:
-        with os.scandir(folder) as entries:
-            for entry in entries:
-                if next(passed) > ENTRIES_MAX:
-                    raise RecordError(
-                        expected=f"a folder of runs, with at most {ENTRIES_MAX:,} other files",
-                        got="more",
-                        at=str(root),
-                        hint="name the folder that holds the runs",
-                    )
-                if entry.is_dir() and not entry.name.startswith("."):
-                    yield entry.name
-
-    return search(root, (), DEPTH_MAX)

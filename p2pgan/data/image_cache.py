@@ -44,9 +44,9 @@ class FileEntry(msgspec.Struct, frozen=True, array_like=True):
     """The metadata of a source file."""
 
     inside: tuple[str, ...]
-    """As `Found.stored`."""
+    """Its path in the folder."""
     stamp: tuple[int, int, int]
-    """As `Found.stamp`."""
+    """Size, modification time and inode; used to detect changes."""
     digest: bytes
     """Digest of the file's bytes."""
     pages: tuple[PageEntry, ...]

@@ -6,9 +6,8 @@ from typing import Any
 
 import numpy.typing as npt
 
-from p2pgan.inspect.pictures import samples_figure, scores_figure
+from p2pgan.inspect.pictures import recognition_figure, samples_figure, scores_figure
 from p2pgan.inspect.recognition import Recognitions
-from p2pgan.inspect.recognition_views import recognition_figure
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.text import natural
 from p2pgan.overlay.graph import Overlay

@@ -230,7 +230,7 @@ def directions_of(kinds: Iterable[str]) -> dict[str, Direction]:
 
 
 def compared(kinds: Mapping[str, Tally], predicted: Mapping[str, Prediction]) -> list[Row]:
-    """A row for each kind that was sent or is predicted, in the order of `Measured.kinds`."""
+    """A row for each kind sent or predicted, in the order of `Measured.kinds`."""
     nothing = Tally(messages=0, payload_bytes=0)
     missing = {kind: nothing for kind in predicted if kind not in kinds}
     directions = directions_of((*missing, *kinds))

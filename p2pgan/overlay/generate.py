@@ -103,7 +103,7 @@ and Rényi 1960); 3 leaves about one draw in n² disconnected, at few nodes too.
 
 @dataclass(frozen=True)
 class Family:
-    """A family of overlays, as `p2pgan overlay new --list` shows it."""
+    """A family of overlays, as `p2pgan overlay list` shows it."""
 
     name: str
     parameters: tuple[str, ...]

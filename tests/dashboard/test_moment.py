@@ -86,7 +86,7 @@ def test_a_moment_has_the_last_word_of_each_node(timeline: Timeline) -> None:
 
 def test_a_vector_is_of_no_use_once_at_most(say: Say) -> None:
     """Both ends may say so, one that was given up may come all the same, and copies are refused."""
-    run = Timeline()
+    timeline = Timeline()
     for exchange, *steps in (
         ("a.0.1", "sent", "given up", "refused"),
         ("a.0.2", "sent", "given up", "received", "repeated", "mixed"),
@@ -162,7 +162,7 @@ def test_flights_are_what_was_sent_and_dropped(timeline: Timeline) -> None:
 
 
 def test_of_many_flights_some_are_shown_and_all_counted(say: Say) -> None:
-    run = Timeline()
+    timeline = Timeline()
     for number in range(1000):
         body = VectorSent(peer="b", round=1, nets=["D"], exchange=str(number), bytes=1)
         timeline.add(say("a", body))

@@ -8,17 +8,16 @@ import msgspec
 import numpy as np
 import pytest
 
-from p2pgan.dashboard.map_part import Map, Node
-from p2pgan.dashboard.parts import Chart, Matrix, Series, Table
-from p2pgan.paper import new_figure
-
 pytest.importorskip("starlette", reason="needs the extra `ui`")
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 
 from p2pgan.dashboard import saving
+from p2pgan.dashboard.map_part import Map, Node
+from p2pgan.dashboard.parts import Chart, Matrix, Series, Table
 from p2pgan.data.picture import png_sheet
+from p2pgan.paper import new_figure
 
 NAME = "=<b>$\\x$\x01"
 PNG = png_sheet(np.zeros((1, 1, 8, 8), np.float32), 1)

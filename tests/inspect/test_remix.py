@@ -168,8 +168,8 @@ def lineage_of(
     records: Iterator[Record], window: range | None = None, expected: int = 3, **course: bool
 ) -> Lineage:
     lineage = Lineage(Course(nets=NETS, **course), window or range(1, sys.maxsize), expected)
-    for record in records:
-        lineage.add(record)
+    for one in records:
+        lineage.add(one)
     return lineage
 
 

@@ -1,6 +1,7 @@
 /**
- * What a card shows, as the parts of `dashboard/parts.py`. Tables, lists and pictures are read from
- * the page; any other element has a function `saved` that returns its part.
+ * What a card shows, as the parts of `dashboard/parts.py`.
+ * Tables, lists and pictures are read from the page;
+ * any other element has a function `saved` that returns its part.
  */
 
 const NAMES = { map: "Overlay", samples: "Samples", classes: "Class mix", matrix: "Matrix", table: "Table" };
