@@ -74,7 +74,7 @@ class Frame:
         self.figures: dict[str, npt.NDArray[Any]] = {
             name: np.full(0, value) for name, value in FIGURES.items()
         }
-        """By name, shape (N,), for the nodes that are known by then."""
+        """The values of the known nodes by name, each of shape (N,)."""
         self.totals = dict.fromkeys([*TOTALS, "bytes"], 0)
         self.advance(record)
 

@@ -1,7 +1,7 @@
 """The test split, derived from image content rather than from a seed.
 
-Adding or removing an image therefore moves no other. Where a small set needs extra test images,
-earlier choices are kept.
+Adding or removing an image therefore moves no other. Where a small set needs extra test
+images, earlier choices are kept.
 """
 
 import hashlib
@@ -51,7 +51,7 @@ def chosen_for_tests(
 ) -> npt.NDArray[np.bool_]:
     """A mask of the test images: about `share` of the groups, and at least `TEST_MIN` images.
 
-    `known` maps `Origin.key` to whether an image was a test image before; those stay. Duplicates
+    `known` maps a `key` to whether an image was a test image before; those stay. Duplicates
     share a split, and so does a group, except for duplicates of an image in the other split. New
     test images are added only while half of all images remain for training.
     """

@@ -1,7 +1,7 @@
 """White levels of greyscale images with more than 8 bits.
 
-Files do not record how many bits they use. Each image is scaled by the smallest common white level
-that fits; `evened` then rescales a folder to one level, so that dark scans stay dark.
+Files do not record how many bits they use. Each image is scaled by the smallest common white
+level that fits; `evened` then rescales a folder to one level, so that dark scans stay dark.
 """
 
 from typing import Final

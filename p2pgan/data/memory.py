@@ -28,7 +28,7 @@ class Held:
 
     name: str
     sites: Mapping[str, Site]
-    """By node; the key of a single set is empty."""
+    """Images by node; a single set has the empty key."""
     classes: tuple[str, ...]
     """Names in the order of the program's labels; empty: it has given no order."""
 

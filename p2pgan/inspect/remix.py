@@ -54,7 +54,7 @@ class Held:
     trained: int = 0
     """The last round that was trained."""
     sent: dict[str, Vector] = field(default_factory=dict)
-    """By exchange, what went to the other end of a pair since the last mixture."""
+    """Vectors sent in pairwise exchanges since the last mixture, by exchange."""
     bases: dict[str, Vector] = field(default_factory=dict)
     """`sent` as it was before that mixture."""
 
@@ -115,9 +115,9 @@ class Remix:
         self._is_at_once = course.is_lockstep and not course.is_federated
         self._nodes: dict[str, Held] = {}
         self._on_the_way: dict[str, Sent] = {}
-        """By exchange."""
+        """Vectors in flight, by exchange."""
         self._saved: dict[str, dict[int, Held]] = {}
-        """Of each node, by iterations."""
+        """Checkpointed states, by node and iterations."""
         self._restored: set[str] = set()
         """Nodes that go on from a checkpoint, and are about to start."""
         self.unknown = 0
@@ -125,7 +125,7 @@ class Remix:
         (they are skipped)."""
 
     def held(self, node: str) -> Vector:
-        """What a node holds now."""
+        """A node's current vector."""
         return self._of(node).now
 
     def add(self, record: Record) -> None:
@@ -218,7 +218,7 @@ class Remix:
         held.now = _moved(held.now, came, base, body.weight)
 
     def _came(self, body: VectorMixed | VectorReturned) -> Vector | None:
-        """What was in a vector when it was sent; `None`: nothing new."""
+        """A received vector as it was sent; `None` if it adds nothing."""
         sent = self._on_the_way.pop(body.exchange, None)
         if sent is not None and body.weight is not None:
             return sent.vector
@@ -264,7 +264,7 @@ Matrix = npt.NDArray[np.float64]
 
 @dataclass(slots=True)
 class End:
-    """What a node held after its last round."""
+    """A node's vector after its last round."""
 
     vector: Vector
     round: int = 0
@@ -287,7 +287,7 @@ class Lineage:
         self._places: dict[str, int] = {}
         self._ends: dict[str, End] = {}
         self._after: dict[int, dict[str, Vector]] = {}
-        """What each node held after 1, 2, 4, … rounds."""
+        """Each node's vector after 1, 2, 4, … rounds."""
         self.remix = Remix(course, self._start, self._train, window.start)
 
     def add(self, record: Record) -> None:

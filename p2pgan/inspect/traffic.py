@@ -265,7 +265,7 @@ def vectors_of(kinds: Mapping[str, Tally]) -> Tally:
 
 
 def _kind_of(sender: str, body: VectorSent) -> str:
-    """What a vector is for. Logs that do not say are of gossip, or of FL-GAN's rounds."""
+    """A vector's purpose; records without one come from gossip or FL-GAN rounds."""
     if body.purpose is not None:
         return body.purpose
     if sender == COORDINATOR:

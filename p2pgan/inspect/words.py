@@ -265,7 +265,7 @@ def _age(fields: Mapping[str, Any]) -> str:
 
 
 def _of_fault(fields: Mapping[str, Any]) -> str:
-    """What the simulator did to a node, or to an edge."""
+    """Describes a simulated fault of a node or an edge."""
     if fields["fault"] in OUTAGES:
         when, _, sides = fields.get("detail", "").partition(": ")
         how = f", {printable(sides)}" if sides and when != "ends" else ""
@@ -374,7 +374,7 @@ class Narrator:
     def __init__(self) -> None:
         self._standing = Standing()
         self._told: dict[str, set[str]] = {}
-        """What was said of each node since it was last known to be well."""
+        """The reports shown about each node since it was last healthy."""
         self._broken: set[str] = set()
         """Doubted nodes that have lost a connection."""
         self._explained: set[str] = set()

@@ -40,7 +40,7 @@ class OverlayStats:
     clustering: float
     """The average clustering coefficient."""
     spectral_gap: float
-    """Of the Metropolis-Hastings matrix: 1 mixes in one round, 0 never."""
+    """Gap of the Metropolis-Hastings matrix: 1 mixes in one round, 0 never."""
     push_rounds: float | None
     """Median rounds for a pushed rumor to reach all nodes."""
 

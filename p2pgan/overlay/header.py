@@ -1,7 +1,7 @@
 """Detection of titles and the header row above the edges of a table.
 
-A row is a title or a header only if it names no node of the other rows. One that may as well be an
-edge is an error.
+A row is a title or a header only if it names no node of the other rows. One that may as well
+be an edge is an error.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Validation of nodes and edges.
 
-Every reader turns its file into `Parts`, whose nodes and edges carry their locations. `assemble`
-applies the one list of rules, so all formats give the same errors.
+Every reader turns its file into `Parts`, whose nodes and edges carry their locations.
+`assemble` applies the one list of rules, so all formats give the same errors.
 """
 
 import json

@@ -3,6 +3,7 @@
 import gzip
 import os
 import struct
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -45,6 +46,11 @@ def test_digits_are_those_of_scikit_learn_each_in_one_part(tmp_path: Path) -> No
         (row.tobytes(), int(label)) for row, label in zip(theirs, bunch.target, strict=True)
     )
     assert rows == wanted
+
+
+def test_digits_load_without_importing_scikit_learn(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setitem(sys.modules, "sklearn.datasets", None)
+    assert load("digits", tmp_path).images.shape == (1600, 1, 8, 8)
 
 
 def test_digits_fall_back_to_scikit_learn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

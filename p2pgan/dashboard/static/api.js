@@ -1,4 +1,4 @@
-/** What the server answers, and what it means when it does not. */
+/** Requests to the server, and their failures. */
 
 export class Trouble extends Error {
   /** `token`, `gone` (no answer) or `missing` (nothing at this address, or the error `said`). */

@@ -8,7 +8,7 @@ const FLIGHT_MS = 700;
 const SPREAD_MS = 100; // of one frame's exchanges, which did not start all at once
 const RING_MS = 1600;
 const TAILS_MAX = 150; // flights; more are plain dots, which cost a tenth
-const LIT_MS = 1000; // without motion, an edge is lit for so long, and all change together
+const LIT_MS = 1000; // with reduced motion, an edge stays lit this long
 
 const KEYS = { name: "keys", shape: "bar", color: "--quiet" };
 
@@ -67,7 +67,7 @@ export class Flights {
     this.running ??= requestAnimationFrame((now) => this._step(now));
   }
 
-  /** One picture; the next is asked for only while there is something to see. */
+  /** Draw one animation frame, and request the next while anything moves. */
   _step(now) {
     this.running = null;
     const { context } = this;

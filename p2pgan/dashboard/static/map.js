@@ -12,9 +12,9 @@ import { Scene } from "./scene.js";
 import { Viewport } from "./viewport.js";
 import { number, stateOf } from "./words.js";
 
-const REACH = 6; // pixels beside a node that still mean it
-const NODES_MS = 200; // between two looks of the nodes that only the run has changed
-const CROWD = 300; // nodes; more of them get a new look five times as seldom
+const REACH = 6; // pixels around a node that count as a hit
+const NODES_MS = 200; // least interval between redraws for new data
+const CROWD = 300; // with more nodes, that interval is five times as long
 const FACES_MAX = 32; // nodes; more of them show their samples under the pointer
 const LABELS_MAX = 60; // nodes in view; of more, the notable ones have names
 const SYMBOL_RADIUS = 13; // the largest
@@ -143,7 +143,7 @@ export class OverlayMap {
     return Math.max(1, Math.min(grown, this.hasFaces ? 100 : SYMBOL_RADIUS));
   }
 
-  /** Draw the nodes with the next picture of the screen, and the edges if they look different. */
+  /** Redraw the nodes in the next animation frame, and the edges if they changed. */
   paint({ edges = false } = {}) {
     this.areEdgesOld ||= edges;
     this.painting ??= requestAnimationFrame(() => {
@@ -165,7 +165,7 @@ export class OverlayMap {
     return this.by === "ms" ? ends.reverse() : ends;
   }
 
-  /** All that is drawn, in pixels, for a file of vectors. */
+  /** The drawing in pixels, for export. */
   saved() {
     const { width, height, scene, run } = this;
     return {

@@ -20,7 +20,7 @@ export class Matrix {
     this.refresh = whenSeen(this.host.parentElement, () => this.read()); // it may be large
   }
 
-  /** The run has gone on, or is another. */
+  /** Mark the matrix as stale: the run has advanced or changed. */
   age(name) {
     if (name !== this.name) this.host.replaceChildren();
     this.name = name;

@@ -4,7 +4,7 @@ import { byId, element } from "./dom.js";
 import { stateOf, time } from "./words.js";
 
 const MARKS = { warning: "!", news: "•", progress: "·" };
-const NAMES_MAX = 3; // of nodes that the same has happened to
+const NAMES_MAX = 3; // most nodes named in one line
 
 /**
  * One line for news of the same words. `seek(at_s)` goes to its moment, `choose(id)` to a node;
@@ -38,7 +38,7 @@ function names(group, choose) {
   return [noun, ...parts, left > 0 ? ` and ${left} more` : "", group[0].about ? " " : ": "];
 }
 
-/** Neighbors in the list that say the same are one. */
+/** Merge adjacent lines with the same text. */
 function grouped(news) {
   const groups = [];
   const said = ({ predicate, text }) => predicate || text;

@@ -1,4 +1,4 @@
-/** One node: how it is, what its generator makes, whom it met and its story. */
+/** The node panel: state, samples, peers and story. */
 
 import { get } from "./api.js";
 import { called } from "./asking.js";
@@ -61,7 +61,7 @@ export class NodePanel {
     this.show();
   }
 
-  /** What the overlay's state says of it, and its samples if there are new ones. */
+  /** Show the node's values, and its samples if they are new. */
   show() {
     if (this.host.hidden) return;
     const { nodes } = this.run;

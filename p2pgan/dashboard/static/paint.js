@@ -15,7 +15,7 @@ export function color(variable) {
   return known.get(variable);
 }
 
-/** Call `work` whenever the colors are others than before. */
+/** Call `work` when the theme changes. */
 export function onTheme(work) {
   for (const scheme of schemes) scheme.addEventListener("change", () => (known.clear(), work()));
 }

@@ -16,8 +16,8 @@ export class Player {
     this.speed = 1;
     this.wanted = null; // moment to read next
     this.reading = null;
-    this.turn = 0; // of the run that is shown: answers for an earlier one come too late
-    this.stops = 0; // grows with everything that is asked for
+    this.turn = 0; // counts opened runs, so that late answers for an earlier one are ignored
+    this.stops = 0; // counts commands, so that a pending one can tell it was superseded
     // A browser has six connections for all tabs: hidden ones give up their streams.
     document.addEventListener("visibilitychange", () => {
       if (this.mode === "live") document.hidden ? this.stop() : this.live();

@@ -58,7 +58,7 @@ function show(answer = told) {
   renew(byId("comparisons"), "Comparisons:", ...links);
 }
 
-/** What is not known comes last. */
+/** Unknown values sort last. */
 function inOrder({ [order.key]: a }, { [order.key]: b }) {
   const rising = typeof a === "string" ? a.localeCompare(b, "en", { numeric: true }) : a - b;
   return (a === null) - (b === null) || order.sign * rising;

@@ -28,9 +28,9 @@ export class Scene {
     const hub = this.places[this.hub];
     const spokes = hub ? this.places.filter((place) => place !== hub).map((place) => apart(place, hub)) : [];
     this.hubRadius = Math.max(this.radius, Math.min(most, 0.3 * Math.min(...spokes)));
-    /** Of each node, the number of its edge by peer. */
+    /** Edge indices by node and peer. */
     this.neighbors = shares.map(() => new Map());
-    /** Of each edge its pieces: start, control point and end, x and y in turn. */
+    /** The curves of each edge: start, control point and end, x and y in turn. */
     this.edges = edges.map(([one, other], edge) => {
       this.neighbors[one].set(other, edge);
       this.neighbors[other].set(one, edge);

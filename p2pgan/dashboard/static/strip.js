@@ -1,4 +1,4 @@
-/** The first look: whether it learns, how far it is, how long it takes, who is worst or in trouble. */
+/** The status strip: trend, progress, time left, and nodes in trouble. */
 
 import { asking, called, nodeButton, renew } from "./asking.js";
 import { element } from "./dom.js";

@@ -4,7 +4,7 @@ import { byId, element } from "./dom.js";
 import { time } from "./words.js";
 
 const SPEEDS = [0.25, 1, 4, 16, 64, 256];
-const PLAY_S = 45; // about as long as a run takes to play at the speed that is set at first
+const PLAY_S = 45; // about the duration of a playback at the default speed
 const MARKS_MAX = 500; // the latest warnings
 const STEP_MS = 1000; // moves of the slider that follow each other sooner are one step
 const SHAPES = {
@@ -52,7 +52,7 @@ export class Timeline {
     });
   }
 
-  /** The slider's last step is the end, whatever rounding makes of it. */
+  /** The slider's last step is the end, regardless of rounding. */
   get wanted_s() {
     const [value, max, step] = [this.at.value, this.at.max, this.at.step].map(Number);
     return value > max - step / 2 ? max : Number(value.toPrecision(5));

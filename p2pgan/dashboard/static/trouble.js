@@ -2,7 +2,7 @@
 
 import { byId } from "./dom.js";
 
-/** The most telling first. */
+/** In order of priority. */
 const TROUBLES = {
   token: "The token is not valid here. Open the whole address that “p2pgan dashboard” printed last.",
   gone: "The server does not answer: “p2pgan dashboard” has ended, or the connection is broken. What you see may be out of date. Trying again…",

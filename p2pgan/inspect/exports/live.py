@@ -143,7 +143,7 @@ class Feed:
 
 
 def _without_folders(value: object) -> object:
-    """Of a path in a setting, the last name: `sites:/srv/study/scans` gives `sites:scans`."""
+    """Strips folders from a path: `sites:/srv/study/scans` gives `sites:scans`."""
     if not isinstance(value, str):
         return value
     return re.sub(r"(?s)^([a-z-]+:)?.*/", r"\1", value.rstrip("/"))

@@ -31,7 +31,7 @@ class Mixed(msgspec.Struct, frozen=True, kw_only=True):
     facts: list[tuple[str, str]]
     influence: Figure | None
     distances: list[tuple[str, Markup]]
-    """What each chart shows, and the chart."""
+    """Charts with their titles."""
     notes: list[str]
 
 

@@ -46,7 +46,7 @@ class Pace:
 
     @property
     def time_name(self) -> str:
-        """What an axis of time counts."""
+        """The label of a time axis."""
         return "virtual time, s" if self.is_virtual else "time, s"
 
     def times_s(self, iterations: Sequence[float]) -> list[float]:
