@@ -139,6 +139,10 @@ class Algorithm:
         is_due = round_ >= self.rounds_alone(config) and round_ % self.period("G", config) == 0
         return self.groups if is_due else ()
 
+    def sends_apart(self, config: RunConfig) -> bool:
+        """Whether a built-in draw sends a node's two networks to different neighbors."""
+        return len(self.groups) > 1 and config.revision > 1
+
     def swaps_due(self, round_: int, config: RunConfig) -> tuple[Net, ...]:
         """The networks that change places after a round."""
         return tuple(net for net in self.swapped if round_ % self.period(net, config) == 0)

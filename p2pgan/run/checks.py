@@ -272,7 +272,7 @@ def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) ->
     count = len(attack.members) or attack.nodes
     if count >= len(nodes):
         key = "attack.members" if attack.members else "attack.nodes"
-        _refuse(key, str(count), f"fewer than {len(nodes)}, so that somebody is honest", "")
+        _refuse(key, str(count), f"fewer than {len(nodes)}, so that a node is honest", "")
     if strangers := ", ".join(sorted(set(attack.members) - set(nodes))):
         _refuse("attack.members", strangers, "ids of nodes", "")
     refuse(compatibility.VOTES, config, chosen)
@@ -349,7 +349,7 @@ def check_privacy(config: RunConfig, pair: Model) -> None:
             )
     if loss(config.train.loss).penalty is not None:
         raise ConfigError(
-            expected="a loss without a gradient penalty, which nobody clips",
+            expected="a loss without a gradient penalty, which is not clipped",
             got=f"`{config.train.loss}`",
             at="train.loss, with `privacy`",
         )

@@ -38,7 +38,7 @@ SECURE: Final = (
     Refusal(ALL - {"federated"}, f"{_ALWAYS} & fl.secure",
             "`fl-gan`, whose coordinator needs nothing but a sum", beside="fl.secure=true"),
     Refusal({"federated"}, f"{_RULE} & fl.secure",
-            "`mean` with `fl.secure=true`: nobody sees single updates", _EITHER),
+            "`mean` with `fl.secure=true`: single updates are hidden", _EITHER),
     Refusal({"federated"}, f"{_TRAVEL} & fl.secure",
             "`stay` or `reset`: second moments are far smaller than a masked step",
             beside="fl.secure=true"),
@@ -57,12 +57,12 @@ IMAGES: Final = (
 )
 
 PARTIES: Final = (
-    Refusal({"split"}, "final", "`none`: there is one generator, which nobody has to agree on",
+    Refusal({"split"}, "final", "`none`: there is one generator, so nothing to agree on",
             "leave it out with `md-gan`"),
     Refusal({"split"}, "md.staleness!=none & md.asynchronous=false",
             "`none`, where the coordinator waits for all feedback", "set `md.asynchronous=true`"),
     Refusal({"split"}, "judges.reminding & coordinator.lose_every=0",
-            "0, where nobody is lost of whom the generator could be reminded",
+            "0, where no worker is lost of which the generator could be reminded",
             "set `coordinator.lose_every`"),
 )
 
@@ -88,9 +88,9 @@ TOGETHER: Final = (
             f"`nonsaturating` or `minimax` with {_JUDGED}: others have no odds",
             "`forgiver-first` goes with any loss"),
     Refusal({"feedback"}, _FORGED,
-            "`none` with `{name}`, where nobody can lie about logits yet", _EITHER),
+            "`none` with `{name}`, where attacks on logits are not modelled", _EITHER),
     Refusal({"split"}, f"{_FORGED} & judges.rule!=mean",
-            f"`none` with {_JUDGED}, where nobody can lie about logits yet", _EITHER),
+            f"`none` with {_JUDGED}, where attacks on logits are not modelled", _EITHER),
     Refusal({"split"}, "judges.rule!=mean & md.asynchronous",
             "`mean`, where each feedback is applied on its own", "leave out `md.asynchronous`"),
     Refusal({"split"}, f"{_RULE} & judges.rule!=mean", f"`mean` with {_JUDGED}", _EITHER),
@@ -131,7 +131,7 @@ WEIGHTING: Final = (
     Refusal({"apart", *ALL - {"average", "federated"}}, "exchange.weighting=samples",
             "`auto` with `{name}`: `gossip` counts by images"),
     Refusal({"average"}, f"exchange.weighting=samples & {_WARY}",
-            "`uniform` with `robust`, where nobody counts for more than others", _EITHER),
+            "`uniform` with `robust`, where no node counts for more than others", _EITHER),
 )
 
 CODEC: Final = (
@@ -157,7 +157,7 @@ ATTACKS: Final = (
     Refusal({"images"}, _FORGED, "another attack, where no networks are sent",
             "`one-class` and `wrong-labels` spoil what images are made of"),
     Refusal(ALL, "attack.kind=wrong-labels & train.conditional=false",
-            "another attack, where nobody looks at labels",
+            "another attack, where labels are not used",
             "set `train.conditional=true`, or take `one-class`"),
     Refusal(_COORDINATED, "attack.kind=dissensus", "another attack: with `{name}` all agree"),
     Refusal({"split"}, "attack.kind=little|free-rider",
@@ -167,7 +167,7 @@ ATTACKS: Final = (
 
 VOTES: Final = (
     Refusal(_HEARING, "attack.kind & final=agree",
-            "`none` with `final=agree`, where nobody can lie about votes yet",
+            "`none` with `final=agree`, where attacks on votes are not modelled",
             "leave out `--final`"),
 )
 
@@ -235,7 +235,7 @@ OWN_PACE: Final = (
             f"{_SIMULATE} loses workers"),
     Refusal({"federated"}, "fl.weighting=samples & fl.secure & dataset=own",
             "`uniform` with `fl.secure=true` where workers bring their own images: masked updates "
-            "are weighed before anybody adds them up"),
+            "are weighed before they are added up"),
     Refusal(_COORDINATED, f"attack.kind={'|'.join(sorted(AIMED))}",
             "another attack: workers do not know what others send",
             "`p2pgan simulate` tells hostile workers everything"),

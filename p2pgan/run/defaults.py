@@ -31,6 +31,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
+from p2pgan.run.systems import system_of
 from p2pgan.types import NETS
 
 Shell = Literal["all nodes", "one node"]
@@ -95,8 +96,7 @@ def best_settings(
         best.pop("train.beta1", None)
     if best.get("train.loss", config.train.loss) == "relativistic":
         best["train.gradient_penalty"] = round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
-    if not algorithm(config.algorithm).has_coordinator:  # else all have one generator
-        best["train.ema"] = 0.997
+    best |= system_of(config).best_settings
     # A node of 0.1.0 would refuse a conditional neighbor; names of own classes are told to peers.
     is_public = config.dataset in DATASETS and config.data is None
     is_usual = is_public and config.partition == "iid" and shell != "one node"

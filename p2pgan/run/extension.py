@@ -68,7 +68,7 @@ def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = No
     before, every = stored_config(directory).iterations, plan.exchange_every
     if plan.config.iterations <= before:
         return
-    if before % every and plan.algorithm.has_coordinator:
+    if not plan.system.can_extend(before):
         raise ConfigError(
             expected="a run of whole rounds, for a coordinator to train on",
             got=f"{before:,} iterations in rounds of {every}",

@@ -229,7 +229,7 @@ class RunPlan(ABC):
     @property
     def sends_apart(self) -> bool:
         """Whether a built-in draw sends a node's two networks to different neighbors."""
-        return len(self.algorithm.groups) > 1 and self.config.revision > 1
+        return self.algorithm.sends_apart(self.config)
 
     def exchanged(self, round_: int) -> tuple[Net, ...]:
         """The networks that are exchanged after a round (counted from 1); both for round 0."""

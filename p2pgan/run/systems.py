@@ -42,6 +42,8 @@ class System:
     """Members that are in the run beside the nodes with shards."""
     consensus_nets: ClassVar[tuple[Net, ...]] = NETS
     """Networks that nodes hold between rounds, and that have a consensus distance therefore."""
+    best_settings: ClassVar[Mapping[str, float]] = {"train.ema": 0.997}
+    """What the system adds to the defaults of a new run."""
 
     def overlay(self) -> Overlay:
         """The overlay of the nodes with shards; `OverlayError` if there is none of that size."""
@@ -90,6 +92,11 @@ class System:
         """What a robust rule gets to choose from; `None`: the draw decides."""
         del nodes
         return None
+
+    def can_extend(self, iterations: int) -> bool:
+        """Whether daemons that have finished after so many iterations can train on."""
+        del iterations
+        return True
 
     def agreed(self, data_name: str, nodes: Nodes) -> tuple[object, ...]:
         """What the handshake compares beside the layout of vectors."""
@@ -141,6 +148,7 @@ class Star(System):
     """Workers around a coordinator, which owns the only model."""
 
     hubs = (COORDINATOR,)
+    best_settings: ClassVar[Mapping[str, float]] = {}
 
     def overlay(self) -> Overlay:
         if not is_family(self.config.overlay):
@@ -162,6 +170,9 @@ class Star(System):
     def peers(self, nodes: Iterable[str]) -> Nodes:
         del nodes
         return ()
+
+    def can_extend(self, iterations: int) -> bool:
+        return iterations % (self.config.exchange_every or 1) == 0
 
     def agreed(self, data_name: str, nodes: Nodes) -> tuple[object, ...]:
         """Nearly all settings, since the workers train one model."""

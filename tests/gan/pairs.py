@@ -1,12 +1,16 @@
 """Pairs of networks that tests train, and the same in torch's own modules."""
 
+import math
+from dataclasses import replace
+
 import torch
 from torch import Tensor, nn
 
 from p2pgan.gan import layers
-from p2pgan.gan.convolutions import Conv, Deconv
+from p2pgan.gan.convolutions import THIN, Conv, Deconv
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.networks import Network
+from p2pgan.gan.residual import Residual
 
 DIGITS = model("mlp-digits")
 
@@ -101,3 +105,41 @@ def flatten(module: nn.Module) -> Tensor:
     """The vector of torch's modules."""
     parts = [(s.T if is_linear else s).flatten() for s, is_linear in states(module)]
     return torch.cat([part.detach() for part in parts])
+
+
+def narrowed(pair: Model) -> Model:
+    """The same layers, kernels, strides and image sizes, with few hidden units and channels."""
+    generator = _narrowed(pair.generator.layers, (pair.latent,))
+    discriminator = _narrowed(pair.discriminator.layers, pair.image_shape)
+    return replace(pair, generator=Network(generator), discriminator=Network(discriminator))
+
+
+def _narrowed(wide, shape, last_width=None):
+    def width(count):  # above `THIN`, so that a convolution takes the same path as before
+        return min(count, THIN + count.bit_length() - 3)
+
+    found = []
+    for number, layer in enumerate(wide):
+        later = wide[number + 1 :]
+        is_last = not any(other.slots() for other in later)
+        match layer:
+            case layers.Linear() | Conv() | Deconv():
+                outputs = (last_width or layer.outputs) if is_last else width(layer.outputs)
+                after = next(
+                    (x for x in later if isinstance(x, layers.Linear | layers.Reshape)), None
+                )
+                if len(shape) == 1 and isinstance(after, layers.Reshape) and not is_last:
+                    outputs = width(after.shape[0]) * math.prod(after.shape[1:])
+                layer = replace(layer, inputs=shape[0], outputs=outputs)
+            case layers.MinibatchDiscrimination():
+                layer = replace(layer, inputs=shape[0])
+            case layers.BatchNorm():
+                layer = layers.BatchNorm(shape[0])
+            case layers.Reshape():
+                layer = layers.Reshape((-1, *layer.shape[1:]))
+            case Residual():
+                layer = Residual(_narrowed(layer.branch, shape, shape[0]))
+        tensors = [torch.ones(1, *slot.shape) for slot in layer.slots()]
+        shape = layer.apply(tensors, torch.ones(1, 1, *shape), training=False).shape[2:]
+        found.append(layer)
+    return tuple(found)

@@ -25,7 +25,7 @@ from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.machine import Machine
 from p2pgan.gan.models import MODELS, Model, model
 from p2pgan.types import NETS, Net
-from tests.gan.pairs import CONV, DIGITS, fill, flatten, modules_of
+from tests.gan.pairs import CONV, DIGITS, fill, flatten, modules_of, narrowed
 
 TOLERANCE = 1e-8
 """Largest difference of any value, after a few steps of Adam at 1e-3, in float64."""
@@ -276,7 +276,7 @@ def test_every_model_equals_what_autograd_makes_of_it(
     config = TrainConfig(
         loss=game, conditional=conditional, learning_rate_g=1e-3, learning_rate_d=1e-3
     )
-    check_against_textbook(model(name), config, nodes=2, iterations=2)
+    check_against_textbook(narrowed(model(name)), config, nodes=2, iterations=2)
 
 
 def test_in_float32_training_stays_close_to_the_textbook() -> None:

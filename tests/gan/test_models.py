@@ -1,5 +1,7 @@
 """The published and our own parameter counts, and what goes in and comes out of every pair."""
 
+from functools import lru_cache
+
 import numpy as np
 import pytest
 import torch
@@ -47,13 +49,16 @@ def test_parameter_counts(name: str) -> None:
     assert pair.discriminator.size == pair.discriminator.parameters
 
 
+@lru_cache(maxsize=2)
+def initial(network):
+    return network.initial_vector(np.random.default_rng(0), "he")
+
+
 def pair_outputs(pair: Model, training: bool) -> tuple[torch.Tensor, torch.Tensor]:
     """Images and logits of two nodes for three latents each."""
     rng = np.random.default_rng(0)
     views = {
-        net: pair.networks[net].views(
-            pair.networks[net].initial_vector(rng, "he").repeat(2, 1).contiguous()
-        )
+        net: pair.networks[net].views(initial(pair.networks[net]).repeat(2, 1).contiguous())
         for net in NETS
     }
     z = 3 * torch.from_numpy(rng.standard_normal((2, 3, pair.latent), "f"))

@@ -135,7 +135,7 @@ def test_other_algorithms_do_not_mind(algorithm: str) -> None:
 
 def test_one_generator_has_no_last_step() -> None:
     config = RunConfig(algorithm="md-gan", final="agree")
-    with pytest.raises(ConfigError, match="nobody has to agree on"):
+    with pytest.raises(ConfigError, match="nothing to agree on"):
         check_parties(config, DIGITS, 4, 16)
 
 
@@ -247,8 +247,8 @@ def test_rules_that_have_enough() -> None:
 @pytest.mark.parametrize(
     ("attack", "settings", "expected"),
     [
-        (AttackConfig(kind="noise", nodes=3), {}, "so that somebody is honest"),
-        (AttackConfig(kind="noise", members=("0", "1", "2")), {}, "so that somebody is honest"),
+        (AttackConfig(kind="noise", nodes=3), {}, "so that a node is honest"),
+        (AttackConfig(kind="noise", members=("0", "1", "2")), {}, "so that a node is honest"),
         (AttackConfig(kind="noise", members=("7",)), {}, "ids of nodes, got `7`"),
         (AttackConfig(kind="noise"), {"final": "agree"}, "lie about votes"),
     ],
@@ -319,7 +319,7 @@ def test_only_one_plain_mean_counts_by_images(name: str) -> None:
         check_weighting(config, algorithm(name))
     check_weighting(RunConfig(exchange=exchange), algorithm("gossip"))
     wary = RunConfig(exchange=exchange, robust=RobustConfig(generator="median"))
-    with pytest.raises(ConfigError, match="nobody counts for more"):
+    with pytest.raises(ConfigError, match="no node counts for more"):
         check_weighting(wary, algorithm("gossip"))
 
 

@@ -1,49 +1,26 @@
 """What a configuration stands for, and that a node meets the same in any company."""
 
 import dataclasses
-import math
 import os
 from pathlib import Path
 from typing import Any
 
 import msgspec
-import networkx as nx
 import numpy as np
 import pytest
 import torch
 
-from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
-from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import to_float
 from p2pgan.errors import ConfigError, DataError, OverlayError, P2PGanError
-from p2pgan.gan.latents import images
 from p2pgan.gan.models import model
-from p2pgan.gan.scoring.scores import reference
-from p2pgan.overlay.files import write
-from p2pgan.overlay.graph import Overlay
 from p2pgan.run.batches import BATCHES_AT_ONCE, ShardBatches
-from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.seeds import stream
 from p2pgan.types import NETS
-
-NOWHERE = Path("no-data-needed")
-
-
-def experiment(**settings: Any) -> Experiment:
-    defaults: dict[str, Any] = {"nodes": 3, "iterations": 40, "score": ScoreConfig(samples=50)}
-    return prepare(RunConfig(**defaults | settings), NOWHERE)
-
-
-def complaint(kind: type[P2PGanError], **settings: Any) -> str:
-    with pytest.raises(kind) as caught:
-        experiment(**settings)
-    assert "\n" not in str(caught.value)
-    return str(caught.value)
+from tests.run.experiments import NOWHERE, complaint, experiment
 
 
 def test_open_settings_are_resolved() -> None:
@@ -205,35 +182,10 @@ def test_epochs_become_iterations_of_the_mean_shard(epochs: float, every: int) -
     assert experiment(exchange_epochs=epochs).exchange_every == every
 
 
-def test_fl_gan_alone_lets_nodes_stand_still() -> None:
-    for name, count in (("fl-gan", 2), ("gossip", 5), ("standalone", 5)):
-        prepared = experiment(algorithm=name, nodes=5, fl=FederatedConfig(fraction=0.4))
-        assert prepared.round_nodes == count
-        assert prepared.machine.share == count / 5
-
-
-@pytest.mark.parametrize(("discriminators", "count"), [(None, 5), (2, 2)])
-def test_in_md_gan_those_train_who_have_a_discriminator(
-    discriminators: int | None, count: int
-) -> None:
-    md = SplitConfig(discriminators=discriminators)
-    assert experiment(algorithm="md-gan", nodes=5, md=md).round_nodes == count
-
-
 def test_epochs_of_unequal_shards_are_common_to_all() -> None:
     unequal = experiment(exchange_epochs=1.0, partition="quantity:2", seed=1)
     assert len({len(shard) for shard in unequal.shards.values()}) > 1
     assert unequal.exchange_every == 33
-
-
-@pytest.mark.parametrize("partition", ["iid", "by-class:4", "dirichlet:5"])
-def test_pooled_is_the_union_of_the_shards(partition: str) -> None:
-    apart = experiment(partition=partition, nodes=5)
-    pooled = experiment(partition=partition, nodes=5, algorithm="centralised")
-    assert pooled.nodes == ("0",)
-    assert pooled.config.nodes == 1
-    together = np.sort(np.concatenate([apart.shards[node] for node in apart.nodes]))
-    assert np.array_equal(np.sort(pooled.shards["0"]), together)
 
 
 def test_fewer_images_are_dealt_to_all_nodes() -> None:
@@ -244,10 +196,6 @@ def test_fewer_images_are_dealt_to_all_nodes() -> None:
     whole = prepare(RunConfig(nodes=2, seed=3), Path("unused"))
     assert again.score_real() == whole.score_real()
     assert (again.dataset.images == experiment.dataset.images).all()
-
-
-def test_pooled_looks_at_no_overlay() -> None:
-    assert experiment(algorithm="centralised", overlay="star", nodes=50).nodes == ("0",)
 
 
 def test_too_many_nodes_are_refused_before_an_overlay_is_made() -> None:
@@ -317,29 +265,6 @@ def test_a_disconnected_overlay(tmp_path: Path) -> None:
     assert accepted.nodes == ("a", "b", "c", "d")
 
 
-@pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-@pytest.mark.parametrize("overlay", ["random-regular:12", "watts-strogatz:4,0.5"])
-def test_a_family_is_drawn_as_for_other_algorithms(overlay: str, algorithm: str) -> None:
-    """With a coordinator nobody needs it, but a comparison has it for all alike."""
-    settings: dict[str, Any] = {"overlay": overlay, "nodes": 20}
-    ours = experiment(algorithm=algorithm, **settings).overlay
-    wanted = experiment(algorithm="gossip", **settings).overlay
-    assert ours.neighbor_indices() == wanted.neighbor_indices()
-
-
-@pytest.mark.parametrize("nodes", [None, 3])
-@pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-def test_a_hub_in_the_overlay_is_the_coordinator(
-    tmp_path: Path, algorithm: str, nodes: int | None
-) -> None:
-    """A star around the coordinator is a file for daemons; its leaves are the workers."""
-    path = tmp_path / "star.json"
-    write(Overlay("star", nx.star_graph(["coordinator", "a", "b", "c", "d"])), path)
-    found = experiment(algorithm=algorithm, overlay=str(path), nodes=nodes)
-    assert found.nodes == ("a", "b", "c", "d")[:nodes]
-    assert list(found.shards) == list(found.nodes)
-
-
 def test_an_overlay_of_fewer_nodes(tmp_path: Path) -> None:
     path = tmp_path / "two.edges"
     path.write_text("a b\n")
@@ -349,111 +274,6 @@ def test_an_overlay_of_fewer_nodes(tmp_path: Path) -> None:
 @pytest.mark.skipif(torch.cuda.is_available(), reason="there is a CUDA device")
 def test_cuda_without_a_device() -> None:
     assert "--device cpu" in complaint(ConfigError, device="cuda")
-
-
-def test_scoring_does_not_disturb_training() -> None:
-    prepared = experiment()
-    scored, plain = prepared.cohort(["0", "1"]), prepared.cohort(["0", "1"])
-    for _ in range(2):
-        scored.train(3)
-        plain.train(3)
-        prepared.score(scored.vectors["G"][0], "0")
-        prepared.score_real()
-    for net in NETS:
-        assert torch.equal(scored.vectors[net], plain.vectors[net])
-
-
-def test_scoring_twice_gives_the_same_and_changes_nothing() -> None:
-    prepared = experiment()
-    vector = prepared.cohort(["0"]).vectors["G"][0]
-    before = vector.clone()
-    first = prepared.score(vector, "0")
-    assert first == prepared.score(vector, "0")
-    assert first != prepared.score(vector, "1")
-    assert first.samples == 50
-    assert torch.equal(vector, before)
-
-
-def test_a_diverged_generator_scores_nothing() -> None:
-    """Training that blows up must not end the run of all others."""
-    prepared = experiment()
-    vector = prepared.cohort(["0"]).vectors["G"][0]
-    vector[5] = float("nan")
-    scores = prepared.score(vector, "0")
-    assert math.isnan(scores.fid)
-    assert math.isnan(scores.ms)
-    assert scores.samples == 50
-
-
-def test_real_images_score_better_than_untrained_generators() -> None:
-    prepared = experiment()
-    untrained = prepared.score(prepared.cohort(["0"]).vectors["G"][0], "0")
-    real = prepared.score_real()
-    assert real.fid < untrained.fid / 5
-    assert real.ms > untrained.ms + 2
-
-
-@pytest.mark.parametrize(
-    ("count", "measured"),
-    [(1, "0"), (2, "0 8"), (3, "0 4 8"), (4, "0 3 5 8"), (9, "0 1 2 3 4 5 6 7 8"), (50, None)],
-)
-def test_measured_nodes_are_spread_evenly(count: int, measured: str | None) -> None:
-    prepared = experiment(nodes=9, score=ScoreConfig(samples=50, final_nodes=count))
-    expected = list(prepared.nodes) if measured is None else measured.split()
-    assert prepared.measured_nodes == expected
-
-
-def test_measuring_does_not_disturb_training_and_repeats() -> None:
-    prepared = experiment(score=ScoreConfig(samples=50, final_samples=60))
-    measured, plain = prepared.cohort(["0", "1"]), prepared.cohort(["0", "1"])
-    for cohort in (measured, plain):
-        cohort.train(3)
-    first = prepared.quality(measured.vectors["G"][0], "0")
-    assert first == prepared.quality(measured.vectors["G"][0], "0")
-    assert first != prepared.quality(measured.vectors["G"][0], "1")
-    assert first.samples == 60
-    prepared.quality_real()
-    for cohort in (measured, plain):
-        cohort.train(3)
-    for net in NETS:
-        assert torch.equal(measured.vectors[net], plain.vectors[net])
-
-
-def test_real_images_are_of_better_quality_than_untrained_generators() -> None:
-    prepared = experiment(score=ScoreConfig(samples=50, final_samples=200))
-    untrained = prepared.quality(prepared.cohort(["0"]).vectors["G"][0], "0")
-    real = prepared.quality_real()
-    assert (real.samples, real.compared, real.nearest_samples) == (200, 197, 197)
-    assert real.fid < untrained.fid / 5
-    assert real.precision > untrained.precision
-    assert real.recall > untrained.recall
-    assert real.class_kl < 0.1 < untrained.class_kl
-    assert 0 < real.nearest < untrained.nearest
-
-
-def test_nearest_images_are_of_the_whole_training_set() -> None:
-    """Copies of training images, wherever they lie in it, are found out."""
-    prepared = experiment(score=ScoreConfig(samples=50, final_samples=200))
-    images = torch.from_numpy(to_float(prepared.dataset.images[-200:]))
-    assert prepared.yardstick.quality(images).nearest == 0
-
-
-def test_real_images_are_in_random_order() -> None:
-    """Precision, recall and nearest images take the first of them only."""
-    prepared = experiment(score=ScoreConfig(samples=50, final_samples=1000))
-    chosen, whole = prepared.yardstick.test_MCHW, to_float(prepared.dataset.test_images)
-    assert not np.array_equal(chosen.numpy(), whole)
-    assert np.array_equal(np.sort(chosen.numpy(), axis=0), np.sort(whole, axis=0))
-
-
-def test_the_quality_of_a_diverged_generator_is_nan() -> None:
-    prepared = experiment(score=ScoreConfig(samples=50, final_samples=20))
-    vector = prepared.cohort(["0"]).vectors["G"][0]
-    vector[5] = float("nan")
-    quality = prepared.quality(vector, "0")
-    assert math.isnan(quality.fid)
-    assert math.isnan(quality.nearest)
-    assert quality.samples == 20
 
 
 @pytest.mark.parametrize(
@@ -474,29 +294,6 @@ def test_the_quality_of_a_diverged_generator_is_nan() -> None:
 )
 def test_the_architecture_says_who_can_exchange(settings: dict[str, Any], same: bool) -> None:
     assert (experiment().architecture == experiment(**settings).architecture) is same
-
-
-@pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
-@pytest.mark.parametrize(
-    ("settings", "same"),
-    [
-        ({"seed": 3}, False),
-        ({"train": TrainConfig(loss="hinge")}, False),
-        ({"exchange_every": 7}, False),
-        ({"partition": "by-class"}, False),
-        ({"nodes": 2}, False),
-        ({"coordinator": CoordinatorConfig(wait_s=1.0, deadline_min_s=0.1)}, True),
-        ({"daemon": DaemonConfig(wait_s=1.0)}, True),
-        ({"score": ScoreConfig(samples=60)}, True),
-        ({"allow_disconnected": True}, True),
-    ],
-)
-def test_with_a_coordinator_all_settings_are_shared_that_make_the_run(
-    algorithm: str, settings: dict[str, Any], same: bool
-) -> None:
-    """A worker of another run would spoil the one model; how nodes wait is their own."""
-    ours = experiment(algorithm=algorithm)
-    assert (ours.architecture == experiment(algorithm=algorithm, **settings).architecture) is same
 
 
 def test_the_architecture_of_another_model_differs() -> None:
@@ -526,57 +323,3 @@ def test_a_round_on_a_gpu_never_waits_for_it() -> None:
                 block.iterate(feed)
     finally:
         torch.cuda.set_sync_debug_mode("default")
-
-
-def test_a_vote_rests_on_the_judges_shard_alone() -> None:
-    """By a naive computation, and the same again whatever else is judged meanwhile."""
-    prepared = experiment(partition="by-class:4")
-    cohort = prepared.cohort(["0", "1"])
-    cohort.train(20)
-    first, other = cohort.vectors["G"]
-    vote = prepared.judge(first, "2")
-    assert prepared.judge(other, "2") != vote
-    assert prepared.judge(first, "2") == vote != prepared.judge(first, "1")
-    rng = stream(0, "2", "judgement")
-    shard = prepared.dataset.images[prepared.shards["2"]]
-    real = torch.from_numpy(to_float(shard[np.sort(rng.permutation(len(shard))[:1000])]))
-    fake = images(prepared.model, first, 50, rng)
-    features = [prepared.scorer(part)[1].double().numpy() for part in (real, fake)]
-    (mean_a, cov_a), (mean_b, cov_b) = ((f.mean(0), np.cov(f.T)) for f in features)
-    roots = np.sqrt(np.linalg.eigvals(cov_a @ cov_b).astype(complex)).real
-    wanted = np.square(mean_a - mean_b).sum() + np.trace(cov_a + cov_b) - 2 * roots.sum()
-    assert vote == pytest.approx(wanted, rel=1e-3)
-
-
-def test_a_judge_looks_at_its_shard_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    prepared = experiment()
-    scored: list[int] = []
-
-    def count(scorer: Any, images_KCHW: torch.Tensor) -> Any:
-        scored.append(len(images_KCHW))
-        return reference(scorer, images_KCHW)
-
-    monkeypatch.setattr("p2pgan.run.scoring.reference", count)
-    first = prepared.cohort(["0"]).vectors["G"][0]
-    votes = [prepared.judge(first, judge) for judge in ("1", "2", "1", "2")]
-    assert scored == [len(prepared.shards[judge]) for judge in ("1", "2")]
-    assert votes[:2] == votes[2:]
-    assert votes[0] != votes[1]
-
-
-@pytest.mark.parametrize(("final", "nodes"), [("agree", 1), ("average", 100), ("none", 100)])
-def test_shards_of_one_image_do_where_nobody_judges(final: Any, nodes: int) -> None:
-    assert len(experiment(final=final, nodes=nodes, images=100, batch_size=1).shards) == nodes
-
-
-def test_a_shard_that_nobody_can_judge_on_is_refused_before_the_training() -> None:
-    text = complaint(DataError, final="agree", nodes=51, images=100, batch_size=1)
-    assert "expected at least 2 images in every shard, to judge on, got `1`" in text
-    assert "at node 49, with `final=agree`" in text
-
-
-def test_a_diverged_generator_gets_the_worst_vote() -> None:
-    prepared = experiment()
-    vector = prepared.cohort(["0"]).vectors["G"][0]
-    vector[5] = float("inf")
-    assert prepared.judge(vector, "1") == math.inf

@@ -215,3 +215,8 @@ def test_nodes_with_a_folder_each_hear_of_other_classes_and_of_unused_images(tmp
     assert lines[0].startswith("data: the images are dark")
     tell_of_shard(experiment.dataset, experiment.shards["0"], lines.append)
     assert "38 of 76" in lines[-1]
+
+
+def test_a_daemon_finds_its_site_however_an_accent_is_encoded(tmp_path):
+    folder = write_sites(tmp_path, {"a": (0,), "e\u0301": (1,)}, count=20)
+    assert place_of(config(dataset=f"sites:{folder}"), ("\u00e9", "a"), "a") == str(folder / "a")

@@ -267,3 +267,8 @@ def test_images_cost_a_byte_for_every_value_once_they_are_sent() -> None:
     most = Prediction(messages=4, payload_bytes=4 * size, is_most=True)
     assert predict(settings, made_) == {"images": most}
     assert communication(settings) == Communication(between_workers=size, among_workers=2)
+
+
+def test_a_moving_discriminator_counts_with_its_class_outputs():
+    settings = config(classes=tuple("0123456789"), train=TrainConfig(conditional=True))
+    assert communication(settings).between_workers == 4 * 3 * (D + 10 * 129)
