@@ -2,37 +2,27 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import pytest
 import typer
 from typer.testing import CliRunner
 
 from p2pgan import __version__
-from p2pgan.cli.app import app
+from p2pgan.cli.app import app, main
+from tools.make_reference import commands
 
-SLOW = {"torch", "networkx", "matplotlib", "sklearn", "scipy", "numpy", "zmq", "rich.table"}
+SLOW = {"torch", "networkx", "matplotlib", "sklearn", "scipy", "numpy", "zmq", "rich", "pydantic"}
 
 TINY = ["--nodes", "2", "--iterations", "20", "--set", "score.samples=50", "--no-pictures"]
 
 
-def leaves(command: Any, words: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
-    """Every command that does something, with the words that lead there."""
-    below = getattr(command, "commands", None)
-    if below is None:
-        yield words, command
-        return
-    for name, sub in below.items():
-        yield from leaves(sub, (*words, name))
-
-
-COMMANDS = dict(leaves(typer.main.get_command(app)))
+COMMANDS = {tuple(name.split()[1:]): one for name, one in commands(typer.main.get_command(app))}
 
 
 def p2pgan(*arguments: str, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
@@ -48,11 +38,41 @@ def p2pgan(*arguments: str, cwd: Path | None = None) -> subprocess.CompletedProc
     )
 
 
-def test_help_lists_the_commands() -> None:
+def test_help_lists_daily_commands_first() -> None:
     result = CliRunner().invoke(app, ["--help"])
     assert result.exit_code == 0
-    for name in ("simulate", "up", "node", "topology", "logs", "sample", "score", "data"):
-        assert f"\n  {name} " in result.stdout
+    assert re.findall(r"(?m)^(\w[\w ]+):$", result.stdout)[1:3] == ["Train", "Results"]
+    assert " ".join(re.findall(r"(?m)^  ([a-z]+)  ", result.stdout)) == (
+        "simulate compare up runs dashboard sample score export logs "
+        "recipes config data overlay doctor keys node"
+    )
+    assert Path(result.stdout.partition("The manual: ")[2].strip(), "reference").is_dir()
+
+
+def test_topology_is_another_name_of_overlay() -> None:
+    old, new = (CliRunner().invoke(app, [name, "new", "ring"]) for name in ("topology", "overlay"))
+    assert (old.exit_code, old.output) == (0, new.output)
+
+
+@pytest.fixture
+def in_this_process(tmp_path, monkeypatch, capsys):
+    """As `p2pgan`, without a new interpreter."""
+    monkeypatch.chdir(tmp_path)
+
+    def run(*arguments):
+        monkeypatch.setattr(sys, "argv", ["p2pgan", *arguments])
+        with pytest.raises(SystemExit) as ended:
+            main()
+        return subprocess.CompletedProcess(arguments, ended.value.code, *capsys.readouterr())
+
+    return run
+
+
+@pytest.mark.parametrize("value", ["--nodes=three", "--nodes=0", "--device=tpu", "--set=seed=x"])
+def test_every_bad_value_is_one_line_and_status_1(in_this_process, value) -> None:
+    done = in_this_process("simulate", value)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert re.fullmatch("p2pgan: expected .*, got .* - at --.*\n", done.stderr)
 
 
 def test_version() -> None:
@@ -70,7 +90,7 @@ def test_the_contracted_commands_are_there() -> None:
         ("node", "status"),
         ("node", "peers"),
         ("node", "stop"),
-        *(("topology", name) for name in ("new", "show", "stats", "draw", "convert")),
+        *(("overlay", name) for name in ("new", "show", "stats", "draw", "convert")),
         *(("logs", name) for name in ("summary", "tail", "exchanges")),
         *(("data", name) for name in ("list", "download", "partition")),
     } <= COMMANDS.keys()
@@ -82,6 +102,7 @@ def test_every_command_explains_itself_with_an_example(words: tuple[str, ...]) -
     assert result.exit_code == 0, result.output
     assert f"Example: p2pgan {' '.join(words)}" in " ".join(result.stdout.split())
     assert "\x1b" not in result.stdout
+    assert "docs/" not in result.stdout
 
 
 @pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
@@ -90,16 +111,16 @@ def test_every_option_explains_itself(words: tuple[str, ...]) -> None:
         assert getattr(parameter, "help", None), parameter.name
 
 
-def test_help_imports_nothing_slow() -> None:
-    """`p2pgan --help` answers in the blink of an eye."""
+def test_help_and_lists_import_nothing_slow(tmp_path: Path) -> None:
     code = (
         "import sys\n"
         "from p2pgan.cli.app import app\n"
-        "try: app(['--help'], prog_name='p2pgan')\n"
-        "except SystemExit: print('\\n'.join(sys.modules), file=sys.stderr)\n"
+        "for line in ('--help', 'simulate -h', 'runs', 'recipes', 'config', 'overlay list'):\n"
+        "    app(line.split(), prog_name='p2pgan', standalone_mode=False)\n"
+        "print(*sys.modules, file=sys.stderr)"
     )
     done = subprocess.run(
-        [sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60
+        [sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=tmp_path
     )
     assert "Usage: p2pgan" in done.stdout
     assert set(done.stderr.split()) & SLOW == set()
@@ -113,8 +134,8 @@ def test_a_run_ends_with_status_0_and_json_is_one_document(tmp_path: Path) -> No
     assert document == json.loads((tmp_path / "run/summary.json").read_text())
 
 
-def test_a_failure_is_one_line_and_status_1(tmp_path: Path) -> None:
-    done = p2pgan("simulate", "--algorithm", "gosip", "--out", "run", cwd=tmp_path)
+def test_a_failure_is_one_line_and_status_1(tmp_path: Path, in_this_process) -> None:
+    done = in_this_process("simulate", "--algorithm", "gosip", "--out", "run")
     assert (done.returncode, done.stdout) == (1, "")
     assert done.stderr.startswith("p2pgan: expected an algorithm (")
     assert done.stderr.endswith("(hint: did you mean `gossip`?)\n")
@@ -123,10 +144,12 @@ def test_a_failure_is_one_line_and_status_1(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "arguments", [("simulate", "--nodess", "3"), ("simulate", "--nodes", "three"), ("simulat",)]
+    "arguments", [("simulate", "--nodess", "3"), ("overlay", "show"), ("simulat",)]
 )
-def test_wrong_usage_is_status_2(tmp_path: Path, arguments: tuple[str, ...]) -> None:
-    done = p2pgan(*arguments, cwd=tmp_path)
+def test_wrong_usage_is_status_2(
+    tmp_path: Path, in_this_process, arguments: tuple[str, ...]
+) -> None:
+    done = in_this_process(*arguments)
     assert (done.returncode, done.stdout) == (2, "")
     assert "Usage: p2pgan" in done.stderr
     assert list(tmp_path.iterdir()) == []

@@ -17,7 +17,9 @@ from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.sim.lockstep.gossip import Lockstep
 
 TINY = ["-i", "4", "--exchange-every", "2", "--set", "score.samples=20", "--device", "cpu"]
-SMALL = [*TINY, "--algorithms", "gossip,centralised", "--nodes", "1,2", "--out", "here"]
+GRID = ["--algorithms", "gossip,centralised", "--nodes", "1,2", "--out", "here"]
+FEW = ["--set", "score.final_samples=20"]
+SMALL = [*TINY, *FEW, *GRID]
 
 OWN = {"--track", "--algorithms", "--nodes", "--seeds", "--vary", "--out", "--json", "--draw-only"}
 """Beyond the options of `simulate`, of which `--algorithm` and `--nodes` are left out."""
@@ -33,6 +35,13 @@ def app() -> typer.Typer:
 @pytest.fixture(autouse=True)
 def in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture(autouse=True)
+def without_figures(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`tests/comparison` draws them."""
+    monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
+    monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)
 
 
 def run(app: typer.Typer, *arguments: str) -> Result:
@@ -71,7 +80,7 @@ def test_its_own_options_are_these(app: typer.Typer) -> None:
 
 
 def test_tables_are_written_and_the_first_is_shown(app: typer.Typer, tmp_path: Path) -> None:
-    result = run(app, *SMALL)
+    result = run(app, *TINY, *GRID)
     assert result.exit_code == 0
     assert "| gossip |  |" in result.stdout
     assert "here/table.md" in result.stdout.splitlines()
@@ -109,15 +118,13 @@ def test_drawing_only_where_nothing_is(app: typer.Typer, tmp_path: Path) -> None
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        (["--seeds", "7", "-i", "4"], "leave out --iterations, --seeds."),
-        (["--set", "train.loss=hinge", "--vary", "images=9"], "leave out --set, --vary."),
-        (["--config", "mine.toml", "--exchange-every", "2"], "--exchange-every, --config."),
+        (["--seeds", "7", "-i", "4"], "leave out --iterations, --seeds)"),
+        (["--set", "train.loss=hinge", "--vary", "images=9"], "leave out --set, --vary)"),
+        (["--config", "mine.toml", "--exchange-every", "2"], "--exchange-every, --config)"),
     ],
 )
 def test_drawing_only_refuses_settings(app: typer.Typer, arguments: list[str], told: str) -> None:
-    result = run(app, "--out", "here", "--draw-only", *arguments)
-    assert result.exit_code == 2
-    assert told in " ".join(result.stderr.replace("│", "").split())
+    assert told in complaint(app, "--out", "here", "--draw-only", *arguments)
 
 
 def test_axes_alone_extend_what_is_there(app: typer.Typer, tmp_path: Path) -> None:
@@ -136,14 +143,16 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(
     run(app, *SMALL)
     told = complaint(app, "--out", "here", "--seeds", "2", "-i", "8")
     assert "expected `iterations` to be `4` and `exchange_every` to be `2` and `score." in told
-    assert "as they are there, got `8` and `None` and `500` - at here/compare.toml" in told
+    assert (
+        "as they are there, got `8` and `None` and `500` and `10000` - at here/compare.toml" in told
+    )
     assert "with axes alone, the settings there are taken" in told
     monkeypatch.setenv("P2PGAN_ITERATIONS", "8")
     assert "expected `iterations` to be `4`" in complaint(app, "--out", "here", "--seeds", "2")
 
 
 def test_one_node_that_has_no_run_is_told(app: typer.Typer) -> None:
-    result = run(app, *TINY, "--algorithms", "gossip", "--nodes", "1,2", "--out", "here")
+    result = run(app, *TINY, *FEW, "--algorithms", "gossip", "--nodes", "1,2", "--out", "here")
     assert "nothing is run with 1 node" in result.stderr
     assert "nothing is run" not in run(app, *SMALL).stderr
 

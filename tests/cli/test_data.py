@@ -128,7 +128,7 @@ def test_a_missing_data_set_names_the_download(empty_data_dir: Path) -> None:
 
 
 def test_wrong_usage_exits_with_2() -> None:
-    assert CliRunner().invoke(app, ["partition", "--nodes", "0"]).exit_code == 2
+    assert CliRunner().invoke(app, ["partition", "--nodes", "0"]).exception.at == "--nodes"
     assert CliRunner().invoke(app, ["download"]).exit_code == 2
 
 

@@ -55,9 +55,10 @@ def complaint(kind: type[P2PGanError], *arguments: object) -> str:
     return str(error)
 
 
-def shape_by(lines: str) -> str:
-    """What pasted lines make, where p2pgan cannot be imported."""
-    program = f"import sys; sys.modules['p2pgan'] = None\n{lines}print(*images.shape)"
+def shapes_by(*pasted: str) -> str:
+    """What each block of lines makes on its own, where p2pgan cannot be imported."""
+    blocks = (f"exec({lines + 'print(*images.shape)'!r}, {{}})" for lines in pasted)
+    program = "\n".join(["import sys; sys.modules['p2pgan'] = None", *blocks])
     ran = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=False
     )
@@ -73,15 +74,16 @@ def test_stdout_is_three_lines_that_work(ending: str) -> None:
     Path("new").mkdir()
     result = done("run", "--out", f"new/made{ending}")
     assert len(result.stdout.splitlines()) == 3
-    assert shape_by(result.stdout) == "16 1 28 28\n"
     about = json.loads(Path("new/made.json").read_text())
     assert about["classes"] == list(names)
     assert about["latent"] == 64 - 3
     assert about["image_shape"] == [1, 28, 28]
     assert (about["model"], about["node"], about["iterations"]) == ("mlp-mnist-small", "0", 7)
+    pasted = [result.stdout]
     if ending != ".safetensors":  # from where the file lies
-        Path("new", f"made{ending}").rename(f"made{ending}")
-        assert shape_by("\n".join([*about["usage"], ""])) == "16 1 28 28\n"
+        moved = f"__import__('os').rename('new/made{ending}', 'made{ending}')"
+        pasted.append("\n".join([moved, *about["usage"], ""]))
+    assert shapes_by(*pasted) == "16 1 28 28\n" * len(pasted)
 
 
 def test_the_running_mean_is_taken_if_there_is_one() -> None:
@@ -145,13 +147,13 @@ def test_a_generator_that_makes_training_images_again(
     for folder, seed in (("same", 0), ("others", 1)):
         ask = ["sample", "run", "--count", "1000", "--seed", str(seed), "--out", folder]
         assert CliRunner().invoke(app, ask).exit_code == 0
-    assert "not compared with training images" in done("run", "--out", "a.pt2").stderr
+    assert "not compared with training images" in done("run", "--out", "a.safetensors").stderr
     assert json.loads(Path("a.json").read_text())["copies"] is None
-    result = done("run", "--out", "b.pt2", "--data", "same")
+    result = done("run", "--out", "b.safetensors", "--data", "same")
     assert "training images: " in result.stderr
     assert "makes training images again" in result.stderr
     assert json.loads(Path("b.json").read_text())["copies"]["many"]
     assert "same" not in Path("b.json").read_text()
-    result = done("run", "--out", "c.pt2", "--data", "others")
+    result = done("run", "--out", "c.safetensors", "--data", "others")
     assert "makes training images again" not in result.stderr
     assert "at others" in complaint(P2PGanError, "run", "--out", "d.pt2", "--data", "others/no")

@@ -13,3 +13,33 @@ def test_no_option_takes_thousands_for_decimals(command, number):
     result = CliRunner().invoke(app, (command + number).split())
     assert result.exit_code != 0
     assert number in f"{result.exception}{result.output}"
+
+
+@pytest.mark.parametrize(
+    ("line", "expected", "hint"),
+    [
+        ("simulate --nodes three", "a whole number", ""),
+        ("simulate --exchange-epochs x", "a number", ""),
+        ("up --restart-max 1.5", "a whole number", ""),
+        ("compare --seeds 0", "a whole number from 1 to 1000", ""),
+        ("overlay show ring --nodes 0", "a whole number of at least 1", ""),
+        ("simulate --device cude", "one of `auto`, `cpu`, `cuda`", "did you mean `cuda`?"),
+    ],
+)
+def test_a_bad_value_is_told_like_any_other_error(line, expected, hint):
+    *_, option, value = words = line.split()
+    error = CliRunner().invoke(app, words).exception
+    assert (error.expected, error.got, error.at, error.hint) == (
+        expected,
+        f"`{value}`",
+        option,
+        hint,
+    )
+
+
+@pytest.mark.parametrize("line", ["logs fetch", "logs track x", "export x", "export", "logs node"])
+def test_a_missing_value_is_wrong_usage(line, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "runs/a").mkdir(parents=True)
+    (tmp_path / "runs/a/run.toml").touch()
+    assert CliRunner().invoke(app, line.split()).exit_code == 2

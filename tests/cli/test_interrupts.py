@@ -1,5 +1,6 @@
 """Ctrl-C before anything has begun, in real processes."""
 
+import os
 import signal
 import subprocess
 import sys
@@ -7,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.cli.terminal import EXIT_INTERRUPTED, ended_by_interrupt
+from p2pgan.cli.interrupts import EXIT_INTERRUPTED, ended_by_interrupt
 from tests.cli.test_node import overlay_file
 
 AMID_IMPORTS = """
 import os, runpy, signal, sys
+import p2pgan  # its finder of old modules must stand behind ours
 
 class Interrupted:
     def find_spec(self, name, path=None, target=None):
@@ -28,7 +30,7 @@ runpy.run_module("p2pgan", run_name="__main__", alter_sys=True)
 
 @pytest.mark.parametrize("module", ["typer", "torch", "zmq", "p2pgan.daemon.process"])
 def test_an_interrupt_amid_imports_ends_a_node_quietly(tmp_path: Path, module: str) -> None:
-    path = overlay_file(tmp_path, {"A": "tcp://127.0.0.1:5550", "B": "tcp://127.0.0.1:5551"})
+    path = overlay_file(tmp_path, {node: f"ipc://@absent-{os.getpid()}-{node}" for node in "AB"})
     words = ("node", "start", "--overlay", str(path), "--id", "A", "--out", str(tmp_path / "run"))
     done = subprocess.run(
         [sys.executable, "-c", AMID_IMPORTS.format(module=module), *words],

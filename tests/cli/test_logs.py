@@ -189,9 +189,10 @@ def test_two_runs_side_by_side(run: RunDirectory) -> None:
     "arguments",
     [("--what", "colour"), ("--nets", "X"), ("--last", "-1")],
 )
-def test_wrong_options_are_usage_errors(run: RunDirectory, arguments: tuple[str, str]) -> None:
+def test_wrong_values_are_refused(run: RunDirectory, arguments: tuple[str, str]) -> None:
     command = "tail" if arguments[0] == "--last" else "exchanges"
-    assert invoke(command, run.path, *arguments).exit_code == 2
+    error = invoke(command, run.path, *arguments).exception
+    assert (error.at, error.got) == (arguments[0], f"`{arguments[1]}`")
 
 
 @pytest.mark.parametrize("command", ["summary", "tail", "exchanges", "traffic"])
@@ -281,8 +282,8 @@ def test_graph_and_export_say_what_they_wrote(run: RunDirectory, tmp_path: Path)
 
 
 def test_formats_are_checked_before_the_log_is_read(tmp_path: Path) -> None:
-    assert invoke("graph", tmp_path, "--out", "x", "--format", "png").exit_code == 2
-    assert invoke("export", tmp_path, "--out", "x", "--format", "xlsx").exit_code == 2
+    assert invoke("graph", tmp_path, "--out", "x", "--format", "png").exception.at == "--format"
+    assert invoke("export", tmp_path, "--out", "x", "--format", "xlsx").exception.at == "--format"
 
 
 @pytest.fixture
@@ -335,8 +336,8 @@ def test_report_goes_into_the_run(run: RunDirectory) -> None:
 def test_report_writes_over_nothing_but_pages(run: RunDirectory, tmp_path: Path) -> None:
     assert output("report", run.events, "--out", tmp_path / "a.html") == f"{tmp_path / 'a.html'}\n"
     result = invoke("report", run.path, "--out", run.events)
-    assert result.exit_code == 2
-    assert "ends in `.html`" in " ".join(result.output.split())
+    assert result.exit_code == 1
+    assert "ends in `.html`" in str(result.exception)
 
 
 def test_a_simulation_has_no_daemon_to_track(run):

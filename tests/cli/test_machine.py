@@ -1,6 +1,7 @@
 """`p2pgan doctor` as a user runs it."""
 
 import json
+import os
 import shutil
 import socket
 from pathlib import Path
@@ -14,6 +15,11 @@ from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import P2PGanError
 from tests.cli.test_node import overlay_file
+
+
+@pytest.fixture(autouse=True)
+def no_data_to_verify(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path / "data"))
 
 
 def run_doctor(tmp_path: Path, *words: str) -> Any:
@@ -73,7 +79,7 @@ def test_a_key_that_was_copied_under_a_second_name(tmp_path: Path) -> None:
     for node in ("A", "B"):
         create(keys, node)
     shutil.copy(keys / "authorized_keys" / "B.key", keys / "authorized_keys" / "C.key")
-    path = overlay_file(tmp_path, {"A": "ipc://@nobody-a", "B": "ipc://@nobody-b"})
+    path = overlay_file(tmp_path, {node: f"ipc://@absent-{os.getpid()}-{node}" for node in "AB"})
     result = run_doctor(
         tmp_path, "--overlay", str(path), "--id", "A", "--keys", str(keys), "--json"
     )

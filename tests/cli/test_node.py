@@ -1,11 +1,11 @@
 """`p2pgan node` as a user runs it: two terminals, and questions to them."""
 
 import json
+import os
 import signal
-import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +23,7 @@ from p2pgan.inspect.summary import unaccounted
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped
 from p2pgan.record.writer import RecordWriter
+from tests.daemon.forked import Forked
 
 DEADLINE_S = 90.0
 SMALL = ["--device", "cpu", "--set", "score.samples=20", "--set", "score.every=0"]
@@ -63,28 +64,15 @@ def two(tmp_path: Path) -> Iterator[Path]:
 
 
 @pytest.fixture
-def terminal(tmp_path: Path) -> Iterator[Callable[..., subprocess.Popen[str]]]:
+def terminal(tmp_path: Path) -> Iterator[Callable[..., Forked]]:
     """Opens terminals with `node start` in them; closes what is left."""
-    opened: list[subprocess.Popen[str]] = []
+    with ExitStack() as opened:
 
-    def open_(
-        *arguments: str, program: tuple[str, ...] = ("-m", "p2pgan")
-    ) -> subprocess.Popen[str]:
-        process = subprocess.Popen(
-            [sys.executable, *program, "node", "start", *SMALL, *arguments],
-            cwd=tmp_path,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-        opened.append(process)
-        return process
+        def open_(*arguments: str, program: tuple[str, ...] = ("-m", "p2pgan")) -> Forked:
+            words = (*program, "node", "start", *SMALL, *arguments)
+            return opened.enter_context(Forked(*words, cwd=tmp_path))
 
-    yield open_
-    for process in opened:
-        if process.poll() is None:
-            process.kill()
-        process.communicate()
+        yield open_
 
 
 def p2pgan(*arguments: str) -> Any:
@@ -121,7 +109,7 @@ def test_two_terminals_share_a_run(two: Path, terminal: Any, tmp_path: Path) -> 
     stopped = p2pgan("stop", "--control", nodes["A"]["control"])
     assert stopped.exit_code == 0
     assert a.wait(DEADLINE_S) == 0
-    b.send_signal(signal.SIGINT)
+    os.kill(b.pid, signal.SIGINT)
     assert b.wait(DEADLINE_S) == 0, "stopped in good order"
     assert unaccounted(RunDirectory(out)) == []
     assert (out / "nodes" / "A" / "checkpoint.safetensors").is_file()
@@ -181,18 +169,16 @@ def test_amid_a_step_that_never_ends_only_who_insists_is_heard(
     words = ["--id", "A", "--overlay", str(two), "--out", "run",
              "--set", "daemon.wait_s=0", "--set", "daemon.stalled_s=0.2"]  # fmt: skip
     process = terminal(*words, program=("-c", HANGING))
-    assert process.stderr is not None
-    while "hangs" not in process.stderr.readline():
-        assert process.poll() is None
+    wait_until(lambda: "hangs" in process.output)
     log = tmp_path / "run" / "nodes" / "A" / "events.jsonl"
     wait_until(lambda: '"node_degraded"' in log.read_text())
     shown = p2pgan("status", "--run", str(tmp_path / "run"))
     assert "degraded" in shown.stdout
-    process.send_signal(first)
+    os.kill(process.pid, first)
     declined = wait_until(lambda: p2pgan("pause", "--run", str(tmp_path / "run")).exit_code)
     assert declined == 1
     assert process.poll() is None
-    process.send_signal(signal.SIGINT)
+    os.kill(process.pid, signal.SIGINT)
     assert process.wait(DEADLINE_S) == 130
     assert '"aborted"' in log.read_text()
 
@@ -205,11 +191,11 @@ def test_a_taken_id_ends_the_second_process(two: Path, terminal: Any, tmp_path: 
         terminal("--id", name, *common, "--out", "run")
     log = tmp_path / "run" / "nodes" / "B" / "events.jsonl"
     wait_until(lambda: log.is_file() and '"vector_received"' in log.read_text())
+    assert p2pgan("pause", "--run", str(tmp_path / "run")).exit_code == 0  # spares processors
     double = terminal("--id", "A", *common, "--out", "other", "--address", "tcp://127.0.0.1:*")
-    _, stderr = double.communicate(timeout=DEADLINE_S)
-    assert double.returncode == 1
-    assert "already taken" in stderr.splitlines()[-1]
-    assert "hint" in stderr.splitlines()[-1]
+    assert double.wait(DEADLINE_S) == 1
+    assert "already taken" in double.output.splitlines()[-1]
+    assert "hint" in double.output.splitlines()[-1]
     assert '"identity_taken"' in log.read_text()
 
 
@@ -308,9 +294,11 @@ def test_a_node_that_is_gone_is_shown_as_such_at_once(
     assert "no answer" in table.stdout
 
 
-@pytest.mark.parametrize("address", ["ipc:///nowhere.sock", "tcp://127.0.0.1:1", "foo"])
-def test_where_nobody_is_the_error_is_all(address: str) -> None:
-    told = p2pgan("status", "--control", address)
+@pytest.mark.parametrize("address", ["ipc://{folder}/none", "tcp://127.0.0.1:{port}", "foo"])
+def test_where_nobody_is_the_error_is_all(address: str, tmp_path: Path) -> None:
+    (held,), (port,) = reserve_ports(1)
+    with held:
+        told = p2pgan("status", "--control", address.format(folder=tmp_path, port=port))
     assert (told.exit_code, told.stdout) == (1, "")
     assert told.stderr.count("\n") == 1
     assert "p2pgan: expected" in told.stderr
@@ -365,7 +353,7 @@ def test_an_address_that_is_none_is_refused_before_anything_is_made(
 
 @pytest.mark.parametrize("arguments", [[], ["--run", "x", "--control", "tcp://127.0.0.1:1"]])
 def test_one_of_run_and_control_is_needed(arguments: list[str]) -> None:
-    result = p2pgan("status", *arguments)
+    result = p2pgan("stop", *arguments)
     assert isinstance(result.exception, P2PGanError)
     assert "--run" in str(result.exception)
 

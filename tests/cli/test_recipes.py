@@ -3,7 +3,9 @@
 import json
 
 import pytest
+from typer.testing import CliRunner
 
+from p2pgan.cli.app import app
 from p2pgan.cli.options import Sources
 from p2pgan.cli.recipes import print_recipes, recipe_layers, recipe_named
 from p2pgan.comparison.recipes import names
@@ -46,3 +48,11 @@ def test_without_a_name_there_is_none() -> None:
 def test_an_unknown_one_is_told_the_nearest() -> None:
     with pytest.raises(ConfigError, match="did you mean `quickstart`"):
         recipe_layers("quickstrat")
+
+
+def test_a_printed_recipe_works_as_a_file(tmp_path) -> None:
+    def printed(*words):
+        return CliRunner().invoke(app, ["recipes", *words]).stdout
+
+    (copy := tmp_path / "quickstart.toml").write_text(printed("quickstart"))
+    assert json.loads(printed(str(copy), "--json")) in json.loads(printed("--json"))

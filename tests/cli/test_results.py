@@ -7,10 +7,10 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-import typer
 from PIL import Image
 from typer.testing import CliRunner, Result
 
+from p2pgan.cli.group import group
 from p2pgan.cli.results import sample, score
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
@@ -23,7 +23,7 @@ from p2pgan.sim.run import simulate
 
 from .saved_runs import CLASSES, initial, save_run
 
-app = typer.Typer()
+app = group("")
 app.command()(sample)
 app.command()(score)
 
@@ -116,9 +116,11 @@ def test_unknown_nodes_and_runs(run: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("arguments", [("--count", 0), ("--count", "x")])
-def test_wrong_counts_are_usage_errors(run: Path, arguments: tuple[object, ...]) -> None:
-    assert invoke("sample", run, "--node", 0, "--out", "x.npy", *arguments).exit_code == 2
-    assert invoke("score", run, "--samples", 1).exit_code == 2
+def test_wrong_counts_are_refused(run: Path, arguments: tuple[object, ...]) -> None:
+    assert (
+        invoke("sample", run, "--node", 0, "--out", "x.npy", *arguments).exception.at == "--count"
+    )
+    assert invoke("score", run, "--samples", 1).exception.at == "--samples"
 
 
 def test_without_a_node_the_best_is_taken(run: Path, tmp_path: Path) -> None:
@@ -166,7 +168,7 @@ def test_a_folder_with_something_in_it(run: Path, tmp_path: Path) -> None:
 
 def test_a_file_holds_no_more_than_before(run: Path, tmp_path: Path) -> None:
     many = ("sample", run, "--node", 0, "--count", 100_001)
-    assert invoke(*many, "--out", tmp_path / "images.npy").exit_code == 2
+    assert invoke(*many, "--out", tmp_path / "images.npy").exception.at == "--count"
 
 
 def test_classes_have_a_folder_each(classes: Path, tmp_path: Path) -> None:

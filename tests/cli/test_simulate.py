@@ -84,7 +84,7 @@ def test_json_is_the_summary_and_nothing_else(app: typer.Typer, tmp_path: Path) 
 
 
 def test_a_setting_without_effect_is_told_beside_the_results(app: typer.Typer) -> None:
-    result = run(app, "--json", "--set", "swap.every=2")
+    result = run(app, "--json", "--no-pictures", "--set", "swap.every=2")
     assert "`gossip` does not use it: `swap.every`" in result.stderr
     assert json.loads(result.stdout)["algorithm"] == "gossip"
 
@@ -244,9 +244,9 @@ def test_torchrun_shares_the_nodes_and_one_process_speaks(tmp_path: Path) -> Non
 
 @pytest.mark.slow
 def test_torchrun_with_more_processes_than_nodes_is_one_line(tmp_path: Path) -> None:
-    done = torchrun(3, "--out", "here")
+    done = torchrun(2, "--out", "here", "-n", "1")
     assert done.returncode == 1
     told = [line for line in done.stderr.splitlines() if line.startswith("p2pgan: ")]
     assert len(told) == 1
-    assert "expected no more processes than nodes, which are 2, got `3`" in told[0]
+    assert "expected no more processes than nodes, which are 1, got `2`" in told[0]
     assert list(tmp_path.iterdir()) == []

@@ -105,9 +105,17 @@ def test_new_without_a_specification_is_a_wrong_use() -> None:
     assert "SPEC" in result.output
 
 
-@pytest.mark.parametrize("words", [("new", "ring", "-n", "0"), ("new", "ring", "-n", "x"), ("x",)])
-def test_wrong_use_exits_with_2(words: tuple[str, ...]) -> None:
-    assert run(*words).exit_code == 2
+def test_an_unknown_command_exits_with_2() -> None:
+    assert run("x").exit_code == 2
+
+
+@pytest.mark.parametrize("nodes", ["0", "x"])
+def test_a_bad_number_of_nodes_is_refused(nodes: str) -> None:
+    assert run("new", "ring", "-n", nodes).exception.at == "--nodes"
+
+
+def test_list_has_two_names() -> None:
+    assert done("list") == done("new", "--list") != ""
 
 
 def test_list_shows_families_and_ready_files() -> None:
@@ -193,7 +201,7 @@ def test_an_unknown_overlay_gets_the_nearest(command: str) -> None:
 
 @pytest.mark.parametrize("command", ["new", "show", "stats", "draw", "convert"])
 def test_every_command_has_an_example(command: str) -> None:
-    assert f"Example: p2pgan topology {command} " in done(command, "--help")
+    assert f"Example: p2pgan overlay {command} " in done(command, "--help")
 
 
 def test_no_command_shows_the_help() -> None:

@@ -13,6 +13,7 @@ from p2pgan.comparison.curves import read_curve
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
 from p2pgan.comparison.pictures import STYLES, draw
 from p2pgan.comparison.read import read
+from p2pgan.paper import publish
 from p2pgan.record.schema import Consensus, Quality, Scores, VectorSent
 
 Add = Callable[..., Cell]
@@ -52,12 +53,16 @@ def test_a_figure_for_each_question(comparison: ComparisonDirectory, add: Add) -
 
 
 def test_varied_keys_and_partitions_have_figures_of_their_own(
-    comparison: ComparisonDirectory, add: Add
+    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
 ) -> None:
     add("centralised", 1, summary=summary(30.0))
     for partition in ("iid", "by-class"):
         add("gossip", 2, summary=summary(50.0), partition=partition, fanout=1)
-    found = names(drawn(comparison))
+    paths = drawn(comparison)
+    found = {path.name for path in paths}
+    for path in paths[-2:]:  # the kinds that no other test renders
+        publish(figures[path.stem], path)
+    assert names(paths[-2:]) == {"partitions-fanout-1.png", "by-partition-fanout-1.png"}
     assert {"scores-partition-by-class-fanout-1.png", "partitions-fanout-1.png"} <= found
     assert "by-partition-fanout-1.png" in found
     assert len(found) == 2 * 4 + 2

@@ -42,8 +42,12 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> ComparisonDirectory:
     return made(tmp_path_factory.mktemp("comparison"))
 
 
-def test_tables_and_figures_are_written_and_named(directory: ComparisonDirectory) -> None:
-    results = write_results(directory)
+@pytest.fixture(scope="module")
+def results(directory):
+    return write_results(directory)
+
+
+def test_tables_and_figures_are_written_and_named(directory, results) -> None:
     names = {str(path.relative_to(directory.path)) for path in results.paths}
     figures = {f"figures/{name}.png" for name in ("scores", "nodes", "traffic", "consensus")}
     assert names == {*(f"table.{suffix}" for suffix in TABLES), *figures, "figures/samples-n2.png"}
@@ -63,14 +67,15 @@ def test_each_log_is_read_once(
         return records_of(log)
 
     monkeypatch.setattr(comparison_curves, "records_of", reading)
+    for module in ("panels", "results"):
+        monkeypatch.setattr(f"p2pgan.comparison.{module}.publish", lambda figure, path: None)
     write_results(directory)
     assert sorted(was_read) == sorted(str(directory.run(c)) for c in directory.read().cells)
 
 
 def test_the_same_grid_twice_gives_the_same_tables_byte_for_byte(
-    directory: ComparisonDirectory, tmp_path: Path
+    directory: ComparisonDirectory, tmp_path: Path, results
 ) -> None:
-    write_results(directory)
     again = made(tmp_path / "again")
     write_results(again)
     for suffix in TABLES:
@@ -89,8 +94,9 @@ def test_no_comparison(tmp_path: Path) -> None:
 def damaged(
     directory: ComparisonDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> ComparisonDirectory:
-    """A copy, of which the figures without networks are not drawn."""
+    """A copy, whose samples alone are drawn, and not rendered."""
     monkeypatch.setattr("p2pgan.comparison.pictures.draw", lambda *drawn: [])
+    monkeypatch.setattr("p2pgan.comparison.results.publish", lambda figure, path: None)
     there = ComparisonDirectory(tmp_path / "damaged")
     shutil.copytree(directory.path, there.path)
     shutil.rmtree(there.figures, ignore_errors=True)

@@ -1,57 +1,46 @@
 """The generated reference pages say what the code says."""
 
-import importlib.util
-import sys
+import re
 from pathlib import Path
-from types import ModuleType
 
 import pytest
+import typer
 
+from p2pgan.cli.app import app
 from p2pgan.config.toml import keys
 from p2pgan.gan.models import MODELS, model
+from tools import make_reference as tool
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs" / "reference"
 
 
-@pytest.fixture(scope="module")
-def tool() -> ModuleType:
-    spec = importlib.util.spec_from_file_location(
-        "make_reference", ROOT / "tools/make_reference.py"
-    )
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    sys.modules["make_reference"] = module
-    spec.loader.exec_module(module)
-    return module
-
-
 @pytest.mark.parametrize("name", ["configuration.md", "commands.md", "compatibility.md"])
-def test_the_page_is_up_to_date(tool: ModuleType, name: str) -> None:
+def test_the_page_is_up_to_date(name: str) -> None:
     """If not: `python tools/make_reference.py`."""
     assert (REFERENCE / name).read_text(encoding="utf-8") == tool.PAGES[name]()
 
 
-def test_every_key_has_a_row_with_type_and_meaning(tool: ModuleType) -> None:
-    lines = tool.configuration_page().splitlines()
-    rows = [line.strip("| ").split(" | ") for line in lines if line.startswith("| `")]
-    assert [row[0].strip("`") for row in rows] == keys()
-    assert all(len(row) == 4 and row[1] and len(row[3]) > 10 for row in rows)
+def test_the_names_for_help_and_completion_are_up_to_date() -> None:
+    """If not: `python tools/make_reference.py`."""
+    assert tool.BUILT_IN.read_text(encoding="utf-8") == tool.built_in_json()
 
 
-def test_every_command_has_a_section(tool: ModuleType) -> None:
+def test_every_key_has_a_line_with_its_default_or_type_and_meaning() -> None:
+    rows = re.findall(
+        r"(?m)^- \*\*`([\w.]+)(=.*?)?`\*\*( \(.*?\))?: (.*)", tool.configuration_page()
+    )
+    assert [row[0] for row in rows] == keys()
+    assert all((default or kind) and len(meaning) > 10 for _, default, kind, meaning in rows)
+
+
+def test_every_command_has_a_section_with_all_its_options() -> None:
     page = tool.commands_page()
-    for words in (
-        "simulate",
-        "up",
-        "node start",
-        "topology new",
-        "logs tail",
-        "sample",
-        "data list",
-    ):
-        assert f"## `p2pgan {words}`\n\n```text\nUsage: p2pgan {words} " in page
+    sections = dict(section.split("\n", 1) for section in page.split("\n## "))
+    for name, command in tool.commands(typer.main.get_command(app)):
+        text = sections[f"`{name}`"].replace("the run options", sections["Run options"])
+        options = {option for p in command.params for option in p.opts if option[0] == "-"}
+        assert options <= set(re.findall(r"[\w-]+", text)), name
     assert "\x1b" not in page
 
 
@@ -68,12 +57,13 @@ def test_the_table_of_models_has_their_parameters() -> None:
 
 
 def test_check_names_what_is_stale(
-    tool: ModuleType,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.setattr(tool, "FOLDER", tmp_path)
+    monkeypatch.setattr(tool, "BUILT_IN", tmp_path / "built_in.json")
+    monkeypatch.setattr(tool, "built_in_json", lambda: "{}")
     monkeypatch.setattr(tool, "PAGES", {"configuration.md": tool.configuration_page})
     assert tool.main(["--check"]) == 1
     assert "configuration.md" in capsys.readouterr().err

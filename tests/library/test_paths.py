@@ -4,6 +4,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import platformdirs
+import pytest
+
+from p2pgan.library.paths import data_dir
+
 PROGRAM = """
 import os, sys
 from p2pgan.library.paths import temporary
@@ -19,3 +24,20 @@ print(path)
 def test_it_outlasts_a_fork_and_not_the_program():
     path = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True)
     assert not Path(path).parent.exists()
+
+
+def test_the_environment_decides(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("P2PGAN_DATA_DIR", str(tmp_path))
+    assert data_dir() == tmp_path
+    monkeypatch.setenv("P2PGAN_DATA_DIR", "~/data")
+    assert data_dir() == Path.home() / "data"
+
+
+@pytest.mark.parametrize("value", [None, ""])
+def test_otherwise_it_is_the_users_cache(
+    monkeypatch: pytest.MonkeyPatch, value: str | None
+) -> None:
+    monkeypatch.delenv("P2PGAN_DATA_DIR", raising=False)
+    if value is not None:
+        monkeypatch.setenv("P2PGAN_DATA_DIR", value)
+    assert data_dir().is_relative_to(platformdirs.user_cache_path("p2pgan", appauthor=False))

@@ -40,6 +40,29 @@ p2pgan.simulat()  # type: ignore[attr-defined]
 """
 
 
+UNUSED = """
+    torch._dynamo torch._inductor torch._export torch._functorch torch._higher_order_ops torch._refs
+    torch._decomp torch._prims torch._subclasses torch._meta_registrations torch.ao torch.export
+    torch.distributed torch.distributions torch.fx torch.jit torch.onnx torch.testing torch.optim
+    torch.profiler torch.cuda torchgen sympy mpmath rich zmq PIL IPython pandas pyarrow onnx jinja2
+    huggingface_hub pydicom wandb mlflow pydantic pytest setuptools Crypto
+""".split()  # noqa: SIM905
+"""No type of the public interface comes from these, and they are most of mypy's work."""
+
+MYPY = f"""
+[mypy]
+strict = True
+disallow_any_unimported = True
+follow_imports = silent
+cache_dir = .mypy_cache/script
+[mypy-{",".join(f"{name}.*" for name in UNUSED)}]
+follow_imports = skip
+follow_imports_for_stubs = True
+[mypy-p2pgan.*]
+ignore_errors = True
+"""
+
+
 def test_the_file_is_up_to_date():
     is_current = make_settings.TARGET.read_text("utf-8") == make_settings.module_text()
     assert is_current, "run `python tools/make_settings.py`"
@@ -56,6 +79,7 @@ def test_every_key_is_an_argument():
 @pytest.mark.slow
 def test_a_users_script_passes_strict_mypy(tmp_path):
     (script := tmp_path / "script.py").write_text(SCRIPT)
-    command = [sys.executable, "-m", "mypy", "--strict", script]
+    (config := tmp_path / "mypy.ini").write_text(MYPY)
+    command = [sys.executable, "-m", "mypy", "--config-file", config, script]
     done = subprocess.run(command, cwd=make_settings.PACKAGE.parent, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr

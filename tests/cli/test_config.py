@@ -1,0 +1,48 @@
+"""`p2pgan config`."""
+
+import json
+import re
+import tomllib
+
+import pytest
+from typer.testing import CliRunner
+
+from p2pgan.cli.app import app
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import flat, keys, to_tables
+
+
+def config(*words):
+    return CliRunner().invoke(app, ["config", *words])
+
+
+def test_every_key_has_a_line():
+    assert [line.split()[0] for line in config().stdout.splitlines()[1:]] == keys()
+
+
+@pytest.mark.parametrize(
+    ("word", "found"),
+    [
+        ("nodes", ["nodes"]),
+        ("batch-size", ["batch_size"]),
+        ("samples", ["samples.images", "samples.nodes"]),
+        ("fedprox", ["train.proximal"]),
+    ],
+)
+def test_a_key_a_table_or_a_word_selects(word, found):
+    assert [setting["key"] for setting in json.loads(config(word, "--json").stdout)] == found
+
+
+def test_a_key_is_explained_with_its_values():
+    assert config("algorithm").stdout.startswith('algorithm = "gossip"  (standalone, ')
+
+
+def test_an_unknown_key_names_the_nearest():
+    assert config("train.lsos").exception.hint == "did you mean `train.loss`?"
+
+
+def test_the_file_sets_nothing_and_shows_the_defaults():
+    text = config("--toml").stdout
+    assert flat(tomllib.loads(text)) == {}
+    uncommented = tomllib.loads(re.sub(r"(?m)^# (\w+ = )", r"\1", text))
+    assert uncommented == json.loads(json.dumps(to_tables(RunConfig())))

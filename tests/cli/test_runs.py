@@ -1,0 +1,96 @@
+"""`p2pgan runs`, and the latest run as the default of other commands."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+import p2pgan
+from p2pgan.cli.app import app
+
+
+@pytest.fixture(scope="module")
+def made():
+    return p2pgan.simulate(nodes=2, iterations=20, score={"samples": 20}, progress=False)
+
+
+@pytest.fixture(autouse=True)
+def three_runs(made, tmp_path, monkeypatch):
+    """Their ages are not in the order of their names."""
+    monkeypatch.chdir(tmp_path)
+    for time_s, name in enumerate("cab", 10**9):
+        for file in shutil.copytree(made.path, Path("runs", name)).iterdir():
+            os.utime(file, (time_s, time_s))
+
+
+def run(line):
+    return CliRunner().invoke(app, line.split())
+
+
+def test_the_latest_is_listed_last(made):
+    rows = [line.split()[:6] for line in run("runs").stdout.splitlines()[1:]]
+    fid = f"{made.summary['scores']['fid']['mean']:.2f}"
+    assert rows == [[f"runs/{name}", "gossip", "2", "20", fid, "finished"] for name in "cab"]
+
+
+@pytest.mark.parametrize("damage", ["{", "{}", '{"interrupted": false, "scores": 3}'])
+def test_unfinished_and_damaged_runs_are_listed_too(damage):
+    Path("runs/c/summary.json").unlink()
+    Path("runs/a/summary.json").write_text(damage)
+    rows = json.loads(run("runs --json").stdout)
+    assert [row["state"] for row in rows] == ["no summary", "damaged", "finished"]
+
+
+def test_names_cannot_steer_the_terminal():
+    Path("runs/b").rename("runs/\x1b]0;b")
+    assert "\x1b" not in run("runs").output + run("logs summary").stderr
+    assert "]0;b" in run("runs").stdout
+
+
+@pytest.mark.parametrize(
+    "line", ["logs summary {}", "logs node {} 1", "logs node --json {} 0", "score {} --json"]
+)
+@pytest.mark.parametrize("word", ["", "latest"])
+def test_the_default_is_the_latest_and_is_named(line, word):
+    result = run(line.format(word))
+    assert (result.exit_code, result.stderr) == (0, "run: runs/b\n")
+    assert result.stdout == run(line.format("runs/b")).stdout
+
+
+def test_logs_make_a_run_the_latest_and_reports_do_not():
+    Path("runs/c/events.jsonl").touch()
+    Path("runs/a/report.html").touch()
+    assert run("logs summary").stderr == "run: runs/c\n"
+
+
+def test_a_folder_named_latest_is_taken_only_by_its_name():
+    Path("runs/c").rename("latest")
+    assert json.loads(run("score latest --json").stdout)["run"] == "latest"
+    assert run("logs summary").stderr == run("logs node 0").stderr == "run: runs/b\n"
+
+
+@pytest.mark.parametrize(("named", "found"), [("", "ba"), ("runs/b", "a"), ("runs/c", "b")])
+def test_diff_takes_the_latest_other_runs(named, found):
+    assert "".join(line[-1] for line in run(f"logs diff {named}").stderr.splitlines()) == found
+
+
+def test_a_run_is_not_taken_for_an_id():
+    assert "Missing argument 'ID'" in run("logs node runs/a").stderr
+
+
+def test_questions_go_to_the_latest_daemons_and_commands_never_guess():
+    assert run("node status").exception.expected == "a run of daemons"
+    Path("runs/c/events.jsonl").rename("runs/c/nodes/0/events.jsonl")
+    assert run("node status").stderr == "run of daemons: runs/c\n"
+    assert run("node stop").exception.got == "neither"
+    assert run("node stop --run latest").stderr == "run of daemons: runs/c\n"
+
+
+def test_without_runs():
+    shutil.rmtree("runs")
+    assert (run("runs").exit_code, json.loads(run("runs --json").stdout)) == (0, [])
+    assert "p2pgan simulate" in run("logs summary").exception.hint
+    assert run("runs nowhere").exception.got == "no such folder"
