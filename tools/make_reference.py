@@ -68,6 +68,7 @@ Exit status:
 - 0: done. Also `node start` after SIGTERM or Ctrl-C: it saves and leaves.
 - 1: a bad value or a failure, with one line on stderr: expected, got, where, and often a hint.
 - 2: an unknown or missing command, option or argument.
+- 3: `node start` has finished without ever meeting a neighbor.
 - 130: `simulate`, `compare` or `up` has saved after SIGTERM or Ctrl-C (simulations finish their
   round), or a second Ctrl-C has ended `node start` without saving.
 """
@@ -76,7 +77,7 @@ COMPATIBILITY_HEAD = """\
 # What goes with what
 
 Which keys an algorithm reads, and which settings it refuses before a run begins. "Own draw" and
-"own mixer" are [algorithms of your own](../guides/own-algorithm.md) with that function. Limits that
+"own mixer" are [algorithms of your own](../guides/own-code.md) with that function. Limits that
 depend on sizes, networks or images are not listed.
 
 ## Keys that only some algorithms read

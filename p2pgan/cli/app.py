@@ -1,7 +1,6 @@
 """The command `p2pgan`: composition only.
 
-Modules that are slow to import are imported inside the commands that need them, so that help and
-version answer at once.
+Commands import slow modules themselves, so that help, lists and completion answer at once.
 """
 
 import errno

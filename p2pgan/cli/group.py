@@ -22,13 +22,13 @@ def group(help: str, **settings: Any) -> typer.Typer:
 class CommandGroup(TyperGroup):
     """Lists commands by their `rich_help_panel`, and refuses bad values with a `ConfigError`."""
 
-    def __init__(self, **settings: Any) -> None:
-        super().__init__(**settings)
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         parameter: Any
-        leaves = [one for one in self.commands.values() if not isinstance(one, CommandGroup)]
-        for command in (self, *leaves):
-            for parameter in command.params:
-                parameter.process_value = partial(_converted, parameter, parameter.process_value)
+        for command in (self, *self.commands.values()):
+            for parameter in command.get_params(ctx):
+                convert = partial(type(parameter).process_value, parameter)
+                parameter.process_value = partial(_converted, parameter, convert)
+        return super().parse_args(ctx, args)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         sections: dict[str, list[tuple[str, str]]] = {}

@@ -1,4 +1,4 @@
-"""`p2pgan node`: questions to running daemons, and the command that starts one."""
+"""`p2pgan node`: starting a daemon, and querying and controlling running ones."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, cast
@@ -22,7 +22,10 @@ app.command()(start)
 
 RunOption = Annotated[
     Path | None,
-    run_option("All daemons of this run.  [default for status, peers and scores: the latest]"),
+    run_option(
+        "All daemons of this run.  [default for status, peers and scores: the latest]",
+        of_daemons=True,
+    ),
 ]
 ControlOption = Annotated[
     str | None,

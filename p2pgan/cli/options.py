@@ -37,6 +37,7 @@ def _named(key: str, help: str, default: str) -> Any:
 
 
 OVERLAY_HELP = "A family (ring, watts-strogatz:4,0.1) or name of `p2pgan overlay list`, or a file."
+RESUME_HELP = "Continue a stopped or dead run; with `-i TOTAL` also a finished one."
 PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
 
 RUN_OPTIONS: dict[str, Any] = {

@@ -123,18 +123,23 @@ def run_argument(help: str, *, is_filled: bool = True) -> Any:
     )
 
 
-def run_option(help: str) -> Any:
+def run_option(help: str, *, of_daemons: bool = False) -> Any:
     """An option whose value is a run, or `latest`."""
-    return typer.Option(metavar="RUN", help=help, callback=_named, autocompletion=run_paths)
+    callback = _named_daemons if of_daemons else _named
+    return typer.Option(metavar="RUN", help=help, callback=callback, autocompletion=run_paths)
 
 
-def resolved(path: Path) -> Path:
+def resolved(path: Path, *, of_daemons: bool = False) -> Path:
     """The path itself, or the run that `latest` stands for."""
-    return latest_run() if path == LATEST and not path.exists() else path
+    return latest_run(of_daemons=of_daemons) if path == LATEST and not path.exists() else path
 
 
 def _named(context: typer.Context, path: Path | None) -> Path | None:
     return path if path is None or context.resilient_parsing else resolved(path)
+
+
+def _named_daemons(context: typer.Context, path: Path | None) -> Path | None:
+    return path if path is None or context.resilient_parsing else resolved(path, of_daemons=True)
 
 
 def _named_or_latest(context: typer.Context, path: Path | None) -> Path | None:
@@ -156,4 +161,6 @@ class RunAndId(TyperCommand):
         given = self.make_parser(ctx).parse_args(args=list(args))[0]
         first, second = (given.get(str(parameter.name)) for parameter in self.params[:2])
         is_id = first and "/" not in first and not os.path.isfile(f"{first}/run.toml")
-        return super().parse_args(ctx, [str(LATEST), *args] if is_id and second is None else args)
+        if is_id and second is None and not (ctx.resilient_parsing or given.get("help")):
+            args = [str(latest_run()), *args]
+        return super().parse_args(ctx, args)

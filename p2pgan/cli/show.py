@@ -119,10 +119,10 @@ def says(figure: str, scorer: str) -> bool:
 
 
 def _scores_table(summary: Mapping[str, Any]) -> Table:
-    titles = {"fid": "FID (lower is better)", "ms": "MS (higher is better)"}
+    titles = {name: QUALITY_TITLES[name] for name in ("fid", "ms")}
     if "fid_all" in summary["scores"]:
-        own, everybodys = "FID, own test images", "FID, those of all nodes"
-        titles = {"fid": own, "fid_all": everybodys, "ms": titles["ms"]}
+        own, pooled = "FID, own test images", "FID, those of all nodes"
+        titles = {"fid": own, "fid_all": pooled, "ms": titles["ms"]}
     if summary["scorer"] == DISTANCE:
         titles = {"fid": "distance from the mean of all optima"}
     titles = {name: title for name, title in titles.items() if says(name, summary["scorer"])}

@@ -11,6 +11,7 @@ import typer
 
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import (
+    RESUME_HELP,
     JsonOption,
     NewRunOption,
     PicturesOption,
@@ -55,9 +56,7 @@ TrainOption = Annotated[
 ReplayOption = Annotated[
     Path | None, run_option("Repeat a virtual-time run with its settings, and compare the logs.")
 ]
-ResumeOption = Annotated[
-    Path | None, run_option("Continue a stopped run; with `-i TOTAL` also a finished one.")
-]
+ResumeOption = Annotated[Path | None, run_option(RESUME_HELP)]
 
 
 @with_sources()

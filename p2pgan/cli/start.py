@@ -88,15 +88,15 @@ def start(
 
     Example: p2pgan node start --join tcp://10.0.0.3:5550 --keys keys --data ./scans
     """
-    wish = Wish(id, role, address, advertise, run, out, resume, http, insecure, data)
+    options = Wish(id, role, address, advertise, run, out, resume, http, insecure, data)
     with ended_by_interrupt():  # until the node's loop takes over
-        wish.check_places(join)
+        options.check_places(join)
         from p2pgan.daemon import process
         from p2pgan.library.planning import plan_node
         from p2pgan.library.tracking import Tracking
 
         tracking = Tracking(track, "--track")
-        plan, experiment = plan_node(sources, wish, join, _report_start)
+        plan, experiment = plan_node(sources, options, join, _report_start)
         with tracking.of_node(plan.directory, plan.node):
             status = process.run_node(plan, say, experiment)
     process.leave_process(status)

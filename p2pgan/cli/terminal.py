@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import typer
 
-from p2pgan.cli.interrupts import ended_by_interrupt as ended_by_interrupt
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:

@@ -10,6 +10,7 @@ import typer
 
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import (
+    RESUME_HELP,
     JsonOption,
     NewRunOption,
     PicturesOption,
@@ -18,7 +19,7 @@ from p2pgan.cli.options import (
     data_dir,
     with_sources,
 )
-from p2pgan.cli.simulate import ResumeOption
+from p2pgan.cli.runs import run_option
 from p2pgan.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ def up(
     sources: Sources,
     *,
     out: NewRunOption = None,
-    resume: ResumeOption = None,
+    resume: Annotated[Path | None, run_option(RESUME_HELP, of_daemons=True)] = None,
     restart: Annotated[
         Restart,
         typer.Option(help="Restart and resume a node that fails or is killed."),

@@ -31,17 +31,17 @@ class Cost(msgspec.Struct, frozen=True, kw_only=True):
     factor: float
     """Times the FID of the centralised GAN."""
     fid: float
-    """What it had to be."""
+    """The FID to reach."""
     runs: int
     """All runs, also those that never came so far."""
     bytes_per_node: tuple[float, ...]
     """Sent until then."""
     iterations: tuple[int, ...]
-    """Of each node until then."""
+    """Iterations per node until then."""
 
 
 def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
-    """The last FID of the centralised GAN, the median over its seeds; `None`: nobody knows."""
+    """The centralised GAN's last FID, as the median over seeds; `None` without one."""
     last = [
         fids[-1]
         for group in groups
@@ -53,12 +53,7 @@ def goal_of(groups: Iterable[Group], curves: Curves) -> float | None:
 
 
 def costs_of(curves: Sequence[Curve], goal: float) -> list[Cost]:
-    """What the runs of a group have cost, for each of the `FACTORS`.
-
-    Args:
-        curves: of its runs.
-        goal: FID of the centralised GAN.
-    """
+    """The costs of a group's runs until each of the `FACTORS` times the FID `goal`."""
     return [_cost(curves, factor, factor * goal) for factor in FACTORS]
 
 

@@ -16,7 +16,7 @@ from p2pgan.record.schema import Consensus, Quality, Recognition, Scores, Traffi
 
 Score = Literal["fid", "ms"]
 Judged = Literal["quality", "scores"]
-"""Which records say what a node is worth at the end."""
+"""The kind of record that final scores are taken from."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True):
@@ -24,7 +24,7 @@ class Point(msgspec.Struct, frozen=True, kw_only=True):
 
     round: int
     iterations: int
-    """Of each node."""
+    """Iterations per node."""
     is_trained: bool = True
     """Whether iterations were made since the point before; a last step makes none."""
     bytes_per_node: float
@@ -49,7 +49,7 @@ class Curve(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Seen(msgspec.Struct, frozen=True, kw_only=True):
-    """A value over seeds, at one place of an axis."""
+    """Median and range of a value over seeds, at one place of an axis."""
 
     x: float
     low: float

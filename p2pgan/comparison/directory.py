@@ -41,7 +41,7 @@ class Cell(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Of the method, as tables have it."""
+        """The method's name in tables."""
         return self.variant or self.algorithm
 
 
@@ -55,7 +55,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     base: Mapping[str, Any] = {}
     """Configuration that all cells share, as in a file."""
     variants: Mapping[str, Mapping[str, Any]] = {}
-    """What variants have of their own, as in a file."""
+    """The settings of each variant, as in a file."""
 
 
 class ComparisonDirectory:
@@ -69,7 +69,7 @@ class ComparisonDirectory:
 
     @property
     def compare_toml(self) -> Path:
-        """What the cells are."""
+        """The manifest's file."""
         return self.path / "compare.toml"
 
     @property
@@ -91,7 +91,7 @@ class ComparisonDirectory:
         return RunDirectory(self.path / "runs" / cell.run)
 
     def read(self) -> Manifest:
-        """What the cells are.
+        """Reads the manifest.
 
         Raises:
             RecordError: if there is no `compare.toml`, or it is not ours.
@@ -113,7 +113,7 @@ class ComparisonDirectory:
         return manifest
 
     def write(self, manifest: Manifest) -> None:
-        """Say what the cells are.
+        """Writes the manifest.
 
         Raises:
             RecordError: if the disk refuses.

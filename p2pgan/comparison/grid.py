@@ -29,7 +29,7 @@ AXES = {"algorithm": "--algorithms", "nodes": "--nodes", "seed": "--seeds"}
 """Keys that are axes of every grid, and the option of each."""
 
 VALUE_CHARACTERS_MAX = 60
-"""Of one value in the name of a cell; file systems allow a name 255 bytes."""
+"""Length of a value in a cell's name; file systems allow a name 255 bytes."""
 
 
 class Grid(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -146,7 +146,7 @@ def grid_there(manifest: Manifest) -> Grid:
 
 
 def without_a_run(grid: Grid) -> str:
-    """In words, that one node is left out, as no algorithm of the grid has a run of it; or empty.
+    """The remark that no algorithm of the grid runs with one node; empty if not needed.
 
     Raises:
         ConfigError: for an unknown algorithm.
@@ -179,22 +179,16 @@ def in_order(cells: Sequence[Cell], vary: Sequence[str]) -> list[Cell]:
 
 
 def irrelevant(chosen: Algorithm, config: RunConfig) -> set[str]:
-    """Keys that cannot change what a run of this algorithm comes to.
-
-    Who has no neighbors, or sends nothing, or sends to the coordinator alone, draws nobody. A last
-    step may draw along the overlay, so with one only those are spared that have none. (Where all
-    are equal before it, as after a coordinator's round, it draws nobody; we do not count on that.)
-    (An overlay file that names its nodes in its own way gives other draws, as another seed does.)
-    """
+    """Keys that cannot change the result of a run of this algorithm."""
     return chosen.unread(config)
 
 
 def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
-    """Keys that somebody has set, and that do nothing with the run's algorithm, in any clock.
+    """Keys that the user has set and that the run's algorithm ignores in every clock.
 
     Args:
         config: of the run.
-        given: what was said, by key. Who repeats a default expects nothing of it.
+        given: the user's settings, by key; a repeated default does not count.
     """
     chosen = algorithm(config.algorithm)
     spared = irrelevant(chosen, config) & given.keys()
@@ -249,7 +243,7 @@ def varied(base: RunConfig, values: Mapping[str, Any]) -> RunConfig:
 
 
 def _plain(value: Any) -> str:
-    """As a folder may be named."""
+    """The value as part of a folder's name."""
     text = re.sub(r"[^A-Za-z0-9._]+", "-", str(value)).strip("-")
     return text[-VALUE_CHARACTERS_MAX:]
 

@@ -44,7 +44,7 @@ SPARE = (
 harder to tell from others."""
 
 FEW = 10
-"""Methods; the lines of more need a larger figure."""
+"""More methods than this need a larger figure."""
 
 _MARKED = tuple(dict.fromkeys([_BLUE, _RED, _GREEN, *COLOR_OF.values(), *SPARE]))
 """Colors in the order of their markers."""
@@ -56,9 +56,9 @@ KEY_INCHES = 0.3
 LINE_INCHES = 0.15
 """Height of a line of the key."""
 LETTERS_PER_INCH = 17
-"""Of a key."""
+"""Width of the legend's text."""
 STROKE_INCHES = 0.38
-"""Of a key, with the space around it."""
+"""Width of a line in the legend, with its padding."""
 
 DIVERGED = "diverged"
 """The word for it in all figures."""
@@ -82,7 +82,7 @@ class Drawn:
 
     @cached_property
     def colors(self) -> Mapping[str, str]:
-        """Of each algorithm and variant, by name."""
+        """The color of each algorithm and variant, by name."""
         return colors_of({group.name: group.algorithm for group in self.comparison.groups})
 
     @property
@@ -92,7 +92,7 @@ class Drawn:
         return [nodes for nodes in sizes if nodes > 1] or sizes
 
     def groups(self, nodes: int, combination: Mapping[str, Any]) -> list[Group]:
-        """Those of a panel."""
+        """The groups of one panel."""
         return [
             group
             for group in self.comparison.groups
@@ -101,7 +101,7 @@ class Drawn:
 
 
 def colors_of(algorithms: Mapping[str, str]) -> dict[str, str]:
-    """A color for each method of a comparison, of another than the others' as far as there are any.
+    """A color for each method, distinct as far as the palette allows.
 
     Args:
         algorithms: that of each method, by its name.

@@ -57,27 +57,22 @@ if TYPE_CHECKING:
     from matplotlib.text import Annotation
 
 
-# --------------------------------------------------------------------------------------------------
-# The figure of what quality costs: a point for each method, with its name beside it.
-#
-# A line joins the methods that nobody beats both in FID and in bytes.
-
 PANEL_INCHES = (COLUMN_INCHES, 2.6)
-"""Of one number of nodes: names need room."""
+"""One panel of the frontier, whose labels need room."""
 ASIDE_POINTS = 7
 """From a point to its name."""
 POINT_SIZE = 5
 """Diameter, in points as they are printed."""
 POINTS_PER_INCH = 72
 STEPS = 4
-"""In which a name moves by its height."""
+"""Steps in which a label moves by its own height."""
 
 
 @styled()
 def frontier(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
-    """FID at the end against all that a node has sent; who sends nothing has a level line.
+    """Final FID against bytes sent per node, with a line through the Pareto-optimal methods.
 
-    Not drawn where fewer than two methods send anything.
+    A method that sends nothing is a level line. Not drawn unless two methods send.
     """
     width, height = PANEL_INCHES if len(drawn.colors) <= FEW else (PAGE_INCHES, 4.4)
     figure = new_figure(height * len(drawn.sizes), width)
@@ -89,16 +84,16 @@ def frontier(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
         return None
     for axes, labels in zip(panels, names, strict=True):
         _spread(figure, axes, labels)
-    told = "the line joins those that nobody beats in both"
+    told = "the line joins the methods unbeaten in both"
     if any(len(labels) > len(axes.containers) for axes, labels in zip(panels, names, strict=True)):
-        told += "; broken: who sends nothing"
+        told += "; broken: methods that send nothing"
     title = f"FID at the end against bytes sent{on_samples(drawn, at_end=True)}"
     title += f"{band(drawn, 'bars')}; {told}"
     return finish_figure(drawn, figure, "frontier", title, combination, has_key=False)
 
 
 def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
-    """Of points of cost and FID those that no other is as good as in both, by cost."""
+    """The Pareto-optimal points of cost and FID, by cost."""
     left: list[tuple[float, float]] = []
     for cost, fid in sorted(points):
         if not left or fid < left[-1][1]:
@@ -205,7 +200,7 @@ def _spread(figure: "Figure", axes: "Axes", names: Sequence["Annotation"]) -> No
 
 
 STYLES = ("-", "--", ":", "-.")
-"""Of the values of a varied key that share a panel."""
+"""Line styles for the values of a varied key that share a panel."""
 
 ZERO = "v"
 """Marks a zero where the axis is logarithmic."""
@@ -278,9 +273,9 @@ def _nodes(drawn: Drawn, combination: Mapping[str, Any]) -> Path:
 
 
 def _traffic(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
-    """FID against bytes sent, those of a last step too; who sends none has a level line.
+    """FID against bytes sent, last step included; a method that sends nothing is a level line.
 
-    One more line tells what to make of it: twice the FID of one GAN with all the data.
+    A dotted line marks twice the centralised FID.
     """
     figure, panels = panels_of(drawn, 1)
     places: list[float] = []
@@ -312,7 +307,7 @@ def _traffic(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
     if not places:
         return None
     title = f"FID against bytes sent{on_samples(drawn)}{band(drawn)}"
-    title += "; broken: the last scores of who sends nothing" if levels else ""
+    title += "; broken: the last scores of methods that send nothing" if levels else ""
     title += "; dotted: twice that of centralised" if goals else ""
     return finish_figure(drawn, figure, "traffic", title, combination)
 
@@ -379,7 +374,7 @@ def _split(drawn: Drawn, what: str, partitions: Sequence[Any], rest: Mapping[str
 
 
 def _varied(drawn: Drawn, key: str, rest: Mapping[str, Any]) -> Path | None:
-    """FID at the end against the values of a key; whom it cannot matter to has a level."""
+    """Final FID against a key's values; a method that ignores the key is a level line."""
     values = drawn.comparison.values(key)
     figure, panels = panels_of(drawn, 1)
     for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
@@ -409,7 +404,7 @@ def _varied(drawn: Drawn, key: str, rest: Mapping[str, Any]) -> Path | None:
         return None
     told = band(drawn, "bars")
     if any(key not in group.vary for group in drawn.comparison.of(rest)):
-        told += f"; broken: who has no {key}"
+        told += f"; broken: methods without {key}"
     title = f"FID at the end by {key}{on_samples(drawn, at_end=True)}{told}"
     return finish_figure(drawn, figure, f"by-{key}", title, rest)
 

@@ -1,5 +1,4 @@
-"""Runs a grid: one cell after the other, each an ordinary simulated run, those that are there left
-alone."""
+"""Runs the missing cells of a grid, one after the other, each as an ordinary simulation."""
 
 import shutil
 import sys
@@ -33,7 +32,7 @@ LOCK = ".lock"
 
 
 class Watcher(Protocol):
-    """Who is told how a comparison goes."""
+    """Receives the progress of a comparison."""
 
     def planned(self, todo: Sequence[Planned], finished: int) -> None:
         """These will be run; so many others are there."""
@@ -54,7 +53,7 @@ class Watcher(Protocol):
         """A round of it is over."""
 
     def on_interrupt(self) -> None:
-        """Somebody wants to stop; the round will be finished."""
+        """The user has interrupted; the round will be finished."""
 
     def ended(self, planned: Planned, summary: Mapping[str, Any]) -> None:
         """This cell is over, or was interrupted."""
@@ -81,12 +80,11 @@ def compare(
     Raises:
         RecordError: for a directory of another comparison, naming a key that differs, or one that
             another process works on.
-        P2PGanError: for whatever cannot be run, before anything is written, or what the disk
-            refuses.
+        P2PGanError: for a cell that cannot be run, before anything is written; or a disk error.
     """
     all_planned = [_resolved(planned, data_dir) for planned in _planned(base, grid, directory)]
-    _state(base, grid, all_planned, directory)  # whatever is wrong is told before a file is made
-    with _alone(directory):
+    _state(base, grid, all_planned, directory)  # errors come before a file is made
+    with _locked(directory):
         manifest, todo = _state(base, grid, all_planned, directory)
         directory.write(manifest)
         _sweep(manifest, directory)
@@ -109,7 +107,7 @@ def compare(
 
 def _planned(base: RunConfig, grid: Grid, directory: ComparisonDirectory) -> list[Planned]:
     """The cells. Where MD-GAN's runs of version 0.1.0 are stored, further ones get the same k."""
-    cells, before = list(plan(base, grid)), _before(directory)
+    cells, before = list(plan(base, grid)), _earlier_manifest(directory)
     if before is None or "md.logarithm" in flat(before.base):
         return cells
     stored = {cell.algorithm for cell in before.cells if _is_natural(cell, directory)}
@@ -143,12 +141,12 @@ def _resolved(planned: Planned, data_dir: Path) -> Planned:
 def _state(
     base: RunConfig, grid: Grid, all_planned: Sequence[Planned], directory: ComparisonDirectory
 ) -> tuple[Manifest, list[Planned]]:
-    """What the directory is to say, and the cells that have to be run.
+    """The manifest to write, and the cells to run.
 
     Raises:
         RecordError: for a directory or a run of another comparison, or a place that is taken.
     """
-    before = _before(directory)
+    before = _earlier_manifest(directory)
     cells = [planned.cell for planned in all_planned]
     manifest = _joined(before, base, grid, cells, str(directory.compare_toml))
     known = {cell.run for cell in before.cells} if before else set()
@@ -177,11 +175,11 @@ def _run(
     return done
 
 
-def _before(directory: ComparisonDirectory) -> Manifest | None:
+def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
     """What an earlier comparison left in the directory.
 
     Raises:
-        RecordError: for something else, or an algorithm that nobody knows.
+        RecordError: for something else, or an unknown algorithm.
     """
     path = directory.path
     if directory.compare_toml.exists():
@@ -258,7 +256,7 @@ def _is_finished(planned: Planned, directory: ComparisonDirectory, is_known: boo
             expected="a summary that can be read",
             got=error.strerror or str(error),
             at=str(there.summary),
-            hint="without it nobody knows whether the run is finished",
+            hint="only it shows whether the run is finished",
         ) from None
     with suppress(RecordError):  # a torn one
         return there.read_summary().get("interrupted") is False
@@ -338,7 +336,7 @@ def _aside(path: Path) -> Path:
 
 
 def _remove(path: Path, aside: Path) -> None:
-    """Removes a run; one that is removed in part must not be taken for somebody's folder."""
+    """Removes a run, renamed first, so that a remnant is not taken for a user's folder."""
     try:
         path.rename(aside)
         shutil.rmtree(aside)
@@ -371,7 +369,7 @@ def _lock(file: IO[bytes]) -> None:
 
 
 @contextmanager
-def _alone(directory: ComparisonDirectory) -> Iterator[None]:
+def _locked(directory: ComparisonDirectory) -> Iterator[None]:
     """While entered, no other process runs the cells of the directory; the lock ends with us.
 
     Raises:

@@ -26,7 +26,7 @@ class Source(NamedTuple):
 
     path: str
     title: str
-    """For a reader."""
+    """Its heading in tables."""
 
 
 def _spread(where: str, words: str) -> Iterator[Source]:
@@ -117,7 +117,7 @@ class Median(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def median_of(figures: Iterable[float | None]) -> Median | None:
-    """Of those that are finite; `None` if there is none."""
+    """The median and range of the finite values; `None` if there is none."""
     values = [value for value in figures if value is not None]
     if not values:
         return None
@@ -137,7 +137,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Of the method: the variant, or else the algorithm."""
+        """The method: the variant, or else the algorithm."""
         return self.variant or self.algorithm
 
     @property
@@ -165,7 +165,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Comparison(msgspec.Struct, frozen=True, kw_only=True):
-    """All runs."""
+    """The results of all runs of a grid."""
 
     manifest: Manifest
     rows: tuple[Row, ...]
@@ -258,14 +258,14 @@ def _row(cell: Cell, directory: ComparisonDirectory) -> Row:
         summary = directory.run(cell).read_summary()
     except RecordError:
         return Row(cell=cell, state="missing")
-    with suppress(ConfigError):  # who only draws need not have it
+    with suppress(ConfigError):  # drawing works without `run.toml`
         made_by = directory.run(cell).made_by()
     traffic = summary.get("traffic") or {}
     if "messages" in traffic:
         traffic["messages_per_node"] = traffic["messages"] / max(cell.nodes, 1)
     figures = {path: _at(summary, path) for path in TITLES if _has(summary, path)}
     if figures.get(AGREED, 0.0) is None:
-        del figures[AGREED]  # after averaging, nobody holds what another does
+        del figures[AGREED]  # after averaging, no two nodes are exactly equal
     return Row(
         cell=cell,
         state=_state(summary, figures),

@@ -33,8 +33,7 @@ class Results:
     mixed: list[str]
     """What of the code differs between the runs."""
     damaged: list[str]
-    """Runs that figures are without, as nothing can be read of them but the result: one line each,
-    with what is wrong and what to do."""
+    """A line with cause and remedy for each damaged run that the figures leave out."""
 
 
 def write_results(directory: ComparisonDirectory) -> Results:
@@ -105,7 +104,7 @@ class _Readable:
 
 
 def _check_whole(curve: Curve, row: Row, at: str) -> None:
-    """Refuses a log that was cut between two lines, which nobody sees in what is left."""
+    """Refuses a log that was cut between two lines, and so still parses."""
     made = max((point.iterations for point in curve.points), default=0)
     wanted = row.settings.get("iterations", made)
     if not curve.points or made < wanted:

@@ -16,6 +16,7 @@ from p2pgan.comparison.read import TITLES, Comparison, Group, Median, median_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, value_of
 from p2pgan.inspect.text import bytes_text, count_text, number_text
+from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record.rundir import to_json
 from p2pgan.text.escaping import csv_cell, markdown_code, markdown_text, printable
 
@@ -38,16 +39,16 @@ TOLD = (
 SAME = "same"
 """As in the column before: the key does not matter to the algorithm."""
 
-COORDINATED = ("fl-gan", "md-gan")
+COORDINATED = tuple(name for name, one in ALGORITHMS.items() if one.system != "peers")
 """Algorithms in which a coordinator sends as well."""
 
-ONE_GENERATOR = ("md-gan",)
+ONE_GENERATOR = tuple(name for name, one in ALGORITHMS.items() if one.system == "split")
 """Algorithms in which the coordinator alone has a generator."""
 
 REAL = "real images"
 
 OF_SEVERAL = (".std", "consensus.g", "consensus.d")
-"""How figures end that one node alone has none of."""
+"""Suffixes of the figures that need several nodes."""
 
 
 def to_csv(comparison: Comparison) -> str:
@@ -67,12 +68,7 @@ def to_csv(comparison: Comparison) -> str:
 
 
 def to_document(comparison: Comparison, **more: Any) -> str:
-    """JSON: the grid, and for each cell the medians over seeds, least, greatest, and the runs.
-
-    Args:
-        comparison: what to tell.
-        more: what else is known, by name.
-    """
+    """JSON: the grid, each cell's runs with medians and ranges over seeds, and `more` fields."""
     return to_json(
         {
             "base": dict(comparison.manifest.base),
@@ -110,12 +106,7 @@ def _cell(group: Group, figures: Sequence[str]) -> dict[str, Any]:
 
 
 def to_markdown(comparison: Comparison, costs: str = "") -> str:
-    """The grid in words, FID by algorithm and nodes, all figures, and a table per varied key.
-
-    Args:
-        comparison: what to tell.
-        costs: what the runs have cost, as Markdown, if it is known.
-    """
+    """The grid in words, FID by algorithm and nodes, `costs`, all figures, and varied keys."""
     return "\n\n".join(part for part in _parts(comparison, costs) if part) + "\n"
 
 

@@ -79,7 +79,7 @@ class ExchangeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """Chance that a node pushes or asks for a pair after a round (GoSGD's p)."""
     staleness: str = "none"
     """`polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the receiver's
-    by `(1+s)^-A`. None is older in lockstep."""
+    by `(1+s)^-A`. Lockstep has no older ones."""
     weighting: Literal["auto", "samples", "uniform"] = "auto"
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
     `samples` with own images and without `robust`."""

@@ -1,4 +1,4 @@
-"""Configurations as TOML, nested tables and single keys, and what the nodes of a run share."""
+"""Configurations as TOML and single keys, what nodes share, and what stored runs keep."""
 
 import re
 import tomllib

@@ -1,4 +1,4 @@
-"""The settings of a node's training, scores and privacy."""
+"""The settings of a node's images, training, scores and privacy."""
 
 import math
 from typing import Literal

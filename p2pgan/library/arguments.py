@@ -1,4 +1,4 @@
-"""Arguments of a call in Python as sources of settings: objects become names and plain values."""
+"""Arguments of a call in Python: objects become names and plain values."""
 
 import inspect
 import os
@@ -35,14 +35,15 @@ def with_settings(function: Function) -> Function:
 
 
 class Arguments(NamedTuple):
-    """What a call says of a run."""
+    """The settings and images of one call."""
 
     sources: Sources
     images: Held | None
-    """Those that the settings name in memory; the name is valid while they are referred to."""
+    """Images in memory; the name that the settings give them is valid while this reference
+    lives."""
 
     def warn_of_fitting(self, config: RunConfig) -> None:
-        """Tells if images have another shape than the model, which the configuration names."""
+        """Warns if the images must be resized for the model."""
         shape = model(config.model or "").image_shape
         if self.images is not None and (others := self.images.shapes - {shape}):
             warn(f"images of {min(others)} are cut and resized to {shape}, for `{config.model}`")

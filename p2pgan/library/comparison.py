@@ -127,7 +127,7 @@ def compare(
         out: the directory, new or to be continued. Left out: one that is removed when Python ends.
         overlay, data, model, config, progress, track, settings: as for `simulate`.
     Raises:
-        P2PGanError: for whatever cannot be run, before anything is trained.
+        P2PGanError: for settings that cannot be run, before anything is trained.
     """
     axes = _axes(algorithms, plain("nodes", nodes), plain("seeds", seeds), vary or {})
     given = read_arguments({**settings, "overlay": overlay, "data": data, "model": model}, config)

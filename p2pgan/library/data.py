@@ -1,4 +1,4 @@
-"""The argument `data`: what it means, as settings and as images in memory.
+"""The argument `data`: paths, arrays, tensors and torch data sets as settings and images.
 
 Layouts and ranges are read by the rules for files of arrays. What could be meant in two ways is
 refused, and what is unusual is warned of.
@@ -91,7 +91,7 @@ def _held(given: Mapping[str, Any]) -> Held:
 
 
 def _stack(value: object, node: str) -> Stack:
-    """With images as `[M, C, H, W]`."""
+    """One node's images, as `[M, C, H, W]`."""
     at = place_of(node)
     stack = stack_of(value, at)
     shape = stack.images.shape

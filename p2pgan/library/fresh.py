@@ -1,4 +1,4 @@
-"""The configuration of a run that begins: what its user says, and the best known for the rest."""
+"""The best known defaults for the keys that the user of a new run leaves unset."""
 
 from typing import TYPE_CHECKING, Any, Final
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from p2pgan.comparison.grid import Grid
 
 SAMPLED_NODES: Final = 32
-"""As many as the dashboard draws as their samples."""
+"""Nodes that save samples: as many as the dashboard shows."""
 
 
 def open_settings(config: RunConfig, sources: Sources, shell: Shell) -> dict[str, Any]:
@@ -25,7 +25,7 @@ def open_settings(config: RunConfig, sources: Sources, shell: Shell) -> dict[str
 
 
 def fresh(config: RunConfig, sources: Sources, shell: Shell) -> RunConfig:
-    """The configuration with those values."""
+    """The configuration with `open_settings` filled in."""
     best = open_settings(config, sources, shell)
     is_open = config.samples == SamplesConfig() and "samples.nodes" not in flat(sources.given())
     if best and is_open and shell == "all nodes":
@@ -36,8 +36,8 @@ def fresh(config: RunConfig, sources: Sources, shell: Shell) -> RunConfig:
 def fresh_base(
     base: RunConfig, grid: "Grid", sources: Sources, directory: "ComparisonDirectory"
 ) -> RunConfig:
-    """The base of a comparison with the values that are best for all its runs alike. One that is
-    there keeps those that it began with."""
+    """A comparison's base with the defaults that suit all its runs; an existing one keeps its
+    own."""
     from p2pgan.comparison.grid import plan
 
     given = {*flat(sources.given()), *grid.vary}

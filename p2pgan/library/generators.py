@@ -1,4 +1,4 @@
-"""What is asked of a saved generator: images of one class, and files that need no p2pgan."""
+"""Using saved generators: choosing nodes and classes, animations, and exports."""
 
 from pathlib import Path
 from typing import Final
@@ -17,7 +17,7 @@ from p2pgan.run.saved import Run
 from p2pgan.run.taking_home import export, training_images
 
 COPIES_WARNING: Final = (
-    "warning: the generator makes training images again; whoever gets it can see them"
+    "warning: the generator makes training images again; its recipients can see them"
 )
 
 
@@ -57,7 +57,7 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
     """Writes a generator; the lines of Python that load it.
 
     Args:
-        run: whose.
+        run: the saved run.
         node: `None`: the one with the best score.
         out: the file, whose ending names the format.
         data: the node's own images; `None`: as in the run.
@@ -73,7 +73,7 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
 
 
 def _compared(run: Run, node: str, data: Path | None, say: Say) -> Copies | None:
-    """What a comparison with training images finds; `None`: there are none here."""
+    """Copies of training images among generated ones; `None` without training images."""
     sampler = run.sampler([node], run.config.seed)
     try:
         images = training_images(run, node, data, data_dir(), say)

@@ -1,4 +1,4 @@
-"""What a comparison shows a person while it goes: on stderr, and never on stdout."""
+"""The progress of a comparison, on stderr."""
 
 import sys
 import time
@@ -12,8 +12,8 @@ from rich.console import Console
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import Planned
 from p2pgan.data.fitting import reading_progress
-from p2pgan.inspect.text import count_text, number_text, printable
-from p2pgan.library.progress import STOPPING, RoundBar
+from p2pgan.inspect.text import count_text, number_text
+from p2pgan.library.progress import STOPPING, RoundBar, print_line
 from p2pgan.library.tracking import Tracking
 from p2pgan.sim.lockstep.simulation import Simulation
 
@@ -21,9 +21,9 @@ GOES_ON = "the same command goes on; the run that was interrupted starts again"
 
 
 class GridProgress:
-    """How a comparison goes: a line for each run that is over, and a bar for the one that goes on.
+    """A line for each finished run and a bar for the current one.
 
-    Runs take about as long as they have node-iterations; what is left is judged by that.
+    The time left is estimated from node-iterations.
     """
 
     def __init__(self, console: Console, tracking: Tracking | None = None) -> None:
@@ -94,9 +94,7 @@ class GridProgress:
             self._bar = None
 
     def _say(self, line: str) -> None:
-        self._console.print(
-            printable(line), soft_wrap=True, highlight=False, markup=False, emoji=False
-        )
+        print_line(self._console, line)
 
 
 def _node_iterations(planned: Planned) -> int:
@@ -107,7 +105,7 @@ def _node_iterations(planned: Planned) -> int:
 def grid_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[GridProgress]:
-    """Who tells on stderr how a comparison goes."""
+    """Yields the watcher that shows a comparison's progress."""
     progress = GridProgress(Console(stderr=True, quiet=not is_shown), tracking)
     try:
         with reading_progress(progress._say):

@@ -1,4 +1,4 @@
-"""From what a user says of a comparison to its base settings and its grid."""
+"""From a user's recipe, settings and axes to base settings and a grid."""
 
 from collections.abc import Container, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -36,10 +36,9 @@ class GivenAxes(NamedTuple):
 def base_of(
     sources: Sources, named: "Recipe | None", directory: "ComparisonDirectory"
 ) -> "tuple[RunConfig, Grid | None]":
-    """The base settings, and the axes that hold where nobody says others; `None`: nobody does.
+    """The base settings, and the axes of the recipe or the existing comparison, if any.
 
-    A comparison that is there is extended as it is, if nothing but axes and the use of the machine
-    is said.
+    An existing comparison keeps its settings if the user gives only axes and machine settings.
 
     Raises:
         P2PGanError: for what cannot be read.
@@ -62,11 +61,11 @@ def base_of(
 def grid_from(
     base: RunConfig, given: Mapping[str, Any], named: "Grid | None", axes: GivenAxes
 ) -> "Grid":
-    """The axes: as given, else from what is said for a single run, else as is usual.
+    """The axes: as given, else from the settings of a single run, else the defaults.
 
     Args:
         base: the configuration.
-        given: the part of it that somebody said.
+        given: the part of it that the user has set.
         named: the axes of a recipe, or of the comparison that is there.
         axes: those that are given.
     Raises:
@@ -91,7 +90,7 @@ def grid_from(
         all_seeds = tuple(seeds)
     elif seeds is not None or "seed" in given:
         all_seeds = tuple(base.seed + number for number in range(seeds or len(all_seeds)))
-    kept = {key: values for key, values in usual.vary.items() if not _is_given(given, key)}
+    kept = {key: values for key, values in usual.vary.items() if key not in flat(given)}
     return Grid(
         algorithms=chosen,
         nodes=sizes,
@@ -120,8 +119,3 @@ def _admitted(key: str, values: Sequence[Any], variants: Container[str] = ()) ->
             hint="modules have the name of the function that returns them",
         )
     return names
-
-
-def _is_given(given: Mapping[str, Any], key: str) -> bool:
-    table, _, below = key.rpartition(".")
-    return below in (given.get(table, {}) if table else given)

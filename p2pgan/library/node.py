@@ -78,7 +78,7 @@ class Node:
     ) -> None:
         self.id = "" if id is None else str(id)
         """If none was given, it is known after the start."""
-        self._wish = Wish(
+        self._options = Wish(
             id=self.id or None,
             role=Role.auto,
             address=address,
@@ -89,7 +89,7 @@ class Node:
             http=None,
             insecure=insecure,
         )
-        self._wish.check_places(join)
+        self._options.check_places(join)
         self._tracking = Tracking(track)
         named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
         self._given = read_arguments({**settings, **named, "data": data}, config, is_own=True)
@@ -102,13 +102,13 @@ class Node:
         """Starts the node, and returns once it listens.
 
         Raises:
-            P2PGanError: for whatever keeps it from running.
+            P2PGanError: if it cannot run.
         """
         if self._started is not None:
             raise self._refusal("that was not started", "one that was", "`Node(..., resume=True)`")
         if self._pair is not None:  # later modules of the same structure have taken the name
             OWN_MODELS.add(self._pair.name, self._pair)
-        plan, experiment = plan_node(self._given.sources, self._wish, self._member, self._say)
+        plan, experiment = plan_node(self._given.sources, self._options, self._member, self._say)
         self._given.warn_of_fitting(experiment.config)
         plan = dataclasses.replace(plan, directory=absolute(plan.directory))
         self.id = plan.node
@@ -155,15 +155,15 @@ class Node:
         return {"node": self.id, "phase": "ended", **done}
 
     def pause(self) -> None:
-        """Has it train no more for now; it goes on answering its peers."""
+        """Pauses training; the node still answers its peers."""
         self._ask(control.PauseRequest())
 
     def resume(self) -> None:
-        """Has it go on after `pause`."""
+        """Continues after `pause`."""
         self._ask(control.ResumeRequest())
 
     def checkpoint(self) -> None:
-        """Has it save soon, and go on."""
+        """Saves soon and keeps training."""
         self._ask(control.CheckpointRequest())
 
     def wait(self, timeout_s: float | None = None) -> Run:
@@ -178,7 +178,7 @@ class Node:
         return self._result()
 
     def stop(self) -> Run:
-        """Has it save and leave, unless it has ended; its run.
+        """Makes the node save and leave, unless it has ended; returns its run.
 
         Raises:
             P2PGanError: what made it fail.

@@ -1,4 +1,4 @@
-"""From settings and a wish to the plan of one daemon, with its images and its run directory."""
+"""From settings and options to the plan of one daemon, with its images and run directory."""
 
 import dataclasses
 from collections.abc import Collection, Mapping, Sequence
@@ -10,11 +10,11 @@ from msgspec.structs import replace
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, LOCAL_KEYS, flat, keys_without_code, value_of
 from p2pgan.daemon import directory as directories
-from p2pgan.daemon import joining, process
+from p2pgan.daemon import joining
 from p2pgan.daemon.directory import find_run, join_directory, resumed_config
 from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
 from p2pgan.daemon.network.keys import Keyring, folder_of
-from p2pgan.daemon.process import NodePlan
+from p2pgan.daemon.process import NodePlan, check_addresses
 from p2pgan.data.datasets import FOLDER, kind_of
 from p2pgan.data.memory import is_held
 from p2pgan.data.private_store import remember, remembered
@@ -38,57 +38,59 @@ from p2pgan.user_code import identity, is_own, one_line
 
 
 def plan_node(
-    sources: Sources, wish: Wish, member: str | None, say: Say
+    sources: Sources, options: Wish, member: str | None, say: Say
 ) -> tuple[NodePlan, Experiment]:
     """What a node is to run. Its run directory is there afterwards; nothing listens yet.
 
     Args:
         sources: of its settings.
-        wish: who it is, and where.
+        options: its id, addresses and directory.
         member: the address at which it joins a run; `None`: it is a node of the overlay.
         say: takes lines for the node's owner.
     Raises:
-        P2PGanError: for whatever keeps it from running.
+        P2PGanError: if it cannot run.
     """
-    return _plan(sources, wish, say) if member is None else _joining(sources, member, wish, say)
+    return (
+        _plan(sources, options, say) if member is None else _joining(sources, member, options, say)
+    )
 
 
-def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]:
-    """A node of the overlay."""
-    config = wish.local(sources.config())
-    wish = wish.named(config)
-    there = _run_there(sources, wish) if wish.resume else None
+def _plan(sources: Sources, options: Wish, say: Say) -> tuple[NodePlan, Experiment]:
+    """Plans a node that the overlay lists."""
+    config = options.local(sources.config())
+    options = options.named(config)
+    there = _run_there(sources, options) if options.resume else None
     if there is not None:
-        wish = wish.resumed(there)
-        config = wish.local(directories.resumed_config(there, sources.given()))
-        config = _with_known_data(config, there, wish.id)
-        wish = wish._replace(run=wish.run or directories.name_of(there), out=there.path)
+        options = options.resumed(there)
+        config = options.local(directories.resumed_config(there, sources.given()))
+        config = _with_known_data(config, there, options.id)
+        options = options._replace(run=options.run or directories.name_of(there), out=there.path)
     data = config.data
-    is_hub = COORDINATOR in (wish.id, wish.role)
+    is_hub = COORDINATOR in (options.id, options.role)
     plain = with_model(config)
     best = open_settings(config, sources, "one node") if there is None else {}
     if "model" in best:
         say(f"`{best['model']}` fits these images; if other sites' differ, all name one `--model`")
-    config = _with_agreed_classes(with_settings(config, best), wish)
+    config = _with_agreed_classes(with_settings(config, best), options)
     experiment = prepare(config, data_dir(), say, is_coordinator=is_hub)
     roles.check_algorithm(experiment)
-    if wish.id is not None and wish.id in experiment.shards:
-        tell_of_shard(experiment.dataset, experiment.shards[wish.id], say)
+    if options.id is not None and options.id in experiment.shards:
+        tell_of_shard(experiment.dataset, experiment.shards[options.id], say)
     overlay = roles.whole_overlay(experiment)
-    if wish.role is Role.coordinator and not experiment.algorithm.has_coordinator:
+    if options.role is Role.coordinator and COORDINATOR not in experiment.system.hubs:
         raise ConfigError(
             expected="an algorithm with a coordinator, `fl-gan` or `md-gan`",
             got=f"`{experiment.algorithm.name}`",
             at="--algorithm, --role",
         )
-    if wish.resume and wish.id not in overlay.nodes:
-        _check_came_early(wish)
-    node = _node_id(wish.id, wish.role, overlay.nodes)
+    if options.resume and options.id not in overlay.nodes:
+        _check_came_early(options)
+    node = _node_id(options.id, options.role, overlay.nodes)
     _tell_left_out(experiment, node, say)
-    process.check_addresses(experiment, overlay, node, wish.address)
-    name = wish.run or _usual_name(experiment, plain, best)
-    path = wish.out or Path("runs") / name
-    directory = directories.share_directory(experiment, path, name, node, resume=wish.resume)
+    check_addresses(experiment, overlay, node, options.address)
+    name = options.run or _usual_name(experiment, plain, best)
+    path = options.out or Path("runs") / name
+    directory = directories.share_directory(experiment, path, name, node, resume=options.resume)
     if data is not None:
         _remember(directory.path, node, data, say)
     plan = NodePlan(
@@ -98,17 +100,17 @@ def _plan(sources: Sources, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]
         directory=directory.path,
         data_dir=data_dir(),
         overlay_file=directory.overlay_json,
-        address=wish.address,
-        advertised=wish.advertised,
-        is_insecure=wish.insecure,
+        address=options.address,
+        advertised=options.advertised,
+        is_insecure=options.insecure,
         environment=dict(sources.environment),
-        resume=wish.resume,
+        resume=options.resume,
     )
     return plan, experiment
 
 
 def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str]) -> str:
-    """Made of what the user has said, so that nodes with other defaults are of one run."""
+    """A run name from the user's settings alone, so that nodes with different defaults agree."""
     values = {key: value_of(plain, key) for key in best}
     if "model" in best:
         values["batch_size"] = plain.batch_size or model(plain.model or "").batch_size
@@ -116,16 +118,16 @@ def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str])
     return directories.run_name(dataclasses.replace(experiment, config=config))
 
 
-def _run_there(sources: Sources, wish: Wish) -> RunDirectory | None:
+def _run_there(sources: Sources, options: Wish) -> RunDirectory | None:
     """The run that a node goes on with; `None`: only a name made of its settings can tell.
 
     Raises:
         RecordError: if several runs could be meant.
     """
-    if wish.out is not None or wish.run is not None:
-        directory = RunDirectory(wish.out or Path("runs") / str(wish.run))
+    if options.out is not None or options.run is not None:
+        directory = RunDirectory(options.out or Path("runs") / str(options.run))
         return directory if directory.run_toml.is_file() else None
-    return find_run(Path("runs"), wish.id, sources.given())
+    return find_run(Path("runs"), options.id, sources.given())
 
 
 def _remember(run: Path, node: str, data: str, say: Say) -> None:
@@ -145,19 +147,18 @@ def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | Non
     return config
 
 
-def _with_agreed_classes(config: RunConfig, wish: Wish) -> RunConfig:
-    """The configuration with the classes of the run, if a neighbor that is up knows them and nobody
-    else has said."""
-    if config.data is None or config.classes or wish.id is None:
+def _with_agreed_classes(config: RunConfig, options: Wish) -> RunConfig:
+    """The configuration with a running neighbor's classes, if it names none."""
+    if config.data is None or config.classes or options.id is None:
         return config
     if not with_model(config).train.conditional:
         return config
-    keys = _keys_to_join(config, wish)
-    return replace(config, classes=classes_of_neighbors(config.overlay, wish.id, keys))
+    keys = _keys_to_join(config, options)
+    return replace(config, classes=classes_of_neighbors(config.overlay, options.id, keys))
 
 
 def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
-    """A folder of one's own is not meant to be cut into shards for others."""
+    """Warns if a node trains on a shard of what may be its own folder."""
     shard, images = len(experiment.shards.get(node, ())), len(experiment.dataset.images)
     if experiment.dataset.name == "folder" and 0 < shard < images:
         say(
@@ -167,48 +168,48 @@ def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
         )
 
 
-def _check_came_early(wish: Wish) -> None:
-    """Who came to a run that was under way goes on in the same way.
+def _check_came_early(options: Wish) -> None:
+    """Refuses to resume a late joiner without `--join`.
 
     Raises:
         ConfigError: if the node has come so.
     """
-    if wish.id is None or wish.out is None:
+    if options.id is None or options.out is None:
         return
-    if overlay_file(RunDirectory(wish.out), wish.id).is_file():
+    if overlay_file(RunDirectory(options.out), options.id).is_file():
         raise ConfigError(
             expected="a node of the run's first overlay",
-            got=f"`{wish.id}`, which came later",
+            got=f"`{options.id}`, which came later",
             at="--id",
             hint="add `--join ADDRESS` of any member",
         )
 
 
-def _joining(sources: Sources, member: str, wish: Wish, say: Say) -> tuple[NodePlan, Experiment]:
-    """A node that comes to a run that is under way."""
-    if wish.role is not Role.auto or wish.run is not None:
+def _joining(sources: Sources, member: str, options: Wish, say: Say) -> tuple[NodePlan, Experiment]:
+    """Plans a node that joins a run under way."""
+    if options.role is not Role.auto or options.run is not None:
         raise ConfigError(
             expected="a member's address alone",
             got="`--run` or `--role` beside it",
             at="--join",
             hint="the member says what run it is",
         )
-    if wish.address is None:
-        wish = wish._replace(address=joining.place_beside(member))
+    if options.address is None:
+        options = options._replace(address=joining.place_beside(member))
     _warn_of_own_settings(sources.given(), say)
-    wish = wish.named(sources.config())
-    charter = joining.ask(member, keys=_keys_to_join(sources.config(), wish))
-    directory = joining.own_folder(wish.out, charter)
+    options = options.named(sources.config())
+    charter = joining.ask(member, keys=_keys_to_join(sources.config(), options))
+    directory = joining.own_folder(options.out, charter)
     common = joining.settings_of(charter)
     _check_same_code(flat(sources.given()), flat(common))
     layers = [(common, f"the run at {member}")]
-    if wish.resume:
-        wish = wish.resumed(directory)
+    if options.resume:
+        options = options.resumed(directory)
         if own := joining.own_settings(directory):
             resumed_config(directory, {"site": sources.given().get("site", {})})  # or refused
             layers.append((own, str(directory.run_toml)))
-    new = joining.newcomer(charter, wish.id)
-    config = wish.local(sources.config(*layers))
+    new = joining.newcomer(charter, options.id)
+    config = options.local(sources.config(*layers))
     config = _with_known_data(config, directory, new.node)
     try:
         experiment = prepare(joining.settle(config, directory, new, member), data_dir(), say)
@@ -221,7 +222,7 @@ def _joining(sources: Sources, member: str, wish: Wish, say: Say) -> tuple[NodeP
         ) from None
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
-    join_directory(experiment, directory, charter.run, new.node, resume=wish.resume)
+    join_directory(experiment, directory, charter.run, new.node, resume=options.resume)
     if config.data is not None:
         _remember(directory.path, new.node, config.data, say)
     plan = NodePlan(
@@ -231,40 +232,40 @@ def _joining(sources: Sources, member: str, wish: Wish, say: Say) -> tuple[NodeP
         directory=directory.path,
         data_dir=data_dir(),
         overlay_file=Path(experiment.config.overlay),
-        address=wish.address,
-        advertised=wish.advertised,
+        address=options.address,
+        advertised=options.advertised,
         newcomer=new,
         contact=member,
-        is_insecure=wish.insecure,
+        is_insecure=options.insecure,
         environment=dict(sources.environment),
-        resume=wish.resume,
+        resume=options.resume,
     )
     return plan, experiment
 
 
-def _keys_to_join(config: RunConfig, wish: Wish) -> Keyring | None:
+def _keys_to_join(config: RunConfig, options: Wish) -> Keyring | None:
     """What a newcomer shows to a member, if it has keys; its run directory may not be there yet.
 
     Raises:
         ConfigError: if there are keys, and none is its own.
     """
-    if wish.out is None and config.keys == "auto":
+    if options.out is None and config.keys == "auto":
         return None
-    folder = folder_of(config.keys, RunDirectory(wish.out or Path()).keys)
+    folder = folder_of(config.keys, RunDirectory(options.out or Path()).keys)
     if folder is None:
         return None
-    if wish.id is None:
+    if options.id is None:
         raise ConfigError(
             expected="the id of the newcomer, or a folder with its key pair alone",
             got="neither",
             at=f"--id, --keys {folder}",
             hint=f"`p2pgan keys new --out {shell_word(folder)}` makes one",
         )
-    return Keyring(folder, wish.id)
+    return Keyring(folder, options.id)
 
 
 def _warn_of_own_settings(given: Mapping[str, Any], say: Say) -> None:
-    """A newcomer may have settings of the run otherwise, and hardly ever should."""
+    """Warns if a newcomer overrides settings of the run."""
     local = {*LOCAL_KEYS, "dataset"}
     if own := keys_without_code({key: value for key, value in given.items() if key not in local}):
         names = ", ".join(f"`{key}`" for key in sorted(own))

@@ -25,7 +25,7 @@ from p2pgan.run.images import check_small, has_own
 from p2pgan.sim.lockstep.simulation import Simulation
 
 if TYPE_CHECKING:
-    from p2pgan.daemon.up import family
+    from p2pgan.daemon.up.family import Progress as UpProgress
     from p2pgan.sim.virtual import run as virtual
 
 NOTEBOOK_EVERY_S = 0.2
@@ -149,7 +149,7 @@ class DaemonBar(Bar):
     def __init__(self, console: Console) -> None:
         super().__init__(console, "starting")
 
-    def show(self, now: "family.Progress") -> None:
+    def show(self, now: "UpProgress") -> None:
         """How far they are, how good, and when the slowest will end."""
         rest = f"{now.ready} of {now.nodes} nodes up", _left(now.left_s)
         done, total = now.iterations, now.iterations_total
@@ -195,10 +195,9 @@ STOPPING_ALL = "Stopping all nodes; Ctrl-C again stops at once."
 def round_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[[Simulation], None], Callable[[], None]]]:
-    """A bar over the rounds of a simulation; first, what is wrong with
-    shards that are images of a node's own.
+    """Yields the callbacks of a lockstep bar: after a round, and at an interrupt.
 
-    Yields what is to be told after every round, and at an interrupt that waits for one.
+    The first round also warns of own shards that are too small.
     """
     console = Console(stderr=True, quiet=not is_shown)
 
@@ -223,10 +222,7 @@ def round_progress(
 def virtual_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[["virtual.Progress"], None], Callable[[], None]]]:
-    """A bar over virtual time.
-
-    Yields what is to be told how far the run is, and what at an interrupt.
-    """
+    """Yields the callbacks of a bar over virtual time: on progress, and at an interrupt."""
     console = Console(stderr=True, quiet=not is_shown)
     bar = VirtualBar(console)
 
@@ -240,7 +236,7 @@ def virtual_progress(
 
 
 def print_line(console: Console, line: str) -> None:
-    """Plainly: names and paths are neither taken for markup nor wrapped."""
+    """Prints without markup or wrapping."""
     console.print(printable(line), soft_wrap=True, highlight=False, markup=False, emoji=False)
 
 

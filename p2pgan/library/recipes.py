@@ -39,7 +39,7 @@ def described(recipe: "Recipe") -> dict[str, Any]:
 
 
 def usual_nodes(config: RunConfig) -> int:
-    """As many as a single run has: those of the configuration, of its sites, or of its overlay.
+    """The number of nodes of a single run: by the configuration, its sites, or its overlay.
 
     Raises:
         OverlayError, DataError: for an overlay or sites that cannot be read.

@@ -35,7 +35,7 @@ class Resumed(NamedTuple):
     is_over: bool
     """Whether it has finished, and no more is asked for."""
     notes: list[str]
-    """For the user."""
+    """Remarks for the user."""
 
 
 def resumed(

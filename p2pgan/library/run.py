@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 PLOTTED_SAMPLES: Final = 18
-"""Of each node: as wide as the curves above them."""
+"""Images per node, to fill the width of the curves."""
 
 
 class Sampling(TypedDict, total=False):

@@ -25,13 +25,13 @@ from p2pgan.run.saved import Run
 ANIMATED: Final = 16
 """Images in a frame, usually: a GIF of some megabytes."""
 LATENTS: Final = 4
-"""That an animation usually passes through."""
+"""Latents that an animation passes through by default."""
 FRAMES: Final = 20
-"""From one of them to the next: a second."""
+"""Frames between two latents: a second."""
 FRAME_MS: Final = 50
 
 ANIMATED_PIXELS_MAX: Final = 250_000_000
-"""Of all images in all frames; the writer of a GIF holds a byte for each."""
+"""Pixels in all frames; the GIF writer holds a byte for each."""
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,7 @@ class Choice:
 
     nodes: list[str]
     text: str
-    """Who they are, for a reader."""
+    """Their description for a reader."""
 
 
 def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:

@@ -70,7 +70,7 @@ def simulate(
             `mlflow[:EXPERIMENT]`, or a list of them.
         settings: any other key of the configuration, tables as dictionaries.
     Raises:
-        P2PGanError: for whatever cannot be run, read or written.
+        P2PGanError: for settings that cannot be run, and files that cannot be read or written.
     """
     named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
     given = read_arguments({**settings, **named, "data": data}, config)

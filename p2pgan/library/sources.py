@@ -56,7 +56,7 @@ class Sources:
         return config_from(tables, at="configuration")
 
     def given(self) -> dict[str, Any]:
-        """What somebody said, as tables: without defaults and further layers.
+        """The user's settings as tables, without defaults and further layers.
 
         Raises:
             ConfigError: as `config`.
@@ -71,7 +71,7 @@ class Sources:
         return names and f"without effect, as `{config.algorithm}` does not use it: {names}"
 
     def tell_unread(self, config: RunConfig) -> None:
-        """Says `unread` on stderr; of `torchrun`'s processes, one speaks."""
+        """Prints `unread` on stderr; under `torchrun` only the first process does."""
         if (line := self.unread(config)) and self.environment.get("RANK", "0") == "0":
             sys.stderr.write(f"{line}\n")
 

@@ -25,7 +25,7 @@ _PROGRAM: Final = (
 )
 
 _QUIET_S: Final = 5.0
-"""A wait that needs no word."""
+"""A longer wait for a tracker is announced."""
 
 _LATER: Final = "`p2pgan logs track` sends the run later"
 
@@ -47,7 +47,7 @@ class Tracking:
         self._run: Path | None = None
 
     def follow(self, run: Path, node: str = "") -> None:
-        """Has a run sent, or one daemon of it; the run before is over. A repeated call is free."""
+        """Starts sending a run, or one daemon of it, and ends the previous. Idempotent."""
         if self._run is not None and (run == self._run or run.resolve() == self._run.resolve()):
             return
         self._run = run

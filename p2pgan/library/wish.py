@@ -1,4 +1,4 @@
-"""What a user says of a node that starts, beside the settings of its run."""
+"""The options of a starting node that are no settings of its run."""
 
 from enum import StrEnum
 from pathlib import Path
@@ -32,7 +32,7 @@ class Wish(NamedTuple):
     data: str | None = None
 
     def named(self, config: "RunConfig") -> "Wish":
-        """The same, with the id that the key says, if nobody has said one."""
+        """A copy whose id, if unset, is the owner of the only key pair."""
         from p2pgan.daemon.network.keys import only_owner
 
         if self.id is not None or self.role is Role.coordinator or config.keys in ("auto", "none"):
@@ -40,14 +40,14 @@ class Wish(NamedTuple):
         return self._replace(id=only_owner(Path(config.keys)))
 
     def resumed(self, directory: "RunDirectory") -> "Wish":
-        """The same, with the id of the only node that has a log there, if nobody has said one."""
+        """A copy whose id, if unset, is the only node with a log in the directory."""
         logs = [log for log in directory.event_files() if log != directory.events]
         if self.id is not None or len(logs) != 1:
             return self
         return self._replace(id=logs[0].parent.name)
 
     def local(self, config: "RunConfig") -> "RunConfig":
-        """The configuration with what this node has for itself."""
+        """The configuration with this node's images and HTTP address."""
         from msgspec.structs import replace
 
         if self.data is not None:
@@ -57,7 +57,7 @@ class Wish(NamedTuple):
         return replace(config, daemon=replace(config.daemon, http=self.http))
 
     def check_places(self, member: str | None) -> None:
-        """Nothing has been made or bound yet if one of the addresses is none.
+        """Checks the form of all addresses, before anything is made or bound.
 
         Raises:
             OverlayError: naming its option.
