@@ -63,7 +63,7 @@ class ExchangeSettings(TypedDict, total=False):
     """Chance that a node pushes or asks for a pair after a round (GoSGD's p)."""
     staleness: str
     """`polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the receiver's
-    by `(1+s)^-A`. None is older in lockstep."""
+    by `(1+s)^-A`. Lockstep has no older ones."""
     weighting: Literal["auto", "samples", "uniform"]
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
     `samples` with own images and without `robust`."""
