@@ -151,7 +151,7 @@ class _Look:
         self._honest: Mask = np.array(
             [node not in timeline.hostile for node in self.ids], dtype=bool
         )
-        self.is_shared = timeline.settings.get("algorithm") in ("fl-gan", "md-gan")
+        self.is_shared = timeline.traits.has_coordinator
 
     def _are(self, *statuses: Status) -> Mask:
         return np.isin(self._statuses["status"], [STATUSES.index(one) for one in statuses])

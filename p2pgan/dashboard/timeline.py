@@ -18,6 +18,7 @@ from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
 from p2pgan.dashboard.news import UNTOLD, Chronicle
 from p2pgan.dashboard.rows import BEFORE, Rows
 from p2pgan.inspect.accounts import Accounts, Drop
+from p2pgan.inspect.algorithms import LogTraits, traits_of
 from p2pgan.inspect.exchanges import AnyVector
 from p2pgan.inspect.latest_scores import KINDS as OF_SCORES
 from p2pgan.inspect.latest_scores import LatestScores
@@ -94,6 +95,7 @@ class Timeline:
         self.end_s = 0.0
         self.settings: dict[str, object] = {}
         """The configuration of the run, as its log says it."""
+        self.traits = LogTraits()
         self.scorer = ""
         """The scorer's name; empty if the log has none."""
         self.starts: list[tuple[int, RunStarted]] = []
@@ -330,7 +332,7 @@ class Timeline:
     def _round_finished(self, node: str, body: RoundFinished) -> None:
         losses = _number(body.loss_d), _number(body.loss_g)
         round_, done, at_s = _whole(body.round), _whole(body.iterations), self.end_s
-        if self.is_lockstep and self.settings.get("algorithm") == "fl-gan":
+        if self.is_lockstep and self.traits.is_federated:
             # A worker counts only the rounds for which it was selected.
             config = self.starts[-1][1].config
             of_run = min(
@@ -378,7 +380,7 @@ class Timeline:
         """Notes that a node has saved networks; a scored node saves its best ones."""
         if isinstance(body, Scores) and body.samples:
             self._diverge(node, is_diverged=not math.isfinite(_number(body.fid)))
-        has_generator = node == COORDINATOR or self.settings.get("algorithm") != "md-gan"
+        has_generator = node == COORDINATOR or self.traits.workers_generate
         if has_generator and node not in self.samples and not self.is_stand_in:
             self._picture(node, body.iterations, is_sampled=False)
 
@@ -428,6 +430,7 @@ class Timeline:
             self.is_lockstep = not (node or self.is_virtual)
         self.starts.append((self.count, body))
         self.settings = self.settings or body.config
+        self.traits = traits_of(self.settings.get("algorithm"))
         self.scorer = scorer_of(self.settings)
 
 

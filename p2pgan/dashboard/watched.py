@@ -18,11 +18,12 @@ from p2pgan.dashboard.news import News
 from p2pgan.dashboard.rows import BEFORE, thinned
 from p2pgan.dashboard.timeline import Timeline
 from p2pgan.errors import OverlayError, P2PGanError, RecordError
+from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import file_inside
 from p2pgan.overlay.bends import NODE_SHARE, Form, bends
 from p2pgan.overlay.files import read
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import as_used, form_of, positions, star_around
+from p2pgan.overlay.layout import form_of, positions, star_around
 from p2pgan.record.order import Order
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import Log, RunDirectory, event_files

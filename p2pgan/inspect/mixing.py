@@ -14,6 +14,7 @@ import numpy as np
 
 from p2pgan.config.robust import RobustConfig
 from p2pgan.errors import RecordError
+from p2pgan.inspect.algorithms import APART, LOG_TRAITS, traits_of
 from p2pgan.inspect.remix import FOLLOWED, Course, Lineage, Matrix, Remix, Vector
 from p2pgan.inspect.tables import MATRIX_NODES_MAX, table
 from p2pgan.inspect.text import count_text, natural, number_text, printable
@@ -145,18 +146,8 @@ LEAST_SHARE: Final = 1e-6
 TOLD: Final = (*FOLLOWED, Consensus, FaultInjected)
 """The record types that concern mixing."""
 
-GROUPS: Final[Mapping[str, Sequence[tuple[Net, ...]]]] = {
-    "gossip-ind": [("G",), ("D",)],
-    "gossip-swap": [("G",)],
-    "gossip-feedback": [("G",)],
-}
-"""The networks mixed together, for algorithms that do not mix both as one group."""
-
-UNMIXED: Final = {
-    "md-gan": "whose discriminators move as they are",
-    "gossip-samples": "whose nodes send images",
-}
-"""Algorithms that mix no networks, and what they do instead."""
+GROUPS: Final = {name: traits.groups for name, traits in LOG_TRAITS.items() if not traits.unmixed}
+UNMIXED: Final = {name: traits.unmixed for name, traits in LOG_TRAITS.items() if traits.unmixed}
 
 TRAINING: Final = range(1, sys.maxsize)
 """All rounds in which nodes train."""
@@ -247,7 +238,8 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
             got="none",
             at=str(log),
         )
-    overlay_NN = None if begun.body.config["algorithm"] == "fl-gan" else _overlay_matrix(log)
+    traits = traits_of(begun.body.config["algorithm"])
+    overlay_NN = None if traits.has_coordinator else _overlay_matrix(log)
     return [watch.result(overlay_NN) for watch in watches]
 
 
@@ -294,7 +286,7 @@ def _own_groups(log: Log) -> Sequence[tuple[Net, ...]]:
                     at=str(log),
                     hint="`p2pgan logs exchanges` shows who sent to whom",
                 )
-    return GROUPS["gossip-ind"] if is_apart else [NETS]
+    return APART if is_apart else [NETS]
 
 
 def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[Course]:
@@ -306,7 +298,7 @@ def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[Course]:
             yield Course(
                 nets=group,
                 is_lockstep=not begun.node and begun.body.time is None,
-                is_federated=algorithm == "fl-gan",
+                is_federated=traits_of(algorithm).is_federated,
             )
 
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import numpy.typing as npt
 
+from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import recognition_figure, samples_figure, scores_figure
 from p2pgan.inspect.recognition import Recognitions
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.text import natural
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import as_used
 from p2pgan.overlay.picture import overlay_figure
 from p2pgan.paper import publish
 from p2pgan.record.rundir import RunDirectory

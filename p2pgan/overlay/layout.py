@@ -158,11 +158,6 @@ def star_around(nodes: Iterable[str]) -> Overlay:
     return Overlay("star", nx.star_graph([COORDINATOR, *workers]))
 
 
-def as_used(overlay: Overlay, algorithm: object) -> Overlay:
-    """The overlay that an algorithm talks over: FL-GAN and MD-GAN use a star, whatever is set."""
-    return star_around(overlay.nodes) if algorithm in ("fl-gan", "md-gan") else overlay
-
-
 def form_of(overlay: Overlay) -> Form:
     """How the nodes are arranged. The hub of a star is its first node."""
     family = overlay.family.partition(":")[0]

@@ -1,0 +1,50 @@
+"""What readers of a log need to know about its algorithm, without loading PyTorch."""
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.layout import star_around
+from p2pgan.types import NETS, Net
+
+APART: Final[Sequence[tuple[Net, ...]]] = [("G",), ("D",)]
+
+
+class LogTraits(NamedTuple):
+    """How an algorithm shows in a log; the defaults are gossip's."""
+
+    groups: Sequence[tuple[Net, ...]] = (NETS,)
+    """The networks that are mixed together."""
+    unmixed: str = ""
+    """If it mixes no networks, a clause on what it does instead."""
+    has_coordinator: bool = False
+    workers_generate: bool = True
+
+    @property
+    def is_federated(self) -> bool:
+        """Whether a coordinator averages the workers' networks."""
+        return self.has_coordinator and not self.unmixed
+
+
+LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
+    "gossip-ind": LogTraits(groups=APART),
+    "gossip-swap": LogTraits(groups=[("G",)]),
+    "gossip-feedback": LogTraits(groups=[("G",)]),
+    "gossip-samples": LogTraits(unmixed="whose nodes send images"),
+    "fl-gan": LogTraits(has_coordinator=True),
+    "md-gan": LogTraits(
+        unmixed="whose discriminators move as they are",
+        has_coordinator=True,
+        workers_generate=False,
+    ),
+}
+
+
+def traits_of(algorithm: object) -> LogTraits:
+    """The traits for a name from a log, which may be any value."""
+    return LOG_TRAITS.get(str(algorithm), LogTraits())
+
+
+def as_used(overlay: Overlay, algorithm: object) -> Overlay:
+    """The overlay that an algorithm talks over: with a coordinator, always a star."""
+    return star_around(overlay.nodes) if traits_of(algorithm).has_coordinator else overlay
