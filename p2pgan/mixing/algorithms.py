@@ -54,7 +54,8 @@ class Algorithm:
     """The coordinator has the only generator, and the nodes have discriminators (MD-GAN, thesis
     chapter 5)."""
     own: OwnCode | None = None
-    """The draw and the mixer of a user's algorithm. A last step uses neither."""
+    """The draw and the mixer of a user's algorithm, or of a row that brings its own. A last
+    step uses neither."""
 
     @cached_property
     def family(self) -> Family:

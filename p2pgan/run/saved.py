@@ -1,4 +1,4 @@
-"""A run directory opened again, for its networks, images, scores, pictures and best node.
+"""A run directory opened again, for its networks, images, scores and pictures.
 
 Only the directory is read, so runs of simulators and of daemons are treated alike.
 """

@@ -14,6 +14,7 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.models import MODELS, Model, model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.privacy import Terms
+from tests.gan.pairs import narrowed
 
 NODES, DRAWN, BATCH = 2, 3, 4
 """A batch of four on average, in which three images were drawn at most."""
@@ -104,7 +105,7 @@ class Step:
 @pytest.mark.parametrize("name", UNCOUPLED)
 def test_each_image_is_clipped_by_itself(name: str) -> None:
     """Lengths of two norms or of patches are those of gradients that somebody writes down."""
-    step = Step(model(name))
+    step = Step(narrowed(model(name)))
     free = step.by_autograd(1e9)
     clip = 0.5 * float(free.norm(dim=1).mean())  # so that it matters to some
     wanted = step.by_autograd(clip)
@@ -169,7 +170,10 @@ def test_any_layer_can_be_measured() -> None:
     """The way for layers that do not write it out: a sample in the place of a node."""
     rng = np.random.default_rng(1)
     checked = 0
-    for network in (model("cnn-mnist-small").discriminator, model("cnn-mnist-ch4").generator):
+    for network in (
+        model("cnn-mnist-small").discriminator,
+        narrowed(model("cnn-mnist-ch4")).generator,
+    ):
         for layer in network.layers:
             if layer.couples_samples or not layer.slots():
                 continue

@@ -18,15 +18,24 @@ from p2pgan.gan.plain import PlainGenerator, plain_generator
 from .modules import pairs as modules
 from .pairs import CONV, DIGITS
 
-WITHOUT_P2PGAN = "import sys; sys.modules['p2pgan'] = None\n"
-"""Whoever imports it from here on gets an error."""
+WITHOUT_P2PGAN = """
+import os, pathlib, runpy, sys
+sys.modules["p2pgan"] = None
+for folder in sorted(pathlib.Path.cwd().iterdir()):
+    os.chdir(folder)
+    runpy.run_path("program.py")
+"""
+"""Runs the program in each folder, in a namespace of its own; importing p2pgan fails."""
+
+ABOUT = '{"model": "é"}'
+FILE = Path("it's a generator")
 
 CHECK = """
 import numpy
 latents = numpy.load("latents.npy")
 made = {made}
 numpy.save("images.npy", made)
-print(images.shape, float(images.max()) <= 1)
+assert len(images) == 16 and float(images.max()) <= 1
 """
 
 
@@ -35,51 +44,61 @@ def generator(pair: Model) -> PlainGenerator:
     return plain_generator(pair, vector_P, conditional=bool(pair.classes))
 
 
-@pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: str(pair.name))
-@pytest.mark.parametrize("ending", KINDS)
-def test_three_lines_load_it(pair: Model, ending: str, tmp_path: Path) -> None:
-    """And what they load makes the same images, in batches of any size."""
+def write_program(pair: Model, ending: str, folder: Path) -> None:
+    folder.mkdir()
     made = generator(pair)
-    path = Path("it's a generator").with_suffix(ending)
-    files = encode(made, ending, '{"model": "é"}')
+    path = FILE.with_suffix(ending)
+    files = encode(made, ending, ABOUT)
     assert set(files) == {*endings(ending)}
     for other, content in files.items():
-        (tmp_path / path).with_suffix(other).write_bytes(content)
+        (folder / path).with_suffix(other).write_bytes(content)
     lines = usage(made, path, label=2, note="a remark")
     assert len(lines.splitlines()) == 3
 
     latents = np.random.default_rng(1).normal(size=(5, made.latent)).astype(np.float32)
-    np.save(tmp_path / "latents.npy", latents)
+    np.save(folder / "latents.npy", latents)
     labels = ", torch.full((5,), 2)" if made.classes else ""
     call = f"generator(torch.from_numpy(latents){labels}).numpy()"
     if ending == ".onnx":
         labels = ", 'labels': numpy.full(5, 2)" if made.classes else ""
         call = f"generator.run(None, {{'latents': latents{labels}}})[0]"
-    program = WITHOUT_P2PGAN + lines + CHECK.format(made=call)
-    done = subprocess.run(
-        [sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    assert "True" in done.stdout
+    (folder / "program.py").write_text(lines + CHECK.format(made=call))
+
+
+@pytest.fixture(scope="module")
+def exported(tmp_path_factory):
+    """A folder for each model and format, with the images that one other interpreter made."""
+    root = tmp_path_factory.mktemp("exports")
+    for pair in (DIGITS, CONV):
+        for ending in KINDS:
+            write_program(pair, ending, root / f"{pair.name}{ending}")
+    subprocess.run([sys.executable, "-c", WITHOUT_P2PGAN], cwd=root, check=True)
+    return root
+
+
+@pytest.mark.parametrize("pair", [DIGITS, CONV], ids=lambda pair: str(pair.name))
+@pytest.mark.parametrize("ending", KINDS)
+def test_three_lines_load_it(pair: Model, ending: str, exported: Path) -> None:
+    """And what they load makes the same images, in batches of any size."""
+    made, folder = generator(pair), exported / f"{pair.name}{ending}"
+    latents = np.load(folder / "latents.npy")
     inputs = [torch.from_numpy(latents), torch.full((5,), 2)][: len(made.inputs)]
-    images = np.load(tmp_path / "images.npy")
+    images = np.load(folder / "images.npy")
     np.testing.assert_allclose(images, made.module(*inputs).numpy(), rtol=1e-4, atol=1e-5)
 
 
 @pytest.mark.filterwarnings("ignore:The given buffer is not writable")  # within torch 2.10
-def test_a_file_says_what_it_is(tmp_path: Path) -> None:
+def test_a_file_says_what_it_is(exported: Path) -> None:
     import onnx
 
-    about = '{"model": "é"}'
-    for ending in KINDS:
-        (tmp_path / f"g{ending}").write_bytes(encode(generator(DIGITS), ending, about)[ending])
+    paths = {end: exported / f"{DIGITS.name}{end}" / FILE.with_suffix(end) for end in KINDS}
     found = {"about": ""}
-    torch.export.load(tmp_path / "g.pt2", extra_files=found)
-    assert found["about"] == about
-    with safe_open(tmp_path / "g.safetensors", framework="pt") as file:
-        assert file.metadata() == {"about": about}
-    (entry,) = onnx.load(tmp_path / "g.onnx").metadata_props
-    assert (entry.key, entry.value) == ("about", about)
+    torch.export.load(paths[".pt2"], extra_files=found)
+    assert found["about"] == ABOUT
+    with safe_open(paths[".safetensors"], framework="pt") as file:
+        assert file.metadata() == {"about": ABOUT}
+    (entry,) = onnx.load(paths[".onnx"]).metadata_props
+    assert (entry.key, entry.value) == ("about", ABOUT)
 
 
 @pytest.mark.parametrize("missing", ["onnx", "onnxscript"])

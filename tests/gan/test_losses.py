@@ -1,5 +1,6 @@
 """Every loss against the formula as it is printed, in float64, and the gradient penalty by hand."""
 
+import itertools
 import math
 from collections.abc import Callable
 
@@ -98,17 +99,18 @@ def test_losses_of_a_discriminator_that_cannot_tell(name: str, d: float, g: floa
     assert generator_loss(name, zeros).item() == pytest.approx(g)
 
 
-@pytest.mark.parametrize("name", LOSSES)
-@pytest.mark.parametrize("part", ["real", "fake", "fooling"])
 @given(logits=st.lists(st.floats(-30, 30), min_size=1, max_size=8))
-def test_slopes_are_the_derivatives(name: str, part: str, logits: list[float]) -> None:
+def test_slopes_are_the_derivatives(logits: list[float]) -> None:
     """They are written out for speed; autograd over the value is the reference."""
-    curve: Curve = getattr(loss(name), part)
     a_B = torch.tensor(logits, dtype=torch.float64, requires_grad=True)
-    (wanted,) = torch.autograd.grad(curve.value(a_B).sum(), a_B)
-    kink = {"real": 1.0, "fake": -1.0}.get(part) if name == "hinge" else None
-    smooth = a_B.detach() != kink
-    torch.testing.assert_close(curve.slope(a_B.detach())[smooth], wanted[smooth])
+    for name, part in itertools.product(LOSSES, ["real", "fake", "fooling"]):
+        curve: Curve = getattr(loss(name), part)
+        (wanted,) = torch.autograd.grad(curve.value(a_B).sum(), a_B)
+        kink = {"real": 1.0, "fake": -1.0}.get(part) if name == "hinge" else None
+        smooth = a_B.detach() != kink
+        torch.testing.assert_close(
+            curve.slope(a_B.detach())[smooth], wanted[smooth], msg=f"{name} {part}"
+        )
 
 
 @pytest.mark.parametrize("name", LOSSES)

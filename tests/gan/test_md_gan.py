@@ -21,7 +21,7 @@ from p2pgan.gan.md_gan import Fakes, Source, combined, criticise, dense, kept_va
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Adam, Player
-from tests.gan.pairs import CONV, DIGITS
+from tests.gan.pairs import CONV, DIGITS, narrowed
 
 BOUND = {torch.float32: 1e-5, torch.float64: 1e-12}
 """Largest relative error of a gradient (issue: figures to reach)."""
@@ -169,7 +169,7 @@ def test_the_gradient_is_right_for_every_loss(game: str) -> None:
 def test_the_gradient_is_right_for_the_thesiss_convolutions(setup: str, dtype: torch.dtype) -> None:
     """Batch norm in the generator, mini-batch discrimination and class outputs beyond it."""
     seeds, k = SETUPS[setup]
-    pair = model("cnn-mnist")
+    pair = narrowed(model("cnn-mnist"))
     system = System(pair, seeds[: max(2, k)], conditional=True, dtype=dtype, batch=3)
     check_gradient(system, k, dtype)
 

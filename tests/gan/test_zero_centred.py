@@ -11,6 +11,7 @@ from p2pgan.gan.cohort import game_of, mean_losses
 from p2pgan.gan.models import model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.zero_centred import is_piecewise_linear
+from tests.gan.pairs import narrowed
 
 GAMMA = 0.7
 
@@ -38,7 +39,7 @@ def naive(network, vector, real, fake, labels, conditional):
     ],
 )
 def test_a_relativistic_step_is_that_of_autograd(name, conditional, is_written_out):
-    pair, rng = model(name), np.random.default_rng(0)
+    pair, rng = narrowed(model(name)), np.random.default_rng(0)
     network = pair.discriminator
     assert is_piecewise_linear(network.layers) == is_written_out
     vectors = torch.from_numpy(rng.normal(0, 0.05, (2, network.size)))

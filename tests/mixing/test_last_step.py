@@ -2,6 +2,7 @@
 
 import math
 import random as random_module
+from functools import cache
 
 import networkx as nx
 import numpy as np
@@ -68,12 +69,19 @@ OVERLAYS = {
 DRAWS = {"permutation": permutation(fixed_points=True), "push": push(1), "push 3": push(3)}
 
 
+@cache
+def rehearsed(overlay, kind):
+    return spreading_rounds(
+        DRAWS[kind], neighbors_of(OVERLAYS[overlay]), np.random.default_rng(1000)
+    )
+
+
 @pytest.mark.parametrize("overlay", OVERLAYS)
 @pytest.mark.parametrize("kind", DRAWS)
 @pytest.mark.parametrize("seed", range(4))
 def test_all_adopt_the_best_pair_that_was_judged(overlay: str, kind: str, seed: int) -> None:
     draw, neighbors = DRAWS[kind], neighbors_of(OVERLAYS[overlay])
-    spread = spreading_rounds(draw, neighbors, np.random.default_rng(1000))
+    spread = rehearsed(overlay, kind)
     voters = elect(draw, neighbors, seed, Schedule(spread))
     everything = Book()
     for voter in voters:

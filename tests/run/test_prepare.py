@@ -38,7 +38,7 @@ def sites(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_a_coordinator_needs_no_images(algorithm: str, dataset: str) -> None:
     said: list[str] = []
     found = coordinator(said.append, algorithm=algorithm, dataset=dataset, model=None)
-    assert not found.can_score
+    assert not found.scoring.can_score
     assert [line for line in said if "does not score" in line] == said != []
     assert any("statistics of theirs" in line for line in said) == (dataset == "own")
     assert found.data_name == dataset.partition(":")[0]
@@ -52,13 +52,13 @@ def test_it_agrees_with_workers_that_bring_their_own(algorithm: str, sites: Path
     for images in own:
         found = coordinator(algorithm=algorithm, **images)
         assert found.architecture == worker.architecture
-        assert found.can_score == (images != {"dataset": "own"})
+        assert found.scoring.can_score == (images != {"dataset": "own"})
         assert found.size_of("0") is None, "what others have, they say"
 
 
 def test_with_the_data_set_it_is_as_all_others() -> None:
     found = coordinator(dataset="digits")
-    assert found.can_score
+    assert found.scoring.can_score
     assert found.size_of("0") == len(found.shards["0"]) > 0
 
 

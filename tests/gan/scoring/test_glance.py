@@ -69,6 +69,6 @@ def test_with_projection_the_logits_of_classes_count(tmp_path):
     made = prepare(RunConfig(nodes=2, classes=tuple("0123456789"), train=train), tmp_path)
     own_P = made.initial_rows(1)["D"][0]
     other_P = torch.cat([own_P[:-10], 1e3 * torch.arange(10)])  # the biases of the classes
-    pair = made.model, other_P, own_P, made.real_images(20)
+    pair = made.model, other_P, own_P, made.scoring.real_images(20)
     assert discriminator_merit(*pair) == pytest.approx(1)
     assert discriminator_merit(*pair, projection=True) < 0.7
