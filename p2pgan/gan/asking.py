@@ -1,8 +1,8 @@
 """The training step of nodes whose generators learn from each other's discriminators.
 
-A peer-to-peer MD-GAN: in every iteration a node's images go to its own discriminator and to those
-of some neighbors. They answer with their logits and the gradients of those in the images, and learn
-from what they were shown. Rules make one of the answers (`p2pgan.gan.judges`).
+A peer-to-peer MD-GAN: in every iteration a node's images go to its own discriminator and to
+those of some neighbors. They answer with their logits and the gradients of those in the images,
+and learn from what they were shown. A judging rule combines the answers.
 
 Shape letters: T turns, N nodes, B batch, C H W image.
 """

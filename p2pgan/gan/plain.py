@@ -1,7 +1,7 @@
 """A generator as a module of plain PyTorch, and the Python text that builds the same one.
 
-Networks of p2pgan are layers of many nodes with gradients of their own; here one node's becomes an
-`nn.Sequential` of PyTorch's layers, whose tensors have PyTorch's usual names and layout.
+Networks of p2pgan are layers of many nodes with gradients of their own; here one node's becomes
+an `nn.Sequential` of PyTorch's layers, whose tensors have PyTorch's usual names and layout.
 """
 
 import inspect

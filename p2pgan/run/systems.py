@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final, NamedTuple
 
+from p2pgan.compression import codec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
 from p2pgan.mixing import fl_gan, md_gan
@@ -104,7 +105,7 @@ class System:
         return ()
 
     @property
-    def codec_format(self) -> str:
+    def codec_format(self) -> codec.Name:
         """The number format of networks on the wire."""
         return self.config.codec.format
 
@@ -213,7 +214,7 @@ class MdGan(Star):
     """The coordinator trains the only generator, and the workers hold discriminators."""
 
     consensus_nets = ("D",)
-    codec_format = "float32"
+    codec_format: codec.Name = "float32"
 
     def round_nodes(self, nodes: int) -> int:
         return self.config.md.discriminators or nodes

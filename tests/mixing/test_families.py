@@ -4,7 +4,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.mixing.algorithms import ALGORITHMS, algorithm
 from p2pgan.mixing.families import OPTIONAL, TRAITS
-from p2pgan.mixing.own import Algorithm
+from p2pgan.mixing.own import Algorithm as OwnAlgorithm
 from p2pgan.run.admission import admit
 
 
@@ -19,6 +19,6 @@ def test_traits_name_one_key_or_a_whole_table():
 
 
 def test_a_users_draw_leaves_the_keys_of_built_in_draws_to_the_last_step():
-    mine = algorithm(admit("algorithm", Algorithm(lambda at: [])))
+    mine = algorithm(admit("algorithm", OwnAlgorithm(lambda at: [])))
     assert "exchange.fanout" in mine.unread(RunConfig())
     assert "exchange.fanout" not in mine.unread(RunConfig(final="average"))

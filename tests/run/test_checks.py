@@ -250,7 +250,7 @@ def test_rules_that_have_enough() -> None:
         (AttackConfig(kind="noise", nodes=3), {}, "so that a node is honest"),
         (AttackConfig(kind="noise", members=("0", "1", "2")), {}, "so that a node is honest"),
         (AttackConfig(kind="noise", members=("7",)), {}, "ids of nodes, got `7`"),
-        (AttackConfig(kind="noise"), {"final": "agree"}, "lie about votes"),
+        (AttackConfig(kind="noise"), {"final": "agree"}, "attacks on votes"),
     ],
 )
 def test_members_that_cannot_be(
@@ -378,7 +378,7 @@ def test_whoever_learns_from_poison_may_send_images() -> None:
         ("mlp-mnist", {"train": TrainConfig(conditional=True)}, "say nothing of classes"),
         ("cnn-mnist", {}, "looks at each image alone"),
         ("mlp-digits", {"train": TrainConfig(loss="wgan-gp")}, "others have no odds"),
-        ("mlp-digits", {"attack": AttackConfig(kind="noise")}, "lie about logits"),
+        ("mlp-digits", {"attack": AttackConfig(kind="noise")}, "attacks on logits"),
         ("mlp-digits", {"md": SplitConfig(asynchronous=True)}, "applied on its own"),
         ("mlp-digits", {"robust": RobustConfig(generator="median")}, "`mean` with `judges.rule"),
     ],
@@ -440,5 +440,7 @@ def test_own_networks_are_no_further_discriminators_and_have_no_dropout_with_pri
     name = admit("model", (generator, nn.Sequential(nn.Dropout(), nn.Linear(64, 1))))
     with pytest.raises(ConfigError, match=r"a model.*md\.models"):
         check_parties(RunConfig(md=SplitConfig(models=(name,))), DIGITS, 4, 16)
-    with pytest.raises(ConfigError, match=r"with dropout.*test_checks\.py:\d+, with `privacy`"):
+    with pytest.raises(
+        ConfigError, match=rf"with dropout.*{Path(__file__).name}:\d+, with `privacy`"
+    ):
         check_privacy(RunConfig(), model(name))

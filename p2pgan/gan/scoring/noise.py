@@ -1,9 +1,9 @@
 """FID to real data whose statistics have noise that privacy has asked for.
 
-Noise in a covariance adds positive and negative eigenvalues. In its trace they cancel; in the root
-that FID takes, only the positive ones count, so that generated images look better than they are.
-How much that is follows from noise of the same kind, put on what is left of the covariance without
-it.
+Noise in a covariance adds positive and negative eigenvalues. In its trace they cancel; in the
+root that FID takes, only the positive ones count, so that generated images look better than
+they are. How much that is follows from noise of the same kind, put on what is left of the
+covariance without it.
 
 Shape letter: F features.
 """
