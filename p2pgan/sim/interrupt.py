@@ -1,5 +1,4 @@
-"""Signals of a simulation: Ctrl-C and SIGTERM wait for the end of a round, so that what is saved
-then is whole."""
+"""Defers Ctrl-C and SIGTERM to the end of a round, so that the saved state is consistent."""
 
 import signal
 import threading
@@ -18,7 +17,7 @@ class _Outside:
 
     action: Callable[[], None]
     is_due: bool = False
-    """Whether an `Interrupt` has noted one."""
+    """Whether an `Interrupt` has noted a SIGTERM."""
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         self.action()
@@ -33,14 +32,14 @@ class Interrupt:
     """
 
     def __init__(self, on_noted: Callable[[], None]) -> None:
-        """Args: `on_noted`, told of the first signal."""
+        """`on_noted` is called at the first signal."""
         self._on_noted = on_noted
         self._noted = False
         self._before: dict[int, Any] = {}
 
     @property
     def is_noted(self) -> bool:
-        """Whether there was a signal, which may have come too late to cut anything short."""
+        """Whether a signal has arrived, perhaps too late to shorten the run."""
         return self._noted
 
     def check(self) -> None:
@@ -107,11 +106,11 @@ def deferred_sigterm() -> Iterator[None]:
 
 @contextmanager
 def terminable(rank: int) -> Iterator[None]:
-    """While entered, SIGTERM raises: so `torchrun` tells the others when it has lost a process.
-    During the rounds an `Interrupt` takes it, and a lost process shows by its closed connections.
+    """Turns SIGTERM into an error: `torchrun` sends it to all ranks when it has lost one.
 
-    Whoever has lost another ignores SIGTERM from then on: it is about to end by itself, and has
-    something to say before. Does nothing outside the main thread.
+    During the rounds an `Interrupt` takes the signal, and a lost rank shows by its closed
+    connections. A rank that has lost another ignores SIGTERM, so that it can report the error. Does
+    nothing outside the main thread.
 
     Raises:
         RankLostError: at the first SIGTERM, between two instructions.

@@ -1,4 +1,4 @@
-"""One simulated run from its configuration to its run directory."""
+"""One run in lockstep, from its configuration to its run directory."""
 
 import hashlib
 import time
@@ -59,25 +59,21 @@ def simulate(
     on_interrupt: Callable[[], None] = lambda: None,
     ranks: Ranks | None = None,
 ) -> Finished:
-    """Runs a configuration in lockstep; on an interrupt (Ctrl-C), saves what there is.
+    """Runs a configuration in lockstep, and saves the networks even after an interrupt.
 
-    The first interrupt waits for the end of the round, a second one does not. One that comes when
-    nothing is left but the last measurement, or saving, cuts nothing short: the run is whole, and
-    its summary says so. Where several
-    processes share the nodes, each calls this with the same settings; an interrupt of any of them
-    is everybody's, and a second one ends its process without saving.
+    The first interrupt (Ctrl-C) waits for the end of the round; a second one does not. A run with
+    only its last measurement or saving left counts as complete. With several ranks, each calls this
+    with the same settings: an interrupt of one stops all, and a second ends that rank without
+    saving.
 
     Args:
-        config: what to run.
-        data_dir: folder of the data sets.
-        out: the run directory; `None`: a new one under `runs/`. Only the first process writes.
-            A `RunDirectory` holds a run of these settings, which resumes.
-        on_round: told after every round; may raise `KeyboardInterrupt` to end the run.
-        on_interrupt: told of an interrupt that waits.
-        ranks: the processes that share the nodes; `None`: this one has them all.
+        out: the run directory, written by the first rank; `None`: a new one under `runs/`. A
+            `RunDirectory` holds a run to resume.
+        on_round: called after every round; may raise `KeyboardInterrupt` to end the run.
+        on_interrupt: called when an interrupt has to wait.
+        ranks: `None`: this process has all nodes.
     Raises:
-        P2PGanError: for whatever cannot be run, read or written; the same at every process, unless
-            it is a `RankLostError`.
+        P2PGanError: the same at every rank, unless it is a `RankLostError`.
     """
     ranks = ranks or Ranks(Alone())
     run = _Run(ranks, time.monotonic(), on_round, Interrupt(on_interrupt))
@@ -92,19 +88,18 @@ def simulate(
 
 @dataclass
 class _Run:
-    """One run, seen from one process."""
+    """One rank's side of a run."""
 
     ranks: Ranks
     start_s: float
     on_round: Callable[[Simulation], None]
     interrupt: Interrupt
     simulation: Simulation | None = None
-    """Once there is something to train."""
     is_agreed: bool = False
-    """Whether all processes know of an interrupt, and are at the end of the same round."""
+    """Whether all ranks have agreed on an interrupt at the end of the same round."""
     data_digest: str = ""
     earlier_records: int = 0
-    """In the log of a run that resumes."""
+    """Records in the log before the run resumed."""
 
     def __call__(
         self, config: RunConfig, data_dir: Path, out: Path | RunDirectory | None
@@ -163,7 +158,7 @@ class _Run:
         snapshot.write(simulation.directory, head, pieces)
 
     def _restore(self, simulation: Simulation) -> snapshot.Head:
-        """Reads and checks; the run directory stays as it is."""
+        """Loads and checks the snapshot, without changing the run directory."""
         experiment, directory, link = simulation.experiment, simulation.directory, self.ranks.link
         extension.check_budget(experiment, directory)
         with snapshot.opened(directory, experiment, link.rank, link.count) as (head, pieces):
@@ -181,12 +176,12 @@ class _Run:
         return head
 
     def progress(self) -> str:
-        """How far it is, for whoever has lost the run."""
+        """How far the run got, for the error about a lost rank."""
         done = self.simulation.round if self.simulation else 0
         return f"after {count_text(done, 'round')}"
 
     def saved(self) -> str:
-        """Which networks are on disk, for whoever has lost the run."""
+        """Which networks are on disk, for the error about a lost rank."""
         if self.simulation is None or self.simulation.saved_iterations is None:
             return "nothing was saved yet; `engine.checkpoint_every` saves during a run"
         nodes, iterations = (
@@ -202,7 +197,7 @@ class _Run:
         return experiment, Shares(self.ranks, len(experiment.nodes))
 
     def _check_ranks(self, experiment: Experiment) -> None:
-        """Refuses what needs all nodes in one process."""
+        """Refuses settings that need all nodes in one process."""
         try:
             refuse(compatibility.RANKS, experiment.config, experiment.algorithm)
         except ConfigError as error:
@@ -222,7 +217,7 @@ class _Run:
         return records
 
     def _play(self, simulation: Simulation) -> bool:
-        """Plays to the end or to an interrupt; whether one has cut it short."""
+        """Runs all rounds; returns whether an interrupt cut them short."""
         try:
             simulation.run()
         except KeyboardInterrupt:
@@ -246,7 +241,7 @@ class _Run:
             raise KeyboardInterrupt
 
     def _close(self, simulation: Simulation, interrupted: bool) -> dict[str, Any]:
-        """Writes the summary; the same at every process."""
+        """Writes the summary and returns it at every rank."""
         outcome = Outcome(
             rounds=simulation.round,
             iterations=simulation.iterations,
@@ -276,7 +271,7 @@ class _Run:
 
 
 def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
-    """Sets the run directory back to when the state was saved; whether settings have changed."""
+    """Resets the run directory to the time of the snapshot; returns whether settings changed."""
     directory = simulation.directory
     rewind(directory.events, head.records)
     directory.summary.unlink(missing_ok=True)
@@ -288,10 +283,10 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
 
 
 def prepared(config: RunConfig, data_dir: Path) -> Experiment:
-    """The experiment, if it can be run in lockstep.
+    """The experiment of a configuration.
 
     Raises:
-        P2PGanError: for whatever cannot be run.
+        P2PGanError: if it cannot run in lockstep.
     """
     experiment = prepare_all(config, data_dir)
     _check_draw(experiment)
@@ -300,7 +295,7 @@ def prepared(config: RunConfig, data_dir: Path) -> Experiment:
 
 
 def fingerprint(experiment: Experiment) -> str:
-    """What all processes of a run must have in common, in short."""
+    """A digest of the settings, overlay, data and versions that all ranks must have in common."""
     config, overlay = experiment.config, experiment.overlay
     common = msgspec.structs.replace(
         config,
@@ -319,15 +314,14 @@ def fingerprint(experiment: Experiment) -> str:
 
 
 def _is_whole(simulation: Simulation) -> bool:
-    """Whether nothing comes after the round that is over."""
+    """Whether no round, measurement or last step is left."""
     experiment = simulation.experiment
     more = experiment.config.score.final_samples or experiment.config.final != "none"
     return simulation.round == experiment.rounds and not more
 
 
 def _check_draw(experiment: Experiment) -> None:
-    """Draws once on the side: an overlay without the wanted draw is refused before anything is
-    written, and not after the first round."""
+    """Tries the draw once, so that an unsuitable overlay is refused before a file is written."""
     if experiment.algorithm.reads("exchange.draw") or experiment.config.final != "none":
         draw = experiment.algorithm.draw(experiment.config.exchange, lockstep=True)
         rng = stream(experiment.config.seed, EVERYONE, "draws")

@@ -18,11 +18,18 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, Net
 
 Entry = tuple[str, schema.Body]
-"""A node and what it records."""
+"""A node's id and its record."""
 
 
 class ExchangeLog:
-    """Records of one group of networks in one round; `messages` counts the vectors on their way."""
+    """The records of one group of networks in one round.
+
+    Args:
+        round_: from 1.
+        nets: the networks that travel together.
+        size: bytes of one vector of these networks.
+        purpose: `None` for the round's ordinary exchange.
+    """
 
     def __init__(
         self,
@@ -32,28 +39,16 @@ class ExchangeLog:
         size: int,
         purpose: str | None = None,
     ) -> None:
-        """A log of one exchange.
-
-        Args:
-            nodes: ids in index order.
-            round_: the round, from 1.
-            nets: the networks that travel together.
-            size: bytes of one vector of these networks.
-            purpose: what they are for, if not for the round's exchange.
-        """
         self._nodes = nodes
         self._round = round_
         self._nets, self._purpose = list(nets), purpose
         self.bytes = size
-        """Of one vector."""
         self.messages = 0
 
     def between_nodes(self, arrivals: Arrivals, rows: Rows | None = None) -> Iterator[Entry]:
-        """Each node's arrivals: sent, received, and mixed with the rule's weight.
+        """Each node's arrivals: sent, received and mixed.
 
-        Args:
-            arrivals: who heard from whom.
-            rows: `W`, where weights differ; `None`: all arrivals of a node count the same.
+        Weights come from `rows`; without it, all arrivals of a node count the same.
         """
         for receiver, sources in enumerate(arrivals):
             row = dict(_row(rows, receiver)) if rows is not None else {}
@@ -71,20 +66,19 @@ class ExchangeLog:
                     yield from self._passage(second, first, DIFFERENCE_SHARE, "answer")
 
     def between_partners(self, sources: Sequence[int], weight: float) -> Iterator[Entry]:
-        """Each node takes the vector of another in place of its own, with that weight; some keep
-        their own."""
+        """A swap: each node takes the vector of its source, unless it is its own source."""
         for receiver, source in enumerate(sources):
             if source != receiver:
                 yield from self._passage(self._nodes[source], self._nodes[receiver], weight, "swap")
 
     def through_coordinator(self, weights: Mapping[int, float] | None = None) -> Iterator[Entry]:
-        """Nodes send to the coordinator, which sends its vector to them; it replaces theirs.
+        """Workers send to the coordinator, whose vector replaces theirs.
 
-        Where all take part, it sends the mean at the end of the round. Otherwise those who take
-        part have got its vector at the start, and who gets the mean shows in the next round.
+        If all workers take part, they get the mean at the end of the round. Otherwise the selected
+        ones get the coordinator's vector at its start.
 
         Args:
-            weights: of those who take part, by index; `None`: of all, the same.
+            weights: by index of the selected workers; `None`: all, with equal weights.
         """
         if weights is None:
             weights = dict.fromkeys(range(len(self._nodes)), 1 / len(self._nodes))
@@ -100,21 +94,21 @@ class ExchangeLog:
             yield from self._passage(COORDINATOR, self._nodes[index], 1.0)
 
     def judged(self, source: int, receiver: int, score: float) -> Iterator[Entry]:
-        """A pair reaches its receiver, who votes on it."""
+        """The receiver votes on a pair of networks."""
         sender, receiver_id = self._nodes[source], self._nodes[receiver]
         fields = yield from self._arrival(sender, receiver_id, "judge")
         yield receiver_id, schema.VectorJudged(peer=sender, score=score, **fields)
 
     def adopted(self, source: int, receiver: int) -> Iterator[Entry]:
-        """A pair reaches its receiver, who takes it in place of its own."""
+        """The receiver takes a pair of networks in place of its own."""
         yield from self._passage(self._nodes[source], self._nodes[receiver], 1.0, "adopt")
 
     def moved(self, sender: str, receiver: str) -> Iterator[Entry]:
-        """A discriminator reaches another worker, which goes on with it."""
+        """A discriminator moves to another worker."""
         yield from self._passage(sender, receiver, 1.0, "move")
 
     def dropped(self, source: int, receiver: int, reason: str, purpose: str) -> Iterator[Entry]:
-        """A pair reaches its receiver in vain."""
+        """The receiver discards a pair of networks."""
         sender, receiver_id = self._nodes[source], self._nodes[receiver]
         fields = yield from self._arrival(sender, receiver_id, purpose)
         yield receiver_id, schema.VectorDropped(peer=sender, reason=reason, **fields)
@@ -155,10 +149,10 @@ def _row(rows: Rows, node: int) -> Iterator[tuple[int, float]]:
 
 
 class Askings:
-    """All nodes of a run, and how often they have asked each other.
+    """`gossip-feedback`: draws the neighbors that each node asks, and counts that traffic.
 
-    A node's own discriminator speaks for its own shard, and the neighbors that are asked for those
-    of all its neighbors.
+    A node's discriminator is weighted by its own shard. The neighbors that are asked represent the
+    shards of all its neighbors.
     """
 
     STATE = ("_rng",)
@@ -172,11 +166,11 @@ class Askings:
         self._sizes_N = np.array([len(experiment.shards[node]) for node in self._nodes])
         self._rng = stream(self._config.seed, EVERYONE, "judges")
         self._asked_NN = np.zeros((len(self._nodes),) * 2, dtype=np.int64)
-        """How often a node, by row, has asked another since somebody took note of it."""
+        """How often a node (row) has asked another since the last `traffic`."""
 
     @property
     def asking(self) -> Asking:
-        """What the training needs to know."""
+        """The draw and the rule, for the cohort."""
         judges = self._config.judges
         return Asking(self._next, rule_of(judges), judges.generated_share)
 
@@ -194,7 +188,7 @@ class Askings:
         )
 
     def traffic(self, round_: int) -> Iterator[tuple[str, schema.Traffic]]:
-        """What each node has sent and received since the last time."""
+        """Each node's traffic since the last call."""
         np.fill_diagonal(self._asked_NN, 0)
         batch = self._config.batch_size or 0
         values = batch * int(np.prod(self._image_shape))

@@ -1,14 +1,12 @@
-"""FL-GAN in lockstep: who makes a round, and what the coordinator makes of it.
+"""FL-GAN's coordinator in lockstep: selection of workers, and the mean of their networks.
 
-The rules are those of the daemons (`p2pgan.mixing.fl_gan`). Two things differ from daemons:
-nobody is slow, so that no more are asked than make the round; and every node holds the current
-networks at the end of a round, where real workers get them when they are selected next, which costs
-nothing here and is not counted. `fl.send` is not looked at in lockstep: it changes the networks by
-rounding, and traffic not at all.
+The rules are those of the daemons (`p2pgan.mixing.fl_gan`), with these differences. No worker is
+slow, so no spare ones are asked. Every node holds the current networks after a round, where real
+workers get them when next selected; that is not counted as traffic. `fl.send` is ignored, since it
+changes only rounding.
 
-With `fl.secure` networks count as they do under masks, which cancel: they are rounded as workers
-round them, and no mask is made. What daemons say about masks, some KB a round and worker, is not
-played and not counted.
+With `fl.secure`, networks are rounded as workers round them, but no masks are made, since they
+cancel. Messages about masks, a few KB per round and worker, are not counted.
 """
 
 from collections.abc import Mapping
@@ -26,7 +24,7 @@ from p2pgan.sim.parallel.shares import Shares
 from p2pgan.types import NETS, Net
 
 Weights = Mapping[int, float]
-"""Of those who make a round, by the node's index, rising: their weights in the mean."""
+"""The selected workers' weights in the mean, by ascending node index."""
 
 
 class Federation:
@@ -37,13 +35,7 @@ class Federation:
     def __init__(
         self, experiment: Experiment, nodes: Shares, exchanged: Mapping[Net, Tensor]
     ) -> None:
-        """A coordinator before the first round.
-
-        Args:
-            experiment: what is run.
-            nodes: which of them are this rank's.
-            exchanged: what they exchange, as in `Cohort`; their initial networks are its own.
-        """
+        """`exchanged` are the cohort's matrices; the coordinator starts from their first row."""
         settings = experiment.config.fl
         self._nodes, self._exchanged = nodes, exchanged
         self._workers = {net: experiment.sender(net) for net in NETS}
@@ -66,13 +58,13 @@ class Federation:
         }
 
     def select(self) -> Weights:
-        """Who makes the next round; one call a round, the same at every rank."""
+        """Selects the next round's workers; one call per round gives the same at every rank."""
         chosen = select(range(len(self._samples)), self._number, self._rng)
         weights_K = shares([self._samples[index] for index in chosen], self._weighting)
         return dict(zip(chosen, weights_K.tolist(), strict=True))
 
     def average(self, net: Net, weights: Weights) -> None:
-        """Makes the next network of those who have trained, and gives it to every node."""
+        """Aggregates the selected workers' networks and gives the result to every node."""
         matrix_OP, rule = self._exchanged[net], self._rules[net]
         chosen, weights_K = list(weights), np.array(list(weights.values()))
         server = self._servers.get(net)

@@ -1,9 +1,10 @@
-"""The lockstep simulator: all nodes train one round, exchange at one instant, and mix.
+"""The lockstep engine of gossip and FL-GAN: all nodes train a round, then exchange and mix.
 
-A round of N nodes is one call of the cohort and, per group of networks, one product `W X`. Draws,
-rules and the training step are those of the daemons.
+A round is one call of the cohort and, per group of networks, one product `W X`. Draws, rules and
+the training step are those of the daemons. The same code runs on one rank or several.
 
-Several processes may play it together, each with a share of the nodes; for one it is the same code.
+Shape letters: N nodes, O nodes of this rank, P parameters, E exchanged values, K figures, C
+classes.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -41,14 +42,14 @@ from p2pgan.types import NETS, Net
 
 
 class Heard(NamedTuple):
-    """Whom each node heard from, and `W`."""
+    """The senders of each node's arrivals, and the mixing matrix `W`."""
 
     arrivals: Arrivals
     rows: Rows
 
 
 Exchanged = Heard | Weights
-"""What came of an exchange, or who made the mean that all nodes got."""
+"""The result of an exchange between peers, or the weights of a coordinator's mean."""
 
 
 class Lockstep(Simulation):
@@ -94,7 +95,7 @@ class Lockstep(Simulation):
         ]
         self._movements = [one for one in watched if one is not None]
         self._silent: frozenset[int] = frozenset()
-        """Who has nothing to send in this round."""
+        """Nodes that send nothing in this round (`exchange.threshold`)."""
         self._round = Round(experiment, self.cohort, range(len(self.shares.own)))
         self._liars, self._telling = Liars(experiment), LossyExchange(experiment, self.shares)
         is_plain = experiment.config.robust.is_trusting and not experiment.algorithm.has_own_mixer
@@ -124,7 +125,6 @@ class Lockstep(Simulation):
         return self.experiment.nodes
 
     def score(self) -> None:
-        """Scores of every node and the consensus distance, into the log."""
         nodes = self.experiment.nodes
         with self._timed("score_s"):
             everybody = self.experiment.scoring.shared_reference
@@ -155,7 +155,7 @@ class Lockstep(Simulation):
         self.scored_round = self.round
 
     def _recognition(self) -> dict[str, list[float]]:
-        """What the discriminators of the honest nodes know of each class."""
+        """How well each honest node's discriminator recognises each class."""
         experiment, vectors = self.experiment, self.cohort.vectors
         own_OC = [
             experiment.scoring.recognition(generator_P, discriminator_P, experiment.nodes[index])
@@ -171,7 +171,6 @@ class Lockstep(Simulation):
         }
 
     def measure(self) -> None:
-        """Quality of the nodes that are to be measured, as they are now, into the log."""
         nodes = self.experiment.nodes
         measured = set(self.experiment.scoring.measured_nodes)
         with self._timed("score_s"):
@@ -188,11 +187,6 @@ class Lockstep(Simulation):
             self._flush()
 
     def save(self, reason: str) -> None:
-        """Saves every node's networks and closes its story in the log.
-
-        Raises:
-            CheckpointError: if the disk refuses.
-        """
         with self._timed("log_s"):
             self._save()
             for node, count in zip(self.experiment.nodes, self._iterations_N.tolist(), strict=True):
@@ -200,7 +194,6 @@ class Lockstep(Simulation):
                 self._record(body, node)
 
     def close(self) -> None:
-        """Ends the processes that train, if there are any."""
         if isinstance(self.cohort, WorkerPool):
             self.cohort.close()
 
@@ -209,10 +202,7 @@ class Lockstep(Simulation):
         return self.experiment.epsilon(made, node)
 
     def _take_last_step(self) -> None:
-        """What the nodes do after the training, and what it changes.
-
-        Where all are equal, as with the coordinator's mean, there is nothing to do.
-        """
+        """Skips the step where all nodes are equal already, as after a coordinator's mean."""
         step = self.experiment.config.final
         assert step != "none"
         agreed: int | None = len(self.experiment.nodes) if step == "agree" else None
@@ -247,7 +237,7 @@ class Lockstep(Simulation):
         return not self.shares.gather(differ_O).any()
 
     def _publish(self) -> None:
-        """The generator that is judged becomes the generator, since nobody trains any more."""
+        """Replaces each generator by its running mean, since training is over."""
         vectors = self.cohort.vectors
         vectors["G"].copy_(self.cohort.scored)
         self.distances = self._distances()
@@ -260,7 +250,7 @@ class Lockstep(Simulation):
         return {net: self.shares.distances_from_mean(vectors[net]) for net in vectors}
 
     def _agree(self) -> tuple[int, str]:
-        """Every node adopts the pair that it finds best; how many hold the same, and whose."""
+        """Every node adopts the best pair it knows; returns the largest group's size and origin."""
         experiment = self.experiment
         if experiment.algorithm.has_coordinator:  # it has no data to judge on
             self._draw = push(experiment.config.exchange.fanout)
@@ -364,7 +354,7 @@ class Lockstep(Simulation):
             self._record_round(figures_NK, trained)
 
     def _train(self, trained: Sequence[int]) -> Losses:
-        """The iterations of a round, of these nodes; losses of the own ones."""
+        """Trains these nodes for a round; returns the losses of this rank's nodes."""
         left = self.experiment.config.iterations - self.iterations
         iterations = min(self.experiment.exchange_every, left)
         idle = {self.experiment.nodes.index(node) for node in self.experiment.idle}
@@ -374,17 +364,12 @@ class Lockstep(Simulation):
         return losses
 
     def _places(self, nodes: Iterable[int]) -> list[int]:
-        """Where those of these nodes stand in the cohort that are trained here."""
+        """Cohort rows of those nodes that belong to this rank."""
         own = self.shares.own
         return [node - own.start for node in nodes if node in own]
 
     def _exchange(self, nets: tuple[Net, ...], weights: Weights | None = None) -> Exchanged:
-        """One group of networks changes hands: draw and mix; who heard from whom.
-
-        Args:
-            nets: the group.
-            weights: of those who make the coordinator's mean; `None`: the draw decides.
-        """
+        """Draws and mixes one group of networks; with `weights`, takes the coordinator's mean."""
         if self._federation and weights is not None:
             for net in nets:
                 self._liars.poison(net, self.cohort.exchanged[net])
@@ -402,7 +387,7 @@ class Lockstep(Simulation):
         return heard
 
     def _send_images(self, arrivals: Arrivals) -> None:
-        """Every node makes its images before anything comes, and sends all the same."""
+        """Each sender generates one packet for all its receivers, before any is delivered."""
         senders = {source for sources in arrivals for source in sources}
         packets = {sender: self.cohort.pack(sender, self.round) for sender in sorted(senders)}
         for receiver, sources in enumerate(arrivals):
@@ -418,7 +403,7 @@ class Lockstep(Simulation):
         return algorithm.groups if "G" in self.experiment.exchanged(self.round) else ()
 
     def _swap(self) -> Sequence[int] | None:
-        """Networks change places, if that is due; whose each node has now."""
+        """Swaps networks if that is due; returns the source of each node's new one."""
         swapped = self.experiment.algorithm.swapped
         if not set(swapped) & set(self.experiment.exchanged(self.round)):
             return None
@@ -433,7 +418,7 @@ class Lockstep(Simulation):
         return sources
 
     def _heard(self, arrivals: Arrivals) -> Heard:
-        """What the nodes make of arrivals; in the last step they count the same everywhere.
+        """Weighs the arrivals; in the last step all count the same.
 
         Weights follow from the draws, and every rank keeps those of all nodes.
         """
@@ -442,7 +427,7 @@ class Lockstep(Simulation):
         return Heard(arrivals, mixing_rows(arrivals))
 
     def _arrivals(self, nets: tuple[Net, ...] = NETS) -> Arrivals:
-        """Who hears from whom next; in the last step everybody sends."""
+        """Draws the senders for each node. In the last step no node stays silent."""
         drawn: Arrivals
         algorithm, draw = self.experiment.algorithm, self._draw
         if algorithm.has_own_draw and not self.last_rounds:
@@ -457,11 +442,11 @@ class Lockstep(Simulation):
         return [[source for source in sources if source not in self._silent] for sources in drawn]
 
     def _networks(self, place: int) -> dict[Net, Tensor]:
-        """Those of one of the own nodes, without moments."""
+        """The networks in one row of the cohort, without moments."""
         return {net: matrix_OP[place] for net, matrix_OP in self.cohort.vectors.items()}
 
     def _without_news(self) -> frozenset[int]:
-        """Nodes that have moved too little since they last sent, if that is asked for."""
+        """Nodes that have moved less than `exchange.threshold` since they last sent."""
         if not self._movements or not self._groups:
             return frozenset()
         own = [[one.is_news(self._networks(i))] for i, one in enumerate(self._movements)]
@@ -497,7 +482,7 @@ class Lockstep(Simulation):
 
     @property
     def _purpose(self) -> str | None:
-        """What the vectors of a round's exchange are for, if they are named."""
+        """The `purpose` that the log gives the vectors of this round."""
         return None if self.last_rounds else self.experiment.algorithm.traits.purpose
 
     def _record_entries(self, log: ExchangeLog, entries: Iterable[Entry]) -> None:
@@ -511,7 +496,7 @@ class Lockstep(Simulation):
         self.bytes_total += log.messages * log.bytes
 
     def _record_askings(self) -> None:
-        """Images and feedback, which are counted and not recorded one by one."""
+        """Logs the traffic of `gossip-feedback`, as totals."""
         if self._askings is None:
             return
         for node, body in self._askings.traffic(self.round):

@@ -1,11 +1,11 @@
-"""Lockstep exchanges in which nodes mix one by one: where some send poison, others beware of it,
-or the mixer is a user's.
+"""Lockstep exchanges that are more than one product `W X`: lossy codecs, attackers, robust rules
+and users' mixers.
 
-What a node makes of its arrivals then depends on them, and one matrix for all would not do. The
-rules are those of the daemons (`p2pgan.mixing.mixers`, `p2pgan.mixing.attacks`). But a hostile
-member knows what everybody has, where a real one knows what it has received: the worst that can be.
+The rules are those of the daemons (`p2pgan.mixing.mixers`, `p2pgan.mixing.attacks`). But an
+attacker here knows the vectors of all nodes, the worst case; a real one knows those it has
+received.
 
-Shape letters: N nodes, E values of a network as it is exchanged.
+Shape letters: N nodes, O nodes of one rank, E values of a network as it is exchanged.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,7 +26,7 @@ from p2pgan.types import NETS, Net
 
 
 class Liars:
-    """The hostile members of a run."""
+    """The attackers of a run."""
 
     STATE = ("_rngs",)
 
@@ -44,30 +44,24 @@ class Liars:
         return len(self._rngs)
 
     def without(self, vectors_NE: Tensor) -> Tensor:
-        """The vectors of all others."""
+        """The vectors of the honest nodes."""
         return vectors_NE[self._honest]
 
     def crowd(self, net: Net, vectors_NE: Tensor) -> Crowd | None:
-        """What they know of the others, if it matters."""
+        """Statistics of the honest vectors, if the attack uses them."""
         is_needed = self._rngs and self._attack.kind in AIMED and net in self._attack.poisoned
         return Crowd.of(self.without(vectors_NE)) if is_needed else None
 
     def sent(
         self, net: Net, sender: int, receiver_E: Tensor | None, own_E: Tensor, crowd: Crowd | None
     ) -> Tensor:
-        """What anybody sends to a receiver: its own vector, if it is honest."""
+        """The vector that a node sends: its own if it is honest, else a forgery."""
         if sender not in self._rngs or net not in self._attack.poisoned:
             return own_E
         return forged(self._attack, own_E, self._rngs[sender], receiver_E, crowd)
 
     def swap(self, net: Net, vectors_NE: Tensor, sources: Sequence[int]) -> None:
-        """Puts what they give away in the place of what they have.
-
-        Args:
-            net: which network changes places.
-            vectors_NE: those of all nodes, as they are exchanged.
-            sources: whose each node is about to get; its own, if it keeps that.
-        """
+        """Forges, in place, the vectors that attackers give away; node `i` gets `sources[i]`."""
         crowd = self.crowd(net, vectors_NE)
         given = {
             source: self.sent(net, source, vectors_NE[receiver], vectors_NE[source], crowd)
@@ -78,24 +72,20 @@ class Liars:
             vectors_NE[source] = given_E
 
     def poison(self, net: Net, vectors_NE: Tensor) -> None:
-        """Puts what they send to a coordinator in the place of what they have."""
+        """Forges, in place, the vectors that attackers send to a coordinator."""
         crowd = self.crowd(net, vectors_NE)
         for index in self._rngs:
             vectors_NE[index] = self.sent(net, index, None, vectors_NE[index], crowd)
 
 
 class OneByOne:
-    """Mixes all nodes, each with its own rule."""
+    """Mixes node by node, for rules whose weights depend on the vectors that arrive."""
 
     STATE = ("_liars", "_senders", "_mixers", "_memories")
 
     def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
-        """Nodes that have not trained yet.
-
-        Args:
-            experiment: what is run.
-            exchanged: what they exchange, as in `Cohort`; changed in place.
-        """
+        """`exchanged` are the cohort's matrices before any training; `mix` changes them in
+        place."""
         self._networks, self._exchanged = experiment.model.networks, exchanged
         self._liars = Liars(experiment)
         self._senders = {net: experiment.sender(net) for net in NETS}
@@ -108,7 +98,7 @@ class OneByOne:
             for net, vectors_NE in exchanged.items()
         }
         self._memories: dict[tuple[Net, int], dict[str, Tensor]] = {}
-        """Of a user's mixer."""
+        """The state of a user's mixer, by network and node."""
 
     def _own_mix(
         self, net: Net, node: int, round_: int, incoming: Mapping[int, Incoming]
@@ -128,14 +118,13 @@ class OneByOne:
         return experiment.merit(net, vector_E, own, experiment.nodes[node])
 
     def mix(self, nets: Sequence[Net], rows: Rows, round_: int | None = None) -> Rows:
-        """One exchange.
+        """Mixes one group of networks.
 
         Args:
-            nets: the networks that travel together.
-            rows: `W` of plain averages, by which it is known who hears from whom.
-            round_: of the training, for a user's mixer; `None` in a last step.
+            rows: `W` of plain averages, which names each node's senders.
+            round_: for a user's mixer; `None` in a last step.
         Returns:
-            `W` with the weights that arrivals were given: of two networks, the lesser.
+            `W` with the weights that the rules gave; of two networks, the lesser.
         """
         heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
         given = [np.ones(len(sources)) for sources, _, _ in heard]
@@ -167,7 +156,7 @@ class OneByOne:
 
 
 def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:
-    """Whom a node hears, their weights, and its own."""
+    """A node's senders, their weights, and its own weight."""
     w_MN, row_of_N = rows
     row = slice(*w_MN.indptr[row_of_N[node] : row_of_N[node] + 2])
     columns, weights = w_MN.indices[row], w_MN.data[row]

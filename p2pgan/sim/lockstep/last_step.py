@@ -17,32 +17,19 @@ from p2pgan.sim.parallel.shares import Shares
 
 
 class Election:
-    """All voters, and what they have been told."""
+    """The voters of all nodes."""
 
     def __init__(
         self, experiment: Experiment, shares: Shares, generators_OP: Tensor, schedule: Schedule
     ) -> None:
-        """Before the first round.
-
-        Args:
-            experiment: what was run.
-            shares: which nodes are judges here.
-            generators_OP: their generators; nobody changes them before the election is over.
-            schedule: its rounds.
-        """
+        """`generators_OP` are this rank's generators, which must not change during the election."""
         self._experiment, self._shares, self._generators_OP = experiment, shares, generators_OP
         self._schedule = schedule
         self._voters = [Voter(node) for node in experiment.nodes]
         self._index = {node: index for index, node in enumerate(experiment.nodes)}
 
     def play(self, round_: int, arrivals: Arrivals, log: ExchangeLog) -> Iterator[Entry]:
-        """One round, and its records.
-
-        Args:
-            round_: of the election, from 1.
-            arrivals: who hears from whom.
-            log: makes the records.
-        """
+        """Plays one round of the election, counted from 1, and yields its records."""
         stage = self._schedule.stage(round_)
         books = [voter.book.copy() for voter in self._voters]  # as they are when all send
         choices = [voter.choice for voter in self._voters] if stage is Stage.SPREADING else []
@@ -78,7 +65,7 @@ class Election:
                     yield from log.dropped(source, receiver, "judged before", "judge")
 
     def _scores(self, arrivals: Arrivals) -> np.ndarray:
-        """What each node's arrivals are worth to it, `(N, K)`; 0 where nothing has to be judged."""
+        """Each node's scores of its arrivals, `(N, K)`; 0 where no vote is needed."""
         most = max(map(len, arrivals))
         nodes, own = self._experiment.nodes, self._shares.own
         scores_OK = np.zeros((len(own), most))

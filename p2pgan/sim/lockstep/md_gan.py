@@ -1,8 +1,13 @@
-"""The lockstep simulator of MD-GAN: one generator, and all discriminators in batched computations.
+"""The lockstep engine of MD-GAN: one generator, and all discriminators in batched computations.
 
-A global iteration is that of the daemons: batches out, steps and feedback at the workers, one step
-of the generator. What takes time in the real system (answers, moves, a worker that is gone) takes
-none here; in asynchronous mode every discriminator answers once in an iteration, in random order.
+A global iteration is that of the daemons: batches go out, workers step and give feedback, the
+generator steps. Answers, moves and the loss of a worker take no time. In asynchronous mode every
+discriminator answers once per iteration, in random order.
+
+A discriminator keeps its row and its number (slot); a move only changes whose images it sees.
+
+Shape letters: N discriminators of one architecture, P parameters, E with moments, K batches, B
+batch.
 """
 
 from collections import Counter, defaultdict
@@ -48,7 +53,7 @@ from p2pgan.types import COORDINATOR, Net
 
 @dataclass
 class PanelBlock:
-    """Some discriminators of a panel that are computed together, and what they did lately."""
+    """Discriminators that are computed together, with their results since the last `losses`."""
 
     rows: slice
     critics: Critics
@@ -56,7 +61,7 @@ class PanelBlock:
     judged: list[Logits] = field(default_factory=list)
 
     def of(self, fakes: Fakes) -> Fakes:
-        """Their part of what all get."""
+        """This block's rows of a panel's generated batches."""
         return Fakes(fakes.images[self.rows], fakes.labels_NB[self.rows])
 
 
@@ -68,13 +73,7 @@ class Panel:
     """
 
     def __init__(self, parties: Parties, network: Network, slots: Sequence[int]) -> None:
-        """As they begin.
-
-        Args:
-            parties: what they are of.
-            network: their architecture.
-            slots: their numbers, ascending.
-        """
+        """Initial discriminators for these slots, which ascend."""
         self._parties, self._network = parties, network
         self.slots = list(slots)
         self._set(torch.cat([parties.discriminator_row(slot) for slot in slots]), 0)
@@ -82,7 +81,7 @@ class Panel:
     def criticise(
         self, real: Batch, learnt: Fakes, judged: Fakes, proportions: Iterator[Tensor]
     ) -> list[Opinion]:
-        """An iteration of all; their feedback, in order of slots."""
+        """One iteration of every discriminator; returns the feedback in order of slots."""
         game, opinions = self._parties.game, list[Opinion]()
         count = game.discriminator_steps if game.loss.penalty is not None else 0
         looks = [next(proportions) for _ in range(count)]
@@ -101,7 +100,7 @@ class Panel:
         return opinions
 
     def losses(self) -> Losses:
-        """Means since they were last asked for; at least one iteration ago."""
+        """Mean losses of the iterations since the last call, of which there is at least one."""
         game = self._parties.game
         losses = [mean_losses(game, part.steps, part.judged) for part in self._parts]
         for part in self._parts:
@@ -110,7 +109,7 @@ class Panel:
 
     @torch.inference_mode()
     def vectors(self) -> Tensor:
-        """Their networks, `(N, P)`."""
+        """The parameters, `(N, P)`."""
         for part in self._parts:
             part.critics.player.store()
             part.critics.player.load()
@@ -118,7 +117,7 @@ class Panel:
 
     @torch.inference_mode()
     def change(self, sent: Mapping[int, Callable[[Net, Tensor], Tensor]]) -> None:
-        """Puts other networks in the places of some slots: what hostile workers send on."""
+        """Replaces the discriminators of some slots by the forgeries that attackers pass on."""
         if not sent:
             return
         for part in self._parts:
@@ -131,7 +130,7 @@ class Panel:
 
     @torch.inference_mode()
     def forget(self) -> None:
-        """Starts Adam again."""
+        """Resets Adam."""
         for part in self._parts:
             player = part.critics.player
             player.store()
@@ -140,11 +139,11 @@ class Panel:
 
     @torch.inference_mode()
     def arrange(self, sources: Mapping[int, int | None]) -> None:
-        """Leaves discriminators out, and makes new ones of others.
+        """Removes, copies or resets discriminators.
 
         Args:
-            sources: for each slot that there is from now on, the slot whose discriminator and
-                moments it gets (its own, if nothing changes); `None`: it begins anew.
+            sources: for each remaining slot, the slot whose parameters and moments it gets; `None`:
+                initial ones.
         """
         for part in self._parts:
             assert not part.steps, "losses that nobody has asked for"
@@ -168,7 +167,7 @@ class Panel:
         return packed([self._rows_NE, self._parts[0].critics.player.steps])
 
     def restore(self, state: bytes) -> None:
-        """Goes on from the `state` of a panel with the same slots."""
+        """Resumes from the `state` of a panel with the same slots."""
         self._set(*unpacked(state, self._rows_NE.device))
 
     def _set(self, rows_NE: Tensor, steps: int) -> None:
@@ -187,13 +186,14 @@ class Data:
     """The workers' own images and streams."""
 
     workers: Mapping[str, int]
-    """Place of each in the run's order."""
+    """Each worker's index."""
     real: RealBatches
     proportions: LatentSource
     batch: int
 
     def of(self, workers: Sequence[str], count: int) -> tuple[Iterator[Batch], Iterator[Tensor]]:
-        """`count` batches of each of these workers, and where their gradient penalties look."""
+        """`count` batches of each of these workers, and the proportions of their gradient
+        penalties."""
         nodes = [self.workers[worker] for worker in workers]
         looks = iter(lambda: self.proportions.proportions(nodes, self.batch), None)
         return self.real(nodes, count), looks
@@ -235,7 +235,7 @@ class SplitRun(Simulation):
         experiment, seed = self.experiment, self.experiment.config.seed
         self.parties = parties = Parties(experiment)
         self.workers = list(experiment.nodes)
-        """Who is there, in the run's order."""
+        """The living workers, in the run's order."""
         self._draws = parties.draws()
         self._faults, self._arrivals = (
             stream(seed, EVERYONE, purpose) for purpose in ("faults", "arrivals")
@@ -254,11 +254,11 @@ class SplitRun(Simulation):
             node: liar for node in experiment.nodes if (liar := experiment.liar(node)) is not None
         }
         self._reminder: Reminder | None = None
-        """Of the generator when a worker was lost."""
+        """Pulls the generator towards its state when a worker was lost."""
         self._waiting: dict[int, Batches] = {}
         """Asynchronous: what each discriminator has been sent."""
         self._losses: dict[int, np.ndarray] = {}
-        """Of each discriminator in this round: iterations, and sums of its and its fooling loss."""
+        """By slot, for this round: iterations, and the sums of the losses of D and of G."""
         self._counted: dict[tuple[str, str], tuple[Count, Count]] = defaultdict(
             lambda: (Counter(), Counter())
         )
@@ -299,7 +299,6 @@ class SplitRun(Simulation):
         raise AssertionError("one generator has no other to agree with, and the checks know it")
 
     def score(self) -> None:
-        """Scores of the generator, and the discriminators' consensus distance, into the log."""
         with self._timed("score_s"):
             everybody = self.experiment.scoring.shared_reference
             real = None if everybody is None else everybody.real
@@ -316,7 +315,7 @@ class SplitRun(Simulation):
         self.scored_round = self.round
 
     def _recognition(self) -> dict[str, list[float]]:
-        """What the discriminators know of each class, by the worker that has them now."""
+        """How well each discriminator recognises each class, by its current worker."""
         return {
             self.places[slot]: self.experiment.scoring.recognition(
                 self._generator, vector_P, self.places[slot], self.parties.model(slot)
@@ -326,7 +325,6 @@ class SplitRun(Simulation):
         }
 
     def measure(self) -> None:
-        """Quality of the generator as it is now, into the log."""
         with self._timed("score_s"):
             self.quality = {
                 COORDINATOR: self.experiment.scoring.quality(self._generator, COORDINATOR)
@@ -343,16 +341,16 @@ class SplitRun(Simulation):
                 self._record(body, node)
 
     def close(self) -> None:
-        """Nothing else trains."""
+        """There are no worker processes."""
 
     def _epsilon(self, node: str) -> float | None:
-        """Of the worker that has paid most, if it had a discriminator all the time."""
+        """The largest budget of a worker, assuming that it always had a discriminator."""
         assert node == COORDINATOR
         return self.experiment.epsilon(self.iterations)
 
     @property
     def _generator(self) -> Tensor:
-        """The one that is scored and sampled, `(P,)`."""
+        """The generator that is scored and sampled, `(P,)`."""
         return self._row_1E[0, -self.experiment.model.generator.size :]
 
     # -- a round -----------------------------------------------------------------------------------
@@ -387,7 +385,7 @@ class SplitRun(Simulation):
             self._record_traffic()
 
     def _iterate(self, count: int) -> None:
-        """So many global iterations, between two changes of who is where."""
+        """Makes `count` global iterations, during which no discriminator moves."""
         feeds = [
             (panel, *self._data.of([self.places[slot] for slot in panel.slots], count))
             for panel in self._panels
@@ -411,7 +409,7 @@ class SplitRun(Simulation):
         self._count_iterations(count)
 
     def _sent_batches(self) -> dict[int, Batches]:
-        """What each discriminator has before it: the same for all, or batches of its own."""
+        """The generated batches of each slot: common ones, or its own in asynchronous mode."""
         if not self.experiment.config.md.asynchronous:
             return dict.fromkeys(sorted(self.places), self._source.generate(self.parties.batches))
         for slot in sorted(self.places):
@@ -426,14 +424,15 @@ class SplitRun(Simulation):
         return Fakes(images, torch.stack([made.labels_KB[index] for made, index in chosen]))
 
     def _index(self, slot: int, part: str) -> int:
-        """Which batch it is; who has its own judges the first and learns from the last."""
+        """The index of that batch. Of its own batches a slot judges the first and learns from the
+        last."""
         if self.experiment.config.md.asynchronous:
             return 0 if part == "g" else self.parties.own_batches - 1
         judged, learnt = self.parties.batches_of(slot)
         return judged if part == "g" else learnt
 
     def _as_received(self, slot: int, feedback: Opinion) -> Opinion:
-        """What the coordinator gets of a discriminator's feedback."""
+        """A discriminator's feedback after forgery and sparsification."""
         gradient, share = feedback.gradient, self.experiment.config.md.share
         if (liar := self._liars.get(self.places[slot])) is not None:
             gradient = liar.sent("G", gradient)
@@ -453,7 +452,7 @@ class SplitRun(Simulation):
             self._waiting[slot] = self._source.generate(self.parties.own_batches)
 
     def _follow(self, batches: Batches, gradient: Tensor) -> None:
-        """A step of the generator, which is reminded of those who are gone."""
+        """Steps the generator, with the reminder's gradient once a worker is lost."""
         if self._reminder is not None:
             gradient += self._reminder.gradient(batches.images, batches.z_KBZ)
         self._source.learn(batches, gradient)
@@ -489,10 +488,10 @@ class SplitRun(Simulation):
             self._reminder = Reminder(network, self._row_1E[:, : network.size], weight)
 
     def _lose_worker(self) -> None:
-        """A worker is gone with all it had; its discriminator is made again if somebody is idle.
+        """Crashes a random worker. An idle worker, if any, gets a replacement of its discriminator.
 
-        The copy has the other's moments in any case: with one count of Adam's steps for a panel,
-        empty ones would make its first steps many times too long.
+        A copy always takes its source's moments: a panel has one count of Adam's steps, so empty
+        moments would make the first steps far too long.
         """
         worker = self.workers.pop(int(self._faults.integers(len(self.workers))))
         self._record(schema.FaultInjected(fault="crash"), worker)
@@ -531,14 +530,14 @@ class SplitRun(Simulation):
         self._losses.clear()
 
     def _count_iterations(self, count: int) -> None:
-        """The messages of some iterations, as daemons would have sent them."""
+        """Counts the messages that daemons would have sent in these iterations."""
         layout = Payloads.of(self.parties)
         for worker in self.places.values():
             self._sent("batches", COORDINATOR, worker, count, layout.batches_bytes)
             self._sent("feedback", worker, COORDINATOR, count, layout.feedback_bytes)
 
     def _record_move(self, slot: int, sender: str, receiver: str) -> None:
-        """A discriminator on its way from worker to worker."""
+        """Logs and counts a discriminator's move."""
         size = discriminator_bytes(self.parties, slot)
         log = ExchangeLog(self.experiment.nodes, self.round, ("D",), size, "move")
         for node, body in log.moved(sender, receiver):
@@ -546,7 +545,7 @@ class SplitRun(Simulation):
         self._sent("move", sender, receiver, 1, size)
 
     def _sent(self, kind: str, sender: str, receiver: str, messages: int, size: int) -> None:
-        """Counts messages of so many bytes each."""
+        """Counts messages of `size` bytes each."""
         for node, way in ((sender, "sent"), (receiver, "received")):
             counted, sizes = self._counted[node, way]
             counted[kind] += messages

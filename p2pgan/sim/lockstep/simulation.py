@@ -1,4 +1,4 @@
-"""What simulated runs have in common: where a run stands, its log, and where its time goes."""
+"""The base of both lockstep engines: the loop over rounds, the log and time accounting."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -33,66 +33,63 @@ from p2pgan.types import Net
 
 @dataclass
 class Simulation(ABC):
-    """One simulated run, and where it stands.
+    """A run in lockstep.
 
-    `run` trains to the end and may be interrupted anywhere between two rounds' instructions;
-    `save` then keeps what there is.
+    `run` trains to the end and may be interrupted; `save` then stores the current networks.
     """
 
     experiment: Experiment
     shares: Shares
-    """Which nodes are trained here."""
+    """Passed under this name; read it as `rank`."""
     directory: RunDirectory
     records: RecordWriter | None
-    """`None`: another process keeps the log."""
+    """`None` at all ranks but the first."""
     time_s: Callable[[], float]
     """A monotonic clock, for the speed in the summary."""
     on_round: Callable[["Simulation"], None]
-    """Told after every round."""
+    """Called after every round."""
 
     round: int = 0
-    """Rounds finished; those of the last step are not among them."""
+    """Rounds finished, without those of the last step."""
     last_rounds: int = 0
-    """Rounds of the last step, which are numbered on from the others."""
+    """Rounds of the last step; the log numbers them on from `round`."""
     last_step: LastStep | None = None
-    """Once it is over, if there is one."""
+    """The result of the last step, once it is over."""
     iterations: int = 0
     """Iterations of each node so far."""
     messages: int = 0
-    """Vectors sent; counted where the log is kept."""
+    """Vectors sent. Only the first rank counts traffic."""
     bytes_total: int = 0
-    """Their bytes."""
     kinds: dict[str, schema.Tally] = field(default_factory=dict)
-    """The same by kind; counted where the log is kept."""
+    """Traffic by kind of message."""
     costs: Costs = field(default_factory=Costs)
-    """Where the time went so far."""
     saved_iterations: int | None = None
     """Iterations of each node in the checkpoints on disk; `None`: there are none."""
     scores: list[Scores] = field(default_factory=list)
-    """The last ones, of everybody who has a generator."""
+    """The latest scores of all honest generators."""
     scored_round: int | None = None
-    """The round that `scores` and `consensus` belong to; `None`: nobody has been scored."""
+    """The round that `scores` and `consensus` belong to."""
     distances: dict[Net, np.ndarray] = field(default_factory=dict)
     """How far the networks of each honest node are from their mean, in the run's order."""
     quality: dict[str, Quality] = field(default_factory=dict)
-    """The last one of every measured node; empty: nobody has been measured."""
+    """The latest quality of every measured node."""
     recognition: dict[str, list[float]] = field(default_factory=dict)
-    """What the discriminator of each honest node knew of each class, when it was last tried."""
+    """How well each honest node's discriminator recognised each class at the latest scoring."""
     on_state: Callable[["Simulation"], None] = lambda simulation: None
-    """Told between two rounds when `state` is worth saving."""
+    """Called between two rounds when `state` should be saved."""
 
     def __post_init__(self) -> None:
         self.patience = Patience(self.experiment.config.score.patience)
         self._is_resumed = False
 
     def state(self) -> Iterator[bytes]:
-        """All that the further rounds depend on, of this process, piece by piece."""
+        """All that this rank's further rounds depend on, piece by piece."""
         counts = [self.round, self.iterations, self.messages, self.bytes_total]
         yield packed([counts, self.kinds, self.costs, self.patience])
         yield packed([self.scores, self.scored_round, self.distances, self.recognition])
 
     def restore(self, pieces: Iterator[bytes]) -> None:
-        """Goes on from a `state`."""
+        """Resumes from a `state`."""
         counts, kinds, costs, patience = unpacked(next(pieces), self.experiment.device)
         self.round, self.iterations, self.messages, self.bytes_total = counts
         self.kinds, self.costs = msgspec.convert(kinds, dict[str, schema.Tally]), Costs(**costs)
@@ -104,7 +101,7 @@ class Simulation(ABC):
         self._is_resumed = True
 
     def run(self) -> None:
-        """All rounds that are left; scores after those that are due."""
+        """Plays the remaining rounds, the final measurement and the last step."""
         with self._timed("log_s"):
             for node in () if self._is_resumed else self._nodes():
                 self._record(schema.NodeStarted(), node)
@@ -135,14 +132,17 @@ class Simulation(ABC):
             self._take_last_step()
 
     def offer_state(self) -> None:
-        """Has the state saved, between two rounds. The last round is like no other (shorter,
-        scored, without moves), so a run that is trained on resumes from before it."""
+        """Calls `on_state`, unless the last round is over.
+
+        That round is special (shorter, scored, no moves), so an extended run resumes from before
+        it.
+        """
         if self.round < self.experiment.rounds and not self.last_rounds:
             with self._timed("log_s"):
                 self.on_state(self)
 
     def _keep_best(self) -> None:
-        """Keeps the networks that were just scored, of nodes that have had no better ones."""
+        """Saves the networks of every node whose latest FID is its best."""
         experiment = self.experiment
         scored = [node for node in experiment.generators if node not in experiment.attackers]
         fids = {node: scores.fid for node, scores in zip(scored, self.scores, strict=True)}
@@ -152,36 +152,36 @@ class Simulation(ABC):
                 keep_if_best(experiment, last, networks, fids.get(networks.node))
 
     def _checkpoints(self) -> Iterator[Checkpoint]:
-        """The networks of all nodes with a generator, where the log is kept."""
+        """The networks of all nodes with a generator; empty at all ranks but the first."""
         return iter(())
 
     @abstractmethod
     def _nodes(self) -> Iterable[str]:
-        """Who keeps a log."""
+        """The nodes that appear in the log."""
 
     @abstractmethod
     def _play_round(self) -> None:
-        """The next round, but for its scores."""
+        """Trains and exchanges for one round."""
 
     @abstractmethod
     def _save(self) -> None:
-        """Saves all networks as they are now."""
+        """Writes every node's checkpoint."""
 
     @abstractmethod
     def _take_last_step(self) -> None:
-        """What is done once all iterations are made, if anything is."""
+        """Agrees or averages after the last iteration, as `final` says."""
 
     @abstractmethod
     def measure(self) -> None:
-        """Quality of those that are to be measured, as they are now, into the log."""
+        """Measures and logs the quality of the generators."""
 
     @abstractmethod
     def score(self) -> None:
-        """Scores and consensus distance, into the log."""
+        """Computes and logs scores and consensus distances."""
 
     @abstractmethod
     def save(self, reason: str) -> None:
-        """Saves all networks and closes every node's story in the log.
+        """Writes all checkpoints and logs that the nodes have stopped.
 
         Raises:
             CheckpointError: if the disk refuses.
@@ -189,7 +189,7 @@ class Simulation(ABC):
 
     @abstractmethod
     def close(self) -> None:
-        """Ends the processes that train, if there are any."""
+        """Ends the worker processes, if any."""
 
     @property
     def busy_s(self) -> float:
@@ -202,7 +202,7 @@ class Simulation(ABC):
         return {net: consensus_of(distances_N) for net, distances_N in self.distances.items()}
 
     def standing(self, *, measured: bool = True) -> Standing:
-        """What the nodes were worth when they were last looked at, with or without the quality."""
+        """The latest scores and consensus; with the quality if `measured`."""
         return Standing(
             scores=[(scores.fid, scores.ms) for scores in self.scores],
             of_all=[of_all for scores in self.scores if (of_all := self._of_all(scores))],
@@ -212,7 +212,7 @@ class Simulation(ABC):
         )
 
     def _of_all(self, scores: Scores) -> OfAll | None:
-        """The score against everybody's test images, if those are known."""
+        """The FID against the test images of all nodes, if their statistics are shared."""
         everybody = self.experiment.scoring.shared_reference
         if everybody is None or scores.fid_all is None:
             return None
@@ -220,7 +220,7 @@ class Simulation(ABC):
 
     @property
     def epsilon(self) -> float | None:
-        """Of the node that has paid most, if anything bounds it."""
+        """The largest privacy budget that a node has spent; `None` without privacy."""
         spent = [self._epsilon(node) for node in self.experiment.generators]
         return max((epsilon for epsilon in spent if epsilon is not None), default=None)
 
@@ -230,7 +230,7 @@ class Simulation(ABC):
         return every > 0 and self.round % every == 0 and self.round < self.experiment.rounds
 
     def _record_scores(self, scores: Mapping[str, Scores]) -> None:
-        """Of each node, and the consensus distance."""
+        """Logs each node's scores and the consensus distance."""
         when = {"round": self.round + self.last_rounds, "iterations": self.iterations}
         final = self.experiment.config.final
         after = final if self.last_rounds and final != "none" else None
@@ -253,7 +253,7 @@ class Simulation(ABC):
         )
 
     def _save_samples(self, generators: Mapping[str, Tensor]) -> None:
-        """Images of some generators `(P,)`, as they are now, where the log is kept."""
+        """Saves sample images of these generators `(P,)`, at the first rank."""
         if self.records is None:
             return
         with self._timed("score_s"):
@@ -266,7 +266,7 @@ class Simulation(ABC):
 
     @abstractmethod
     def _epsilon(self, node: str) -> float | None:
-        """What its training has cost the images of a node, if anything bounds it."""
+        """The privacy budget that a node has spent; `None` without privacy."""
 
     def _record_recognition(self) -> None:
         samples = self.experiment.config.score.samples
@@ -294,7 +294,7 @@ class Simulation(ABC):
 
     @contextmanager
     def _timed(self, part: Literal["train_s", "exchange_s", "score_s", "log_s"]) -> Iterator[None]:
-        """Adds the time of what is done within to a part of the costs."""
+        """Adds the duration of the block to one part of `costs`."""
         start_s = self.time_s()
         yield
         if self.experiment.device.type == "cuda":

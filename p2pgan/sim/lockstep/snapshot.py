@@ -21,21 +21,21 @@ from p2pgan.run.experiment import Experiment
 
 
 class Head(msgspec.Struct, frozen=True, kw_only=True):
-    """What the state belongs to, and how the run directory stood."""
+    """Identifies the run, and describes its directory at the time of the snapshot."""
 
     format: Literal[1] = 1
     ranks: int
     data: str
     """`data_digest` of the run."""
     records: int
-    """In the log."""
+    """Number of records in the log."""
     wall_s: float
     samples: list[str]
     """`sample_files` so far."""
 
 
 def data_digest(experiment: Experiment) -> str:
-    """Of the training images, the shards and the overlay."""
+    """A digest of the training images, the shards and the overlay."""
     digest = hashlib.sha256(repr(experiment.overlay.neighbor_indices()).encode())
     data = experiment.dataset
     for array in (*experiment.shards.values(), data.images, data.labels):
@@ -44,13 +44,13 @@ def data_digest(experiment: Experiment) -> str:
 
 
 def sample_files(directory: RunDirectory) -> list[str]:
-    """The pictures that nodes have saved on the way, by their paths in the run directory."""
+    """Paths of the sample images saved so far, relative to the run directory."""
     found = directory.path.glob("nodes/*/samples/[0-9]*.png")
     return sorted(path.relative_to(directory.path).as_posix() for path in found)
 
 
 def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes]]) -> None:
-    """Writes all of it or nothing.
+    """Writes the snapshot atomically.
 
     Raises:
         CheckpointError: if the disk refuses.
@@ -64,7 +64,7 @@ def write(directory: RunDirectory, head: Head, pieces: Iterable[tuple[str, bytes
 def opened(
     directory: RunDirectory, experiment: Experiment, rank: int, ranks: int
 ) -> Iterator[tuple[Head, Iterator[bytes]]]:
-    """The head, and the pieces of one of so many processes.
+    """The head, and the pieces of one rank.
 
     Raises:
         CheckpointError: if the state is missing, damaged or of another run; also in the block.

@@ -1,7 +1,8 @@
-"""Several processes (ranks) of one run, and the way between them.
+"""The processes (ranks) of one run, and their link over `torch.distributed`.
 
-Two operations are all that has to cross: sums over everybody, and vectors between some. A run in
-one process is the same code over a link to nobody.
+A link has two operations: a sum over all ranks, and vectors sent between some. Sums travel by gloo;
+vectors by NCCL where every rank has its own GPU, else by gloo. A run in one process uses the same
+code over `Alone`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -20,7 +21,7 @@ T = TypeVar("T")
 
 
 class Link(Protocol):
-    """The way to the other ranks. Every rank calls the same operations in the same order."""
+    """Connects the ranks. Every rank calls the same operations in the same order."""
 
     rank: int
     """This process, from 0."""
@@ -61,7 +62,7 @@ class Alone:
 
 
 class Ranks:
-    """All ranks of a run, seen from one: what they agree on."""
+    """Agreement between ranks on decisions, texts and errors."""
 
     def __init__(self, link: Link) -> None:
         self.link = link
@@ -73,18 +74,17 @@ class Ranks:
 
     @property
     def is_alone(self) -> bool:
-        """Whether there is nobody else."""
         return self.link.count == 1
 
     def agree(self, wanted: bool) -> bool:
-        """Whether any rank wants it; when it returns, every rank has come this far."""
+        """Whether `wanted` is true at any rank. Also a barrier."""
         return bool(self.link.add(torch.tensor([float(wanted)], dtype=torch.float64)))
 
     def everywhere(self, action: Callable[[], T]) -> T:
-        """Does something at every rank; the first rank's failure, if any, is everybody's.
+        """Runs an action at every rank.
 
         Raises:
-            P2PGanError: whatever the action raises, here or elsewhere.
+            P2PGanError: at every rank, the error of the lowest rank that failed.
         """
         result, failure = None, None
         try:
@@ -100,10 +100,10 @@ class Ranks:
         return result  # type: ignore[return-value]
 
     def from_first(self, action: Callable[[], str]) -> str:
-        """The text that an action returns at the first rank, for all.
+        """Runs an action at the first rank and returns its text at all.
 
         Raises:
-            P2PGanError: whatever the action raises there.
+            P2PGanError: at every rank, if the action fails.
         """
         return self._texts(self.everywhere(action if self.is_first else str))[0]
 
@@ -124,7 +124,7 @@ class Ranks:
             )
 
     def _texts(self, own: str) -> list[str]:
-        """Everybody's text, in the order of the ranks; as sums, since they are short and rare."""
+        """The texts of all ranks, in order. They are short and rare, so they travel as sums."""
         data, me, count = own.encode(), self.link.rank, self.link.count
         sizes_R = torch.zeros(count, dtype=torch.float64)
         sizes_R[me] = len(data)
@@ -155,7 +155,7 @@ def _read(text: str, rank: int) -> P2PGanError:
 # of its own, else by gloo. The one process group of torch is made and taken down here.
 
 GOT_LETTERS_MAX = 200
-"""Of what the libraries below say of a failure that we have no words for."""
+"""Characters that are quoted of an unknown error from torch."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -175,10 +175,10 @@ class Place:
 
 
 class Processes:
-    """A link over torch's process group, which must be there."""
+    """A link over torch's initialised process group."""
 
     def __init__(self, place: Place, carrier: torch.device, timeout_s: float) -> None:
-        """Args: the place, where vectors lie when they travel, and the group's own patience."""
+        """Vectors travel on the device `carrier`; `timeout_s` is the group's, for errors."""
         self.rank, self.count = place.rank, place.count
         self._carrier, self._timeout_s = carrier, timeout_s
 
@@ -261,7 +261,7 @@ def _link(place: Place, has_own_gpu: bool, timeout_s: float) -> Processes:
 
 
 def _got(error: Exception, timeout_s: float) -> str:
-    """What happened in words; the libraries' own name their source files."""
+    """A failure in plain words; torch's own messages name its source files."""
     text = str(error)
     if "closed by peer" in text or "reset by peer" in text.lower():
         return "a connection that another process has closed"

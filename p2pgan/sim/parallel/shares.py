@@ -1,7 +1,7 @@
-"""The nodes of a run shared out over its ranks, and what they compute together.
+"""Collective operations on the nodes of all ranks: mix, fetch, gather and collect.
 
-Every rank owns a contiguous range of node indices. All prepare the same experiment and draw the
-same arrivals from the same stream, so that each knows of every other what it needs.
+Every rank owns a contiguous range of node indices. All ranks prepare the same experiment and draw
+the same arrivals, so each knows which vectors the others need.
 
 Shape letters: N nodes, O nodes of one rank, P parameters, C some of these, U distinct rows of `W`
 that a rank's nodes have, K distinct parts of such rows at one rank.
@@ -30,14 +30,14 @@ from p2pgan.types import NETS, Net
 Name = TypeVar("Name")
 
 VALUES_AT_ONCE = 2**26
-"""Of a rank's vectors that are mixed at a time, 256 MiB: bounds what is in memory twice."""
+"""Values that a rank mixes at a time (256 MiB), which bounds the temporary copy."""
 
 
 class Shares:
-    """N nodes over the ranks of a run, seen from one rank."""
+    """One rank's nodes, and its access to those of the other ranks."""
 
     def __init__(self, ranks: Ranks, nodes: int) -> None:
-        """As even as it goes.
+        """Splits the nodes as evenly as possible.
 
         Raises:
             ConfigError: if there are more ranks than nodes.
@@ -52,7 +52,6 @@ class Shares:
             )
         bounds = [rank * nodes // count for rank in range(count + 1)]
         self.nodes = nodes
-        """N."""
         self.ranges = [range(*ends) for ends in pairwise(bounds)]
         """Node indices of every rank."""
         self.own = self.ranges[ranks.link.rank]
@@ -89,7 +88,7 @@ class Shares:
     def _mixed(
         self, given: dict[int, "PartialSums"], taken: dict[int, "PartialSums"], vectors_OC: Tensor
     ) -> Tensor:
-        """The distinct rows of this rank, `(U, C)`: what it is given and what it has."""
+        """This rank's distinct mixed rows, `(U, C)`, from its own and the received partial sums."""
         width = vectors_OC.shape[1]
         outgoing = {
             rank: rules.weighted_sums(part.sums.w_MN, vectors_OC)
@@ -120,12 +119,7 @@ class Shares:
         return self.gather(squares_O.sqrt().cpu().numpy()[:, None])[:, 0]
 
     def fetch(self, sources_N: Sequence[int], vectors_OP: Tensor) -> Sequence[Tensor]:
-        """For each own node a vector `(P,)` of any node; to be read only.
-
-        Args:
-            sources_N: for every node, the index of the one whose vector it gets.
-            vectors_OP: this rank's vectors.
-        """
+        """For each own node `i`, the vector `(P,)` of node `sources_N[i]`; read-only."""
         if self._ranks.is_alone:
             return [vectors_OP[source] for source in sources_N]
         copied_OP = vectors_OP.clone()
@@ -133,18 +127,13 @@ class Shares:
         return list(copied_OP)
 
     def rows(self, nodes: Sequence[int], vectors_OP: Tensor) -> Sequence[Tensor]:
-        """The vectors `(P,)` of some nodes, at every rank; to be read only.
-
-        Args:
-            nodes: indices, the same at every rank.
-            vectors_OP: this rank's vectors.
-        """
+        """The vectors `(P,)` of these nodes; read-only. Every rank must ask for the same."""
         if self._ranks.is_alone:
             return [vectors_OP[node] for node in nodes]
         return [self._row(node, vectors_OP) for node in nodes]
 
     def _row(self, node: int, vectors_OP: Tensor) -> Tensor:
-        """As a sum to which one rank contributes: rare, and always the same at every rank."""
+        """Broadcasts a vector, as a sum to which one rank contributes."""
         row_P = torch.zeros(vectors_OP.shape[1], dtype=torch.float64)
         if node in self.own:
             row_P.copy_(vectors_OP[node - self.own.start])
@@ -157,10 +146,9 @@ class Shares:
         return self._link.add(values_NK).numpy()
 
     def collect(self, vectors: Mapping[Name, Tensor]) -> Iterator[tuple[int, dict[Name, Tensor]]]:
-        """Every node's index and named vectors `(P,)` in turn at the first rank, nothing elsewhere.
+        """Yields every node's index and vectors `(P,)` at the first rank, and nothing elsewhere.
 
-        Node by node, so that the first rank never holds more than its own and one more. Where it
-        ends, at every rank, the first one has taken them all.
+        The first rank holds one foreign node at a time. No rank finishes before it has taken all.
         """
         for rank, share in enumerate(self.ranges):
             for place, node in enumerate(share):
@@ -172,7 +160,7 @@ class Shares:
         self._ranks.agree(False)
 
     def collect_bytes(self, own: Iterable[bytes]) -> Iterator[tuple[str, bytes]]:
-        """As `collect`, of every rank's pieces, none of them empty; each is named `RANK/NUMBER`."""
+        """As `collect`, for every rank's non-empty pieces, which are named `RANK/NUMBER`."""
         if self._ranks.is_first:
             for rank in range(self._link.count):
                 pieces = iter(partial(self._receive, rank), b"") if rank else own
@@ -184,7 +172,7 @@ class Shares:
         self._ranks.agree(False)
 
     def _send(self, data: bytes) -> None:
-        """To the first rank: the length, and the bytes filled up to float32 words."""
+        """Sends the first rank the length, then the bytes padded to float32 words."""
         for words in (len(data).to_bytes(8), data + bytes(4 - len(data) % 4)):
             self._link.swap({0: torch.frombuffer(bytearray(words), dtype=torch.float32)}, {})
 
@@ -205,7 +193,7 @@ class Shares:
 
 
 def _rows_of(w: rules.Rows, share: range) -> rules.Rows:
-    """The rows of `W` of one rank's nodes; every rank knows them of every other."""
+    """The rows of `W` of one rank's nodes."""
     used, row_of_O = np.unique(w.row_of_N[share.start : share.stop], return_inverse=True)
     return rules.Rows(w.w_MN[used], row_of_O.ravel())
 
@@ -215,22 +203,22 @@ class PartialSums:
     """The weighted sums of one rank's vectors that go into the rows of another, or its own."""
 
     total: int
-    """U: how many rows there are."""
+    """U, the number of rows."""
     rows: np.ndarray
-    """Those to which this rank contributes."""
+    """The rows to which the rank contributes."""
     sums: rules.Rows
-    """The weights of its vectors in these, equal ones once."""
+    """The weights of its vectors in these rows, without duplicates."""
 
     @classmethod
     def of(cls, w_UN: csr_array, share: range) -> "PartialSums":
-        """What of some rows of `W` is due to the nodes of one rank."""
+        """The contribution of one rank's nodes to some rows of `W`."""
         w_UO = w_UN[:, share.start : share.stop]
         rows = np.flatnonzero(np.diff(w_UO.indptr))
         return cls(w_UO.shape[0], rows, rules.unique_rows(w_UO[rows]))
 
     @property
     def count(self) -> int:
-        """K: vectors that travel, if they do."""
+        """K, the number of distinct sums."""
         return int(self.sums.w_MN.shape[0])
 
     def add_to(self, mixed_UC: Tensor, sums_KC: Tensor) -> None:
@@ -245,12 +233,7 @@ class PartialSums:
 
 
 class LossyExchange:
-    """What the nodes of one rank tell others.
-
-    Args:
-        experiment: what is run.
-        shares: which nodes are this rank's.
-    """
+    """Mixes each node's exact vector with the others' as the codec delivers them."""
 
     STATE = ("_senders",)
 
@@ -261,13 +244,12 @@ class LossyExchange:
 
     @torch.no_grad()
     def mix(self, net: Net, w: Rows, vectors_OE: Tensor, arrivals: Arrivals | None = None) -> None:
-        """`X <- W X` in place, with `X` as it was told but for everybody's own vector.
+        """`X <- W X` in place, with every vector but a node's own rounded by the codec.
 
         Args:
-            net: which network.
             w: `W` of all nodes.
             vectors_OE: the networks of this rank's nodes.
-            arrivals: whom each node of the run hears; `None`: everybody is heard.
+            arrivals: each node's senders; `None`: all nodes send.
         """
         sender = self._senders[net]
         if sender.codec.is_exact:
@@ -285,14 +267,13 @@ class LossyExchange:
         without_negative_moments(vectors_OE, self._networks[net])
 
     def _beyond(self, net: Net, vectors_OE: Tensor) -> Tensor:
-        """Room for what the nodes know of their own networks beyond what they tell: fresh memory
-        every time took longer than the rounding."""
+        """A reused buffer for rounding errors: allocating takes longer than the rounding."""
         if net not in self._rooms:
             self._rooms[net] = torch.empty_like(vectors_OE)
         return self._rooms[net]
 
     def _heard(self, arrivals: Arrivals | None) -> Sequence[int] | None:
-        """The places of those that somebody hears."""
+        """Cohort rows of this rank's senders."""
         if arrivals is None:
             return None
         own = self._shares.own

@@ -1,12 +1,11 @@
-"""Several processes of one machine that train the nodes of a simulation.
+"""Worker processes that train the nodes of a simulation on the cores of one machine.
 
-Each worker is a copy of this process (a fork) with a cohort over its share of the nodes, one thread
-of its own, and no lock of an interpreter to wait for. The networks lie in memory that all share, so
-exchanges and scores work on them as if nobody else were there; and so do Adam's moments, if they
-travel, and running means. All else of the optimisers, samplers and streams live in the workers.
+Each worker is a fork with one thread and a cohort of consecutive nodes. Networks, running means and
+moments that travel lie in shared memory, where the parent mixes and scores them. The rest of the
+optimisers, samplers and streams stay in the workers.
 
-Forks are safe here as they are for data loaders: a worker keeps to one thread and takes neither
-locks nor files of its parent's. Where there are none, as on macOS and Windows, one process trains.
+Forking is safe for the same reason as in data loaders: a worker uses no lock or file of its parent.
+On macOS and Windows one process trains.
 """
 
 import atexit
@@ -36,7 +35,7 @@ from p2pgan.types import NETS, Net
 DONE: Final = b"\0"
 FAILED: Final = b"\1"
 REFUSED: Final = b"\2"
-"""First byte of a worker's answer: what was asked for follows, what went wrong, or the fields of
+"""First byte of a worker's answer. It precedes the result, the text of a failure, or the fields of
 an error in a user's code."""
 
 REMEMBER: Final = -1
@@ -47,12 +46,12 @@ PACK: Final = -6
 TAKE: Final = -7
 STATE: Final = -8
 RESTORE: Final = -9
-"""What an order says in the place of a number of iterations. What is to be recalled or taken
-follows, and so does the round of images; what is to be forgotten is of that network."""
+"""Orders other than training, whose order is its number of iterations. An argument follows as a
+second message."""
 
 
 def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPool":
-    """These nodes, trained by as many processes as are worth it."""
+    """A cohort of these nodes, or a pool where several processes are faster."""
     count = workers(experiment.model, len(nodes), experiment.machine)
     if count == 1 or not sys.platform.startswith("linux"):
         return experiment.cohort(nodes)
@@ -60,16 +59,13 @@ def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPo
 
 
 class WorkerPool:
-    """N nodes trained by several processes, each with a share of consecutive ones."""
+    """The methods of `Cohort`, served by `count` worker processes.
+
+    They raise `RankLostError` if a worker fails or dies. Any exception, `KeyboardInterrupt`
+    included, ends all workers.
+    """
 
     def __init__(self, experiment: Experiment, nodes: Sequence[str], count: int) -> None:
-        """Starts the workers.
-
-        Args:
-            experiment: what is run.
-            nodes: ids.
-            count: how many workers.
-        """
         rows = _shared(experiment.initial_rows(1), len(nodes))
         parts = Parts.of(experiment.model, experiment.config.train, rows)
         self.vectors, self.exchanged, self.scored, self.corrections, self.anchors = parts
@@ -83,52 +79,37 @@ class WorkerPool:
             self._start(experiment, [nodes[index] for index in share], own)
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
-        """So many iterations (at least 1) of every node or of some, as `Cohort.train`.
-
-        After an exception, a `KeyboardInterrupt` among them, the workers are gone.
-
-        Raises:
-            RankLostError: if a worker fails or dies.
-        """
         assert iterations >= 1
         return self._everywhere(iterations, nodes)
 
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Starts Adam again at every node or at some, as `Cohort.forget`; raises as `train`."""
         for order, net in FORGET.items():
             if net in nets:
                 self._everywhere(order, nodes)
 
     def replay(self, nodes: Collection[int]) -> None:
-        """As `Cohort.replay`; raises as `train`."""
         self._everywhere(REPLAY, nodes)
 
     def pack(self, node: int, round_: int) -> bytes:
-        """As `Cohort.pack`; raises as `train`."""
         return self._at(node, PACK, msgspec.msgpack.encode(round_))
 
     def take(self, node: int, images: bytes) -> None:
-        """As `Cohort.take`; raises as `train`."""
         self._at(node, TAKE, images)
 
     def remember(self, node: int) -> Memory:
-        """As `Cohort.remember`; raises as `train`."""
         return msgspec.msgpack.decode(self._at(node, REMEMBER), type=Memory)
 
     def recall(self, node: int, memory: Memory) -> None:
-        """As `Cohort.recall`; raises as `train`, also for what is of another kind of node."""
         self._at(node, RECALL, msgspec.msgpack.encode(memory))
 
     def state(self, node: int) -> bytes:
-        """As `Cohort.state`; raises as `train`."""
         return self._at(node, STATE)
 
     def restore(self, node: int, state: bytes) -> None:
-        """As `Cohort.restore`; raises as `train`."""
         self._at(node, RESTORE, state)
 
     def _at(self, node: int, order: int, *more: bytes) -> bytes:
-        """Has one node's worker do something; what it answers."""
+        """Sends an order to one node's worker and returns the answer."""
         index = next(i for i, share in enumerate(self._shares) if node in share)
         try:
             self._order(index, order, [node - self._shares[index].start])
@@ -151,7 +132,7 @@ class WorkerPool:
             raise
 
     def close(self) -> None:
-        """Ends the workers, whatever they are doing."""
+        """Kills the workers."""
         for worker, channel in zip(self._workers, self._channels, strict=True):
             worker.kill()
             worker.join()
@@ -179,7 +160,7 @@ class WorkerPool:
             raise self._lost(index, "") from None
 
     def _answers(self) -> list[Losses]:
-        """Everybody's, taken as they come, so that a dead worker is noticed at once."""
+        """The losses of all workers, read as they arrive so that a dead one is noticed at once."""
         answers: dict[Connection, Losses] = {}
         while waiting := [channel for channel in self._channels if channel not in answers]:
             for ready in wait(waiting):
@@ -235,7 +216,7 @@ def _work(
     channel: Connection,
     parents: Sequence[Connection],
 ) -> None:
-    """A worker's life: it trains when it is told to, for as long as its parent lives."""
+    """A worker's main loop, which serves orders until its parent ends."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is the parent's affair
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # Slurm and systemd send it to every process
     for other in parents:  # else the parent's end would not close with the parent
@@ -257,7 +238,7 @@ def _work(
 
 
 def _obey(cohort: Cohort, order: int, nodes: Sequence[int], channel: Connection) -> bytes:
-    """Does what an order says; what is answered."""
+    """Executes an order and returns the answer."""
     if order == REMEMBER:
         return msgspec.msgpack.encode(cohort.remember(nodes[0]))
     if order == RECALL:
@@ -283,7 +264,7 @@ def _obey(cohort: Cohort, order: int, nodes: Sequence[int], channel: Connection)
 
 
 def _end_with_parent() -> None:
-    """Waits, in a thread of its own, and ends the worker amid whatever it does."""
+    """Ends the worker when its parent dies; runs in a thread of its own."""
     parent = multiprocessing.parent_process()
     assert parent is not None
     parent.join()

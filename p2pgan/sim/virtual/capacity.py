@@ -1,8 +1,4 @@
-"""What bandwidth does to messages: they wait for those before them, and take time themselves.
-
-A line carries one message after the other, at its full rate. What goes over two lines, an uplink
-and a downlink, is on both at once: alone, it takes as long as the slower one does.
-"""
+"""Bandwidth: messages queue on lines and take time to transmit."""
 
 from abc import ABC, abstractmethod
 from bisect import bisect_right
@@ -22,19 +18,15 @@ Ends = tuple[str, str]
 
 
 class Line:
-    """One direction of a connection, or of a machine's own connection: when it is busy."""
+    """The busy intervals of one direction of a link."""
 
     def __init__(self) -> None:
-        """Free for ever."""
         self._busy: list[tuple[float, float]] = []
 
     def take(self, length_s: float, ready_s: float, now: float) -> float:
-        """Takes the first gap that is long enough; when it begins.
+        """Reserves the first gap of `length_s` from `ready_s` on, and returns its start.
 
-        Args:
-            length_s: how long the line is needed.
-            ready_s: when the message is there, not before `now`.
-            now: never less than in the call before.
+        `now` is at most `ready_s`, and never less than in the previous call.
         """
         del self._busy[: bisect_right(self._busy, now, key=lambda busy: busy[1])]
         start_s, place = ready_s, len(self._busy)
@@ -51,7 +43,7 @@ class Line:
 
 
 class Capacity(ABC):
-    """What the lines of a run carry."""
+    """A model of bandwidth."""
 
     @abstractmethod
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
@@ -59,19 +51,17 @@ class Capacity(ABC):
 
     @abstractmethod
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
-        """When all of it is there, if its first and last bit could be there at two times."""
+        """When a message has fully arrived, given the earliest times of its first and last bit."""
 
 
 class Unlimited(Capacity):
-    """Nothing takes time."""
+    """Transmission takes no time."""
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
-        """At once."""
         del ends, size_bytes
         return now, now
 
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
-        """With its last bit."""
         del ends, size_bytes, now
         return bits[1]
 
@@ -80,17 +70,14 @@ class PerConnection(Capacity):
     """Every connection has a bandwidth of its own, in each direction."""
 
     def __init__(self, bandwidth: "Bandwidths") -> None:
-        """All lines are free."""
         self._bandwidth, self._lines = bandwidth, dict[Ends, Line]()
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
-        """Behind what went the same way before."""
         length_s = _seconds(size_bytes, self._bandwidth.mbps(ends))
         start_s = self._lines.setdefault(ends, Line()).take(length_s, now, now)
         return start_s, start_s + length_s
 
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
-        """With its last bit: the connection was paid for by the sender."""
         del ends, size_bytes, now
         return bits[1]
 
@@ -99,18 +86,15 @@ class PerMachine(Capacity):
     """All connections of a machine share its uplink and its downlink."""
 
     def __init__(self, home: Home) -> None:
-        """All lines are free."""
         self._home = home
         self._uplinks, self._downlinks = dict[str, Line](), dict[str, Line]()
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
-        """Behind what the sender sent before, to whomever."""
         length_s = _seconds(size_bytes, self._home.up_mbps)
         start_s = self._uplinks.setdefault(ends[0], Line()).take(length_s, now, now)
         return start_s, start_s + length_s
 
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
-        """Once the receiver's downlink has had the time for it."""
         length_s = _seconds(size_bytes, self._home.down_mbps)
         ready_s = max(bits[0], bits[1] - length_s)  # a slow uplink does not hold the downlink
         downlink = self._downlinks.setdefault(ends[1], Line())
@@ -121,11 +105,8 @@ class Bandwidths:
     """Mbit/s of every connection, the same in both directions."""
 
     def __init__(self, source: Distribution | PerEdge, overlay: Overlay, seed: int) -> None:
-        """
-        Args:
-            source: what is drawn from for each connection, or the overlay's edges.
-            overlay: who is joined to whom.
-            seed: the run's; a connection's draw depends on no other.
+        """Each connection draws from `source` with its own stream, or reads its edge.
+
         Raises:
             OverlayError: if an edge has no bandwidth, or none above 0.
         """
@@ -134,7 +115,7 @@ class Bandwidths:
         self._known = {} if self._source else edge_numbers(overlay, "bandwidth_mbps", above_0=True)
 
     def mbps(self, ends: Ends) -> float:
-        """Of the connection between two nodes.
+        """The bandwidth between two nodes.
 
         Raises:
             OverlayError: if only edges have a bandwidth, and none joins them.
@@ -149,7 +130,7 @@ class Bandwidths:
 
 
 def capacity(config: VirtualConfig, overlay: Overlay, seed: int) -> Capacity:
-    """What `virtual.bandwidth_mbps` asks for.
+    """The model that `virtual.bandwidth_mbps` names.
 
     Raises:
         OverlayError: as `Bandwidths`.
@@ -163,10 +144,10 @@ def capacity(config: VirtualConfig, overlay: Overlay, seed: int) -> Capacity:
 
 
 def edge_numbers(overlay: Overlay, name: str, *, above_0: bool) -> dict[Ends, float]:
-    """An attribute of every edge that is a number of 0 or more, or above 0.
+    """A numeric attribute of every edge.
 
     Raises:
-        OverlayError: if an edge has another.
+        OverlayError: for a negative value, and for 0 if `above_0`.
     """
     numbers = overlay.edge_numbers(name)
     for (source, target), value in numbers.items():

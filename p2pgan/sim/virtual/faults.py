@@ -1,12 +1,11 @@
-"""What happens to nodes at times that are known before a run begins.
+"""The outages of a run, which are drawn before it begins, and presets of fault rates.
 
 Crashes follow the thesis, section 3.3.4: each iteration is the last with a small probability.
-Sessions are log-normal, as Saroiu, Gummadi and Gribble (2002) and Stutzbach and Rejaie (2006)
-measured those of file-sharing peers, or come from a trace. The rest begins as a Poisson process
-and lasts for an exponential time.
+Sessions come from a trace, or are log-normal as Saroiu, Gummadi and Gribble (2002) and Stutzbach
+and Rejaie (2006) measured for file-sharing peers. Other outages begin as a Poisson process and last
+an exponential time.
 
-Every node draws from streams of its own, one for each kind: neither more nodes nor another rate of
-one fault change when the others happen.
+Each node has one stream per kind, so adding nodes or changing one rate moves no other outage.
 """
 
 import math
@@ -44,12 +43,12 @@ KEY = "virtual.sessions"
 HOUR_S = 3600.0
 
 Span = tuple[float, float]
-"""From when to when, in virtual seconds; for ever, if the second is infinite."""
+"""Start and end in virtual seconds; the end may be infinite."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Outage:
-    """Something that happens to one node, or to one side of a partition."""
+    """A fault of one node, or of one side of a partition."""
 
     kind: Kind
     nodes: frozenset[str]
@@ -65,17 +64,15 @@ def outages(
     iteration_s: Mapping[str, float],
     seed: int,
 ) -> list[Outage]:
-    """All outages of a run, in the order in which they begin.
+    """All outages of a run, by start time.
 
-    Those of one kind and node never overlap; nothing happens to a node before it comes, or after it
-    has crashed for good, but partitions, which are of the overlay.
+    Outages of one kind and node never overlap. Only partitions affect a node before it joins or
+    after it has crashed for good.
 
     Args:
-        config: how much of everything.
-        nodes: ids in node order; the first one is never late, so that a run begins.
-        horizon_s: when the run ends; nothing begins later, or in the calm before it.
-        iteration_s: of every node; crashes are per iteration of a node that nothing else disturbs.
-        seed: the run's.
+        nodes: the first is never late, so that the run begins.
+        horizon_s: the end of the run; no outage begins later, or in the calm before it.
+        iteration_s: by node; crashes are drawn per undisturbed iteration.
     Raises:
         ConfigError: if the trace of sessions cannot be read, has sessions of one node that overlap
             or end before they begin, or fits the nodes badly.
@@ -90,7 +87,7 @@ def outages(
 
 
 class _Plan:
-    """What there can be in one run."""
+    """Draws the outages of one run."""
 
     def __init__(self, config: VirtualConfig, nodes: Sequence[str], horizon_s: float) -> None:
         self._config, self._nodes = config, nodes
@@ -100,7 +97,7 @@ class _Plan:
         self._trace = _trace(sessions.path, nodes) if isinstance(sessions, Table) else {}
 
     def partitions(self, rng: np.random.Generator) -> Iterator[Outage]:
-        """Those of the overlay: a half of the nodes, chosen anew each time."""
+        """Each partition cuts off a random half of the nodes."""
         half = len(self._nodes) // 2
         if half:
             config = self._config
@@ -116,7 +113,7 @@ class _Plan:
         *,
         may_be_late: bool,
     ) -> Iterator[Outage]:
-        """What happens to one node, in no order."""
+        """One node's outages, unordered."""
         config = self._config
         joins_s = self._joining_s(rngs["late"]) if may_be_late else 0.0
         if joins_s:
@@ -145,7 +142,7 @@ class _Plan:
         return Outage(kind=kind, nodes=frozenset(nodes), from_s=from_s, to_s=to_s)
 
     def _joining_s(self, rng: np.random.Generator) -> float:
-        """When a node comes; 0: it is there from the beginning."""
+        """When a node joins; 0 unless it is late."""
         is_late = rng.random() < self._config.joins
         return rng.uniform(0, min(self._half_s, self._end_s)) if is_late else 0.0
 
@@ -171,7 +168,7 @@ class _Plan:
         return self._spans(ons, (off_s.draw(rng) for _ in count()), start_s)
 
     def _recorded(self, node: str, start_s: float) -> Iterator[Span]:
-        """What is left of a trace's absences once the node has come, and before the calm."""
+        """The trace's absences between the node's joining and the calm."""
         for from_s, to_s in self._trace[node]:
             if to_s > start_s and from_s < self._end_s:
                 yield max(from_s, start_s), to_s
@@ -237,15 +234,14 @@ EXTREME: Final[Mapping[str, float | str]] = {
     "loss": 0.5,
     "delay_rounds": 10.0,
 }
-"""Beside sessions, whose lengths are in rounds."""
+"""The preset `extreme`, without its sessions, which depend on the length of a round."""
 
 SESSION_ROUNDS, ABSENT_ROUNDS, EXTREME_SIGMA = 9.0, 1.0, 0.5
 """Nine tenths of the nodes are on; GoLF's SIGMA is 0.5, too."""
 
 RUN_S: Final = 600.0
-"""The ranges below are for runs of ten virtual minutes with rounds of about 20 s: what is rarest in
-them happens to one of ten nodes, or once in three runs; what is most frequent, a few times a
-node."""
+"""The ranges below suit runs of this length with rounds of about 20 s. At the low end a fault hits
+one node in ten or one run in three; at the high end, each node a few times."""
 
 
 @dataclass(frozen=True)
@@ -293,10 +289,10 @@ LENGTHS: Final[Mapping[str, Range]] = {
 """Mean lengths by their keys."""
 
 CRASHES_FOR_GOOD: Final = Range(0.05, 0.5)
-"""Per node and run where nobody starts again; 0.5 leaves three nodes of five. In the thesis,
-section 3.3.4, about half are left."""
+"""Crashes per node and run without restarts; 0.5 leaves three nodes of five. In the thesis, section
+3.3.4, about half are left."""
 CRASHES_AND_RESTARTS: Final = Range(0.1, 3.0)
-"""Per node and run where everybody does."""
+"""Crashes per node and run with restarts."""
 RESTART_S: Final = Range(2.0, 60.0)
 """From within the round to three rounds."""
 
@@ -306,7 +302,7 @@ ON_S, SESSION_SIGMA, OFF_S = Range(60.0, 600.0), Range(0.3, 1.5), Range(5.0, 60.
 LATENCY_S, LATENCY_SIGMA = Range(0.002, 0.5), Range(0.1, 1.0)
 """Medians from one town to a bad satellite link."""
 BANDWIDTH_MBPS: Final = Range(10.0, 1000.0)
-"""A vector of 4 MB takes 3.2 s at the least of it."""
+"""At the low end, a vector of 4 MB takes 3.2 s."""
 HOME_ASYMMETRY: Final = Range(1.0, 10.0)
 """How many times as fast as its uplink a home's downlink is; the same vector takes up to 32 s, more
 than a round."""
@@ -317,14 +313,9 @@ SPEED_CLASSES: Final = "classes:0.3x10,0.4x1,0.3x0.1"
 
 
 def resolved(config: VirtualConfig, seed: int, round_s: float) -> VirtualConfig:
-    """The configuration without a preset that says what its preset stands for.
+    """Replaces the preset by its keys; keys that differ from their default are kept.
 
-    Keys that have another value than their default stay as they are.
-
-    Args:
-        config: what was asked for.
-        seed: the run's seed.
-        round_s: how long a round takes on a machine of speed 1.
+    `round_s` is the length of a round at speed 1.
     """
     defaults, given = (msgspec.structs.asdict(one) for one in (VirtualConfig(), config))
     match config.preset:
@@ -341,11 +332,9 @@ def resolved(config: VirtualConfig, seed: int, round_s: float) -> VirtualConfig:
 
 
 def drawn(rng: np.random.Generator, iteration_s: float) -> dict[str, float | str]:
-    """The keys of the preset `random`; the same draws are made whatever comes of them.
+    """The keys of the preset `random`. The number of draws does not depend on their results.
 
-    Args:
-        rng: the run's stream `preset`.
-        iteration_s: of a machine of speed 1; crashes are drawn per run and given per iteration.
+    Crashes are drawn per run and converted with `iteration_s`, an iteration's length at speed 1.
     """
     rates = {key: range_.draw(rng) * _either(rng) for key, range_ in RATES.items()}
     lengths = {key: range_.draw(rng) for key, range_ in LENGTHS.items()}

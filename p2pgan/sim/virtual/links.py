@@ -1,10 +1,11 @@
-"""What happens to a message on its way: when it arrives, how often, and in what state.
+"""The model of links: when a message arrives, how often, and whether it is intact.
 
-A message first waits for its line (`capacity.py`), then takes its latency. Faults are drawn for
-each message alone, and for a vector once, whatever the number of its chunks: a vector of which
-every chunk had luck of its own would hardly ever arrive. A connection keeps the order of what is
-sent over it, as TCP does: whoever carries the messages sees to that, but for those that are
-`Delivery.overtakes`.
+A message waits for its line, is transmitted, and then takes its latency. A line carries one message
+at a time at its full rate. A message occupies an uplink and a downlink at once, so alone it takes
+as long as the slower of the two.
+
+Faults are drawn per message, but once per vector: with a draw per chunk, a large vector would
+hardly ever arrive. `SimulatedWire` keeps the order of messages, except for `Delivery.overtakes`.
 """
 
 from collections import deque
@@ -24,8 +25,7 @@ from p2pgan.sim.virtual.capacity import Ends, capacity, edge_numbers, of_edge
 from p2pgan.sim.virtual.timeline import Due
 
 HELD_ROUNDS: Final = 1.0
-"""For up to so many rounds a message is held back that others shall overtake: most nodes send more
-over each connection within a round."""
+"""The longest delay of a reordered message. Most connections carry another within a round."""
 
 
 class Delivery(NamedTuple):
@@ -33,9 +33,9 @@ class Delivery(NamedTuple):
 
     at_s: float
     corrupted: bool
-    """One bit of it has changed."""
+    """Whether one bit is flipped."""
     overtakes: bool
-    """The order of the connection does not count for it: it may be overtaken, or overtake."""
+    """Whether the message is exempt from the connection's order."""
 
 
 class Fate(NamedTuple):
@@ -53,31 +53,26 @@ UNHARMED: Final = Fate(copies=1, late_s=0.0, overtakes=False)
 
 @dataclass(frozen=True, kw_only=True)
 class Rates:
-    """Shares of messages and vectors that suffer something; none by default."""
+    """The probability of each fault, per message or vector."""
 
     loss: float = 0.0
     duplication: float = 0.0
     reordering: float = 0.0
     corruption: float = 0.0
     delay_s: float = 0.0
-    """Vectors are late by up to so much."""
+    """The longest extra delay of a vector."""
 
 
 class Links:
-    """All connections of a run."""
+    """Latency, bandwidth and faults of all links."""
 
     def __init__(
         self, config: VirtualConfig, overlay: Overlay, *, seed: int, round_s: float
     ) -> None:
-        """Nothing is on its way.
+        """`round_s` is the length of a round at speed 1.
 
-        Args:
-            config: latency, bandwidth and the faults of links.
-            overlay: whose edges may have latencies and bandwidths.
-            seed: the run's.
-            round_s: how long a round takes on a machine of speed 1.
         Raises:
-            OverlayError: if the overlay's edges are to say what they do not.
+            OverlayError: if an edge lacks a latency or bandwidth that the configuration asks for.
         """
         self._rng = stream(seed, EVERYONE, "links")
         self._capacity = capacity(config, overlay, seed)
@@ -91,24 +86,22 @@ class Links:
             delay_s=config.delay_rounds * round_s,
         )
         self._is_calm = self._rates == Rates()
-        """Whether nothing can happen: nothing is drawn then, nor looked up for every message."""
+        """Whether all rates are 0, which spares the draws."""
         self._vectors: dict[Ends, tuple[str, Fate]] = {}
-        """The latest one between two nodes: its chunks follow each other."""
+        """The latest vector between two nodes, whose chunks are consecutive."""
 
     def passage(
         self, sender: str, receiver: str, size_bytes: int, now: float, *, vector: str | None
     ) -> list[Delivery]:
-        """The arrivals of a message that is sent now: none if it is lost, two if it is doubled.
+        """The arrivals of a message sent now: none if it is lost, two if it is duplicated.
 
-        What is lost was sent all the same, and kept others from the sender's line.
+        A lost message still occupies the sender's line.
 
         Args:
-            sender: who sends it.
-            receiver: who shall have it.
-            size_bytes: of all its frames, at least 1.
-            now: virtual seconds, never less than in the call before.
-            vector: tells the vector that it is a chunk of from others between the two; `None`: it
-                is none. Vectors alone are delayed by rounds.
+            size_bytes: of all frames, at least 1.
+            now: never less than in the previous call.
+            vector: identifies the vector of a chunk; `None` for other messages, which
+                `delay_rounds` does not affect.
         Raises:
             OverlayError: if only edges have a latency or a bandwidth, and none joins the two.
         """
@@ -118,8 +111,7 @@ class Links:
         return [self._delivery(ends, size_bytes, bits, now, fate) for _ in range(fate.copies)]
 
     def be_calm(self) -> None:
-        """From now on nothing is lost, doubled, reordered, corrupted or delayed by rounds, but for
-        what is left of vectors that have begun."""
+        """Turns all faults off. A vector that has begun keeps its fate."""
         self._rates, self._is_calm = Rates(), True
 
     def _fate(self, ends: Ends, vector: str | None) -> Fate:
@@ -152,7 +144,7 @@ class Links:
         return Delivery(at_s, is_corrupt, fate.overtakes)
 
     def _happens(self, share: float) -> bool:
-        """Nothing is drawn for what cannot happen."""
+        """Draws only if the probability is above 0."""
         return share > 0 and self._rng.random() < share
 
 
@@ -174,7 +166,7 @@ def _latency(
 
 
 class Copy(NamedTuple):
-    """A chunk of a vector that comes a second time."""
+    """A chunk of a duplicated vector."""
 
     frames: Frames
     delivery: Delivery
@@ -185,28 +177,27 @@ class Lane:
     """One direction of a session."""
 
     ends: tuple[str, str]
-    """Who sends there, and who receives."""
+    """Sender and receiver."""
     is_open: bool = True
-    """Whether what is on its way still arrives."""
+    """Whether messages in flight still arrive."""
     last_s: float = 0.0
-    """When the latest message arrives that keeps the order."""
+    """Arrival time of the latest ordered message."""
     in_flight: int = 0
-    """Messages on their way."""
     vector: str | None = None
-    """The latest vector that was sent there."""
+    """The latest vector sent."""
     vector_s: float = 0.0
-    """When its latest chunk arrives: chunks keep their order, even those of what overtakes."""
+    """Arrival time of its latest chunk; chunks keep their order even if the vector overtakes."""
     doubled: list["Copy"] = field(default_factory=list)
-    """Its chunks so far, if it comes twice."""
+    """Its chunks so far, if it is duplicated."""
     copies: deque["Copy"] = field(default_factory=deque)
-    """What is left to send of its second copy: that follows the whole first one."""
+    """Unsent chunks of the duplicate."""
     stuck: list["Passage"] = field(default_factory=list)
-    """What has arrived where nobody takes it, in order."""
+    """Messages that wait for the end of a suspension or partition, in order."""
 
 
 @dataclass(slots=True, eq=False)
 class Session:
-    """A connection from its making to its end."""
+    """A connection from its handshake to its end."""
 
     caller: str
     callee: str
@@ -221,7 +212,7 @@ class Session:
 
 @dataclass(slots=True)
 class Passage:
-    """A message on its way."""
+    """A message in flight."""
 
     session: Session
     lane: Lane
@@ -230,7 +221,7 @@ class Passage:
 
 @dataclass(slots=True, eq=False)
 class Connection:
-    """What a node has to reach one neighbor: a queue, and a session while it stands."""
+    """A node's queue for one neighbor, and the current session."""
 
     caller: str
     callee: str
@@ -239,29 +230,29 @@ class Connection:
     session: Session | None = None
     dialling: Due | None = None
     silence: Due | None = None
-    """When it will be cut, if nothing is heard until then."""
+    """The pending timeout of a silent session."""
     spoiled_s: float = -1.0
-    """When something on it was last lost or changed; negative: never."""
+    """When a message was last lost or corrupted; negative: never."""
     under_way: QueuedVector | None = None
-    """The latest that was begun to be sent."""
+    """The latest vector that began to be sent."""
     begun: int = 0
-    """Vectors that were, one that is sent again counted again."""
+    """Number of vectors begun, resent ones included."""
     resuming: Due | None = None
     """When a vector that waits for credit goes on without it."""
 
     def begins(self, vector: QueuedVector) -> None:
-        """A chunk of it is sent, the first perhaps."""
+        """Notes that a chunk of this vector is sent."""
         if vector is not self.under_way:
             self.under_way = vector
             self.begun += 1
 
 
 class Backlog(NamedTuple):
-    """What a connection has to carry."""
+    """The load of a connection."""
 
     messages: int
-    """That wait in the caller's own queue, vectors apart."""
+    """Queued messages, without vectors."""
     vectors: int
-    """That wait there, or have begun."""
+    """Queued or partly sent vectors."""
     in_flight: int
     """Messages on their way, in the busier direction."""

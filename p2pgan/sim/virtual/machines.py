@@ -1,7 +1,7 @@
-"""The machines of virtual time: how fast each one is, and how long an iteration takes it.
+"""The simulated computers: their speeds and disks, and the CSV files that describe them.
 
-Thesis, section 3.3.5: three classes of machines, 30 % of which send a hundred times and 40 % ten
-times as many updates as the slowest 30 %, and which do not change in the course of the training.
+Speed classes follow the thesis, section 3.3.5: 30 % of the machines send a hundred times and 40 %
+ten times as many updates as the slowest 30 %. Speeds are constant during a run.
 """
 
 import math
@@ -37,7 +37,7 @@ class Row(NamedTuple):
     numbers: tuple[float, ...]
     """In the order in which the columns were asked for."""
     at: str
-    """Its place, for errors."""
+    """File and line, for errors."""
 
 
 def read_table(path: str, columns: Sequence[str], nodes: Collection[str], key: str) -> list[Row]:
@@ -115,22 +115,17 @@ def _number(text: str, notation: Notation, at: str) -> float:
 
 
 class Disk:
-    """Every node's disk.
-
-    Args:
-        store: keeps a file, all of it or nothing.
-    """
+    """The disks of all nodes, which can fill up. `store` writes a file atomically."""
 
     def __init__(self, store: Callable[[Path, bytes], None]) -> None:
         self._store = store
         self._full: Counter[str] = Counter()
 
     def fill(self, node: str) -> None:
-        """From now on there is no room."""
+        """Makes a node's writes fail until the matching `free`."""
         self._full[node] += 1
 
     def free(self, node: str) -> None:
-        """There is room again."""
         self._full[node] -= 1
 
     def write(self, node: str, path: Path, data: bytes) -> None:
@@ -152,12 +147,8 @@ KEY = "virtual.speeds"
 def speeds(
     config: VirtualConfig, nodes: Sequence[str], rng: np.random.Generator
 ) -> dict[str, float]:
-    """How many times as fast as a machine of speed 1 every node's machine is.
+    """The relative speed of every node's machine, from `virtual.speeds`.
 
-    Args:
-        config: `virtual.speeds`.
-        nodes: ids in node order.
-        rng: the run's stream `machines`.
     Raises:
         ConfigError: if the file of speeds cannot be read, has a node twice or a speed that is not
             above 0, or fits the nodes badly.

@@ -1,11 +1,9 @@
-"""The simulated network: connections between nodes, and what becomes of messages on them.
+"""The simulated network: connections between nodes, and the messages on them.
 
-Every message goes through the real wire format and waits in the real queues. As with ZeroMQ, two
-connections join two neighbors, one made by each. A connection lives in sessions: it is dialled,
-keeps the order unless the links let a message or a vector overtake, and breaks when an end dies, or
-when it has been silent for too long, since an end is suspended or the network is parted. A vector
-is one thing on it, whatever the number of its chunks: they come in order, all or none, and if they
-come twice, then all of them after all of them.
+Messages use the real wire format and queues. As with ZeroMQ, two neighbors have two connections,
+one dialled by each. A session of a connection keeps the order, unless the links let a message
+overtake. It breaks when an end dies, or after a long silence from a suspension or partition. The
+chunks of a vector arrive in order, all or none; a duplicate follows the whole first copy.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -49,32 +47,24 @@ SILENCE_S: Final = (HEARTBEAT_MS + HEARTBEAT_TIMEOUT_MS) / 1000
 RECONNECT_MAX_S: Final = RECONNECT_MAX_MS / 1000
 
 HELLO_BYTES: Final = 300
-"""What ZeroMQ and TCP say to each other before a connection stands, roughly."""
+"""Approximate size of the handshakes of TCP and ZeroMQ."""
 
 
 class Ends(Protocol):
-    """The nodes, as the network knows them; the world is it."""
+    """The part of `World` that the network uses."""
 
     def is_up(self, node: str) -> bool:
-        """Whether a process runs there, suspended or not."""
+        """Whether the node's process exists, suspended or not."""
 
     def is_suspended(self, node: str) -> bool:
-        """Whether its process stands still."""
+        """Whether the node's process is frozen or asleep."""
 
     def tell(self, node: str, event: ev.Event) -> None:
-        """Something has happened to a node; it hears of it once it is awake."""
+        """Delivers an event to a node, as soon as it is awake."""
 
 
 class SimulatedWire:
-    """All connections of a run.
-
-    Args:
-        timeline: virtual time.
-        links: how long messages take, and what becomes of them.
-        neighbors: whom each node connects to.
-        ends: the nodes.
-        rng: decides which bit of a corrupted message changes, and when lost peers are dialled.
-    """
+    """All connections of a run. `rng` draws corrupted bits and the delays of redialling."""
 
     def __init__(
         self,
@@ -91,7 +81,7 @@ class SimulatedWire:
             for callee in callees
         }
         self._first = frozenset(self._connections)
-        """Those that every life of a node begins with."""
+        """The connections that every incarnation starts with."""
         self._own: dict[str, list[Connection]] = {node: [] for node in neighbors}
         self._theirs: dict[str, list[Connection]] = {node: [] for node in neighbors}
         for connection in self._connections.values():
@@ -100,14 +90,14 @@ class SimulatedWire:
         self._routes: dict[bytes, Session] = {}
         self._tallies: dict[str, Tallies] = {}
         self._parted: list[frozenset[str]] = []
-        """Of each partition that lasts, one side."""
+        """One side of each current partition."""
         self.messages_lost = 0
-        """By the links, with broken connections, or since a queue was full."""
+        """Lost on links, with broken connections, or to full queues."""
 
     # -- nodes come and go -------------------------------------------------------------------------
 
     def start(self, node: str) -> "Endpoint":
-        """A process runs: it dials its neighbors, and they find it when they next try."""
+        """A node starts: it dials its neighbors, and they reach it at their next attempt."""
         endpoint = Endpoint(self, node)
         self._tallies[node] = endpoint.tallies
         for connection in self._own[node]:
@@ -119,8 +109,7 @@ class SimulatedWire:
         return endpoint
 
     def crash(self, node: str) -> None:
-        """A process is gone. What it sent before still arrives; its callers hear of it, unless they
-        hear nothing of it at all."""
+        """A node dies. Its sent messages still arrive; callers notice, unless partitioned off."""
         for connection in self._own[node]:
             session = connection.session
             if session is not None:
@@ -143,31 +132,31 @@ class SimulatedWire:
                 self.disconnect(node, connection.callee)
 
     def suspend(self, node: str) -> None:
-        """A process stands still; whoever waits for it long enough gives the connection up."""
+        """A node is suspended: its connections begin to time out."""
         for connection in self._touching(node):
             self._listen(connection)
 
     def resume(self, node: str) -> None:
-        """It goes on, and finds what has come meanwhile."""
+        """A node wakes and receives the messages that have waited."""
         for connection in self._touching(node):
             self._reach(connection)
 
     def part(self, side: frozenset[str]) -> None:
-        """These nodes and the others hear nothing of each other from now on."""
+        """Partitions these nodes from the others."""
         self._parted.append(side)
         for connection in self._connections.values():
             if (connection.caller in side) != (connection.callee in side):
                 self._listen(connection)
 
     def heal(self, side: frozenset[str]) -> None:
-        """They do again."""
+        """Ends that partition."""
         self._parted.remove(side)
         for connection in list(self._connections.values()):  # what arrives may make others
             if (connection.caller in side) != (connection.callee in side):
                 self._reach(connection)
 
     def is_busy(self, caller: str, callee: str) -> bool:
-        """Whether anything is on its way over a connection, if there is one, or waits for it."""
+        """Whether a message is queued or in flight on a connection."""
         connection = self._connections.get((caller, callee))
         if connection is None:
             return False
@@ -176,7 +165,6 @@ class SimulatedWire:
         return bool(flying or connection.outbox.has_items)
 
     def backlog(self, caller: str, callee: str) -> Backlog:
-        """What waits for a connection, and what is on its way."""
         connection = self._connections[caller, callee]
         session, items = connection.session, connection.outbox.items
         vectors = sum(isinstance(item, QueuedVector) for item in items)
@@ -188,7 +176,7 @@ class SimulatedWire:
         )
 
     def spoiled_s(self, caller: str, callee: str) -> float:
-        """When something on a connection was last lost or changed; negative: never."""
+        """When a message on a connection was last lost or corrupted; negative: never."""
         return self._connections[caller, callee].spoiled_s
 
     def _touching(self, node: str) -> Iterable[Connection]:
@@ -198,7 +186,7 @@ class SimulatedWire:
         return any((node in side) != (other in side) for side in self._parted)
 
     def _passes(self, sender: str, receiver: str) -> bool:
-        """Whether what is on its way from one to the other is taken there."""
+        """Whether a message can be delivered now."""
         return not self._ends.is_suspended(receiver) and not self._is_parted(sender, receiver)
 
     def _hears(self, caller: str, callee: str) -> bool:
@@ -208,7 +196,7 @@ class SimulatedWire:
     # -- connections -------------------------------------------------------------------------------
 
     def connect(self, caller: str, callee: str) -> None:
-        """A node wants a connection that it may not have had before."""
+        """Dials a connection, replacing an earlier one."""
         connection = self._connections.get((caller, callee))
         if connection is None:
             connection = self._connections[caller, callee] = Connection(caller, callee)
@@ -219,7 +207,7 @@ class SimulatedWire:
         self._dial(connection, 0.0)
 
     def disconnect(self, caller: str, callee: str) -> None:
-        """A node wants a connection no more; what it has sent still arrives."""
+        """Closes a connection; messages in flight still arrive."""
         connection = self._connections[caller, callee]
         session = connection.session
         if session is not None:
@@ -239,7 +227,7 @@ class SimulatedWire:
             connection.dialling = self._timeline.after(delay_s, partial(self._try, connection))
 
     def _try(self, connection: Connection) -> None:
-        """An attempt, if it can succeed; whoever comes back has others try again."""
+        """Attempts to connect. An unreachable callee is dialled again when it returns."""
         connection.dialling = None
         caller, callee = connection.caller, connection.callee
         both_up = self._ends.is_up(caller) and self._ends.is_up(callee)
@@ -270,7 +258,7 @@ class SimulatedWire:
         self._pump(connection)
 
     def _listen(self, connection: Connection) -> None:
-        """Nothing is heard over a connection that stands: it has so long to live."""
+        """Starts the timeout of a connection that has fallen silent."""
         session = connection.session
         if session is not None and connection.silence is None:
             connection.silence = self._timeline.after(
@@ -278,7 +266,7 @@ class SimulatedWire:
             )
 
     def _reach(self, connection: Connection) -> None:
-        """Something is heard again, perhaps: what was stuck arrives, who was cut off dials."""
+        """After an outage: delivers stuck messages, and redials a connection that was cut."""
         session = connection.session
         for lane in (session.forward, session.back) if session is not None else ():
             if self._passes(*lane.ends):
@@ -320,12 +308,11 @@ class SimulatedWire:
         connection.dialling = connection.silence = connection.resuming = None
 
     def _close(self, lane: Lane) -> None:
-        """Nothing arrives there any more."""
         lane.is_open = False
         self._empty(lane)
 
     def _empty(self, lane: Lane) -> None:
-        """What has arrived where nobody takes it is gone."""
+        """Drops the stuck messages."""
         self.messages_lost += len(lane.stuck)
         lane.stuck.clear()
 
@@ -341,7 +328,7 @@ class SimulatedWire:
         self._pump(connection)
 
     def send_vector(self, caller: str, callee: str, vector: QueuedVector) -> str | None:
-        """Queues a vector; the exchange id of the one whose place it took, if any."""
+        """Queues a vector; returns the exchange id of the vector it replaced, if any."""
         connection = self._connections[caller, callee]
         replaced = connection.outbox.push_vector(vector)
         self._pump(connection)
@@ -389,7 +376,7 @@ class SimulatedWire:
                 self._put_chunk(session, str(connection.begun), frames)
 
     def _await_credit(self, connection: Connection) -> None:
-        """A vector that gets no credit goes on without it some time."""
+        """Schedules the time at which a vector continues without credit."""
         resumes_s = connection.outbox.resumes_s
         if resumes_s is not None and connection.resuming is None:
             resume = partial(self._resume_vector, connection)
@@ -405,7 +392,7 @@ class SimulatedWire:
             self._launch(session, lane, frames, delivery)
 
     def _put_chunk(self, session: Session, vector: str, frames: Frames) -> None:
-        """Hands a piece of a vector to the links, which do to all its pieces the same."""
+        """Hands a chunk to the links, which treat all chunks of a vector alike."""
         lane = session.forward
         if vector != lane.vector:
             lane.vector, lane.vector_s = vector, 0.0
@@ -438,7 +425,7 @@ class SimulatedWire:
         *,
         is_chunk: bool = False,
     ) -> None:
-        """A message is on its way."""
+        """Schedules a message's arrival."""
         at_s = delivery.at_s
         if is_chunk:
             at_s = max(at_s, lane.vector_s)
@@ -483,7 +470,7 @@ class SimulatedWire:
         self._connections[session.caller, session.callee].spoiled_s = self._timeline.now
 
     def _corrupted(self, frames: Frames, session: Session) -> Frames:
-        """With one bit changed."""
+        """The frames with one bit flipped."""
         self._spoil(session)
         sizes = [len(frame) for frame in frames]
         bit = int(self._rng.integers(8 * sum(sizes)))
@@ -499,53 +486,39 @@ class SimulatedWire:
 
 
 def _is_last(frames: Frames) -> bool:
-    """Whether a vector is whole with this chunk."""
+    """Whether this chunk completes its vector."""
     message, _ = decode(frames)
     return isinstance(message, Chunk) and message.is_last
 
 
 class Endpoint:
-    """What one process has of the network, from its start to its end.
-
-    Args:
-        network: all connections.
-        node: whose they are.
-    """
+    """One incarnation's access to the network: the `Wire` of its host."""
 
     def __init__(self, network: SimulatedWire, node: str) -> None:
         self._network, self._node = network, node
         self.tallies = Tallies()
-        """What was sent and received."""
 
     def send(self, peer: str, message: Message) -> None:
-        """Sends over our own connection, behind everything that waits there; but what members say
-        of each other goes ahead of it."""
         self._network.send(self._node, peer, message)
 
     def dial(self, peer: str, address: str) -> None:
-        """Connects to a peer, in the place of an earlier connection to it if there is one."""
         del address  # there is one node of that name
         self._network.connect(self._node, peer)
 
     def hang_up(self, peer: str) -> None:
-        """Closes our connection to a peer."""
         self._network.disconnect(self._node, peer)
 
     def send_vector(self, order: do.SendVector, data: bytes, chunk_bytes: int) -> str | None:
-        """Sends a vector in chunks; the exchange id of the one whose place it took, if any."""
         vector = queued(order, data, chunk_bytes, self.tallies)
         return self._network.send_vector(self._node, order.peer, vector)
 
     def reply(self, route: bytes, message: Message) -> None:
-        """Answers a caller, if it is still there and reads."""
         frames = encode(message)
         if self._network.reply(self._node, route, frames):
             self.tallies.sent(message, frames)
 
     def credit(self, peer: str, answer: Credit | VectorAck) -> None:
-        """A peer says that a chunk or a whole vector has come: more may be sent there."""
         self._network.credit(self._node, peer, answer)
 
     def forget(self, peer: str) -> None:
-        """Empties what waits for a peer whose connection broke."""
         self._network.forget(self._node, peer)

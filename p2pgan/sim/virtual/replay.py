@@ -1,4 +1,4 @@
-"""Playing a run in virtual time once more, and holding its log against the first one's."""
+"""Plays a run in virtual time again, to resume it or to compare the two logs."""
 
 from collections.abc import Iterator
 from itertools import zip_longest
@@ -23,16 +23,14 @@ OWN_TO_A_VERSION: Final = ("versions", "commit", "shards", "class_names", "real_
 _decoder: Final = msgspec.json.Decoder(dict[str, Any])
 
 SHOWN_CHARACTERS: Final = 160
-"""Of a record that differs, in an error."""
+"""Characters of a differing record that an error quotes."""
 
 
 def first_play(path: Path) -> tuple[RunConfig, str]:
-    """The configuration of a run in virtual time, as it was played, and its name.
+    """The configuration and the name of the run in a directory.
 
-    Args:
-        path: its run directory.
     Raises:
-        RecordError, ConfigError: if it is none.
+        RecordError, ConfigError: unless it is an uninterrupted run in virtual time.
     """
     directory = RunDirectory.open(path)
     about: dict[str, Any] = directory.read_run_toml().get(RUN_TABLE, {})
@@ -59,7 +57,7 @@ def first_play(path: Path) -> tuple[RunConfig, str]:
 
 
 def check_same(first: RunDirectory, second: RunDirectory) -> int:
-    """Holds two logs against each other, line by line; the number of records.
+    """Compares two logs record by record; returns the number of records.
 
     Raises:
         RecordError: at the first record that differs.
@@ -78,7 +76,7 @@ def check_same(first: RunDirectory, second: RunDirectory) -> int:
 
 
 def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
-    """Records without what differs anyway; the first one without the machine's own."""
+    """The records without the fields that may differ between plays."""
     try:
         for chunk in iter(Lines(directory.events).take, None):
             for record in _decoder.decode_lines(chunk.lines):
@@ -89,8 +87,7 @@ def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:
 
 
 def _without_machine(record: dict[str, Any]) -> dict[str, Any]:
-    """The first record without what tells of machine and version alone. Keys that a version does
-    not know yet have their defaults."""
+    """The first record without details of computer and version; missing keys get defaults."""
     config = msgspec.to_builtins(config_from(as_replayed(record["config"]), at="run_started"))
     config.pop("engine")
     config.pop("start_from")

@@ -23,7 +23,10 @@ def resume(
     on_progress: Callable[[Progress], None] = lambda progress: None,
     on_interrupt: Callable[[], None] = lambda: None,
 ) -> Finished:
-    """As `simulate`. The new play replaces the old one, unless it is stopped earlier than that."""
+    """Resumes a run by playing it again from its beginning; arguments as for `simulate`.
+
+    The new play replaces the old one, unless it is interrupted at an earlier virtual time.
+    """
     if config.privacy.is_on:
         check_budget(prepared(config, data_dir), directory)
     name, aside = directory.read_run_toml()[RUN_TABLE].get("name"), directory.path / ASIDE

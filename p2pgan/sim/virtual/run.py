@@ -58,7 +58,7 @@ RECORDS_AT_ONCE: Final = 1000
 """Records that may wait in memory."""
 
 LOOKS_PER_RUN: Final = 10
-"""How often `virtual.score_every_s = None` looks at the nodes before the end."""
+"""Scorings before the end, unless `virtual.score_every_s` is set."""
 
 PROGRESS_EVERY_S: Final = 0.2
 """Real seconds between two reports of progress."""
@@ -74,14 +74,14 @@ class Progress:
     living: int
     nodes: int
     iterations: int
-    """Of all nodes together."""
+    """Summed over all nodes."""
     events: int
     fid: float | None
-    """Mean of the last look; `None`: there was none, or somebody has diverged."""
+    """Mean of the latest scoring, if any."""
     scores: tuple[schema.Scores, ...] = ()
-    """New since the last report: of a look, of a coordinator, or of the nodes at their ends."""
+    """Scores that are new since the last report."""
     share: float = 0.0
-    """Of the run that is done, from 0 to 1."""
+    """The fraction of the run that is done."""
     directory: RunDirectory | None = None
 
 
@@ -101,18 +101,15 @@ def simulate(
     on_interrupt: Callable[[], None] = lambda: None,
     name: str | None = None,
 ) -> Finished:
-    """Runs a configuration in virtual time; on an interrupt (Ctrl-C), all nodes are stopped, and
-    save what there is.
+    """Runs a configuration in virtual time. On an interrupt (Ctrl-C), all nodes save and stop.
 
     Args:
-        config: what to run.
-        data_dir: folder of the data sets; not looked at without networks.
         out: the run directory; `None`: a new one under `runs/`.
-        on_progress: told how far it is, a few times a second.
-        on_interrupt: told of an interrupt that waits.
-        name: name of the run; `None`: that of its directory.
+        on_progress: called a few times a second.
+        on_interrupt: called when an interrupt has to wait.
+        name: of the run; `None`: that of its directory.
     Raises:
-        P2PGanError: for whatever cannot be run, read or written, and for what no node may do.
+        P2PGanError: for bad settings or files, and for a violated invariant.
     """
     start_s = time.monotonic()
     design = prepared(config, data_dir)
@@ -158,10 +155,10 @@ def simulate(
 
 
 def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
-    """What a configuration stands for, its preset resolved.
+    """The plan of a configuration, with its preset resolved.
 
     Raises:
-        P2PGanError: for whatever cannot be run.
+        P2PGanError: if it cannot run in virtual time.
     """
     design: RunPlan
     if config.virtual.train != "networks":
@@ -188,14 +185,10 @@ def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
 
 
 def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
-    """Machines, links and faults of a run.
+    """The speeds, links and faults of a run; `overlay` includes the coordinator.
 
-    Args:
-        design: what is run.
-        overlay: with the coordinator, if there is one.
     Raises:
-        ConfigError, OverlayError: for files that cannot be read or do not fit the nodes, and for an
-            overlay whose edges do not say what they are to say.
+        ConfigError, OverlayError: for a bad file of speeds or sessions, or missing edge attributes.
     """
     config, seed, names = design.config.virtual, design.config.seed, overlay.nodes
     round_s = design.exchange_every * config.iteration_s
@@ -217,7 +210,7 @@ def horizon_s(design: RunPlan, iteration_s: Mapping[str, float]) -> float:
 
 @dataclass(eq=False)
 class VirtualRun:
-    """A world that is played, and what is written of it."""
+    """A world with its checks, scoring and log."""
 
     design: RunPlan
     overlay: Overlay
@@ -225,12 +218,11 @@ class VirtualRun:
     physics: Physics
     directory: RunDirectory
     name: str
-    """Of the run."""
     replay: str
     """The command that plays it again, for a check that fails."""
     records: RecordWriter | None = None
     busy_s: float = 0.0
-    """Real seconds of everything but looks at the nodes."""
+    """Real seconds, without scoring."""
     faults: dict[str, int] = field(default_factory=dict)
     """Outages that have begun, by kind."""
 
@@ -257,7 +249,7 @@ class VirtualRun:
         )
         self.trace = Trace()
         self.watchers: list[Watch] = [self.trace.add]
-        """Told of everything that any machine does, in this order."""
+        """Called in this order with every step of every state machine."""
         self.checkers = self._checked(cohort) if design.config.virtual.check else None
         if self.checkers is not None:
             self.checkers.attach(self.world)
@@ -272,7 +264,7 @@ class VirtualRun:
         self._looked_s = 0.0
 
     def _players(self) -> tuple[Trainees | None, Cast]:
-        """Networks, if all are trained together, and who gives them to the nodes."""
+        """The common cohort, if there is one, and the factory of nodes."""
         design = self.design
         if design.algorithm.has_coordinator:
             assert isinstance(design, Experiment)
@@ -286,7 +278,7 @@ class VirtualRun:
         return cohort, Peers(design, cohort, self.directory, self.name)
 
     def _checked(self, cohort: Trainees | None) -> Checkers | None:
-        """All that can be checked; of runs with a coordinator nothing is, yet."""
+        """The checks of a gossip run. Runs with a coordinator have none."""
         if cohort is None:
             return None
         makers: list[Callable[[Ground], Invariant]] = [lambda ground: Saved(ground, self.directory)]
@@ -305,7 +297,7 @@ class VirtualRun:
         )
 
     def _calm_from_s(self) -> float:
-        """From when on links lose and change nothing, and what they have held back has come."""
+        """The time from which links are free of faults and all delayed messages have arrived."""
         design, config = self.design, self.design.config.virtual
         faults = (config.loss, config.duplication, config.reordering, config.corruption)
         if not (any(faults) or config.delay_rounds):
@@ -324,7 +316,7 @@ class VirtualRun:
         return horizon_s(self.design, self.physics.iteration_s)
 
     def plan(self) -> None:
-        """Sets what happens whatever the nodes do: looks, the calm, the end."""
+        """Schedules the scorings, the calm and the end."""
         config, timeline = self.design.config.virtual, self.world.timeline
         self._plan_look()
         if config.calm_s:
@@ -333,10 +325,10 @@ class VirtualRun:
             timeline.at(config.duration_s, self.world.stop)
 
     def play(self, interrupt: Interrupt, on_progress: Callable[[Progress], None]) -> bool:
-        """Plays to the end; whether an interrupt has cut it short.
+        """Plays to the end; returns whether an interrupt cut the run short.
 
         Raises:
-            CheckFailed: if a node does what none may.
+            CheckFailed: if an invariant is violated.
         """
         begun_s = shown_s = time.monotonic()
         for node in sorted(self.design.attackers):
@@ -363,7 +355,6 @@ class VirtualRun:
         return is_interrupted
 
     def progress(self) -> Progress:
-        """How far it is."""
         world = self.world
         return Progress(
             virtual_s=world.timeline.now,
@@ -386,7 +377,7 @@ class VirtualRun:
         return min(1.0, max(done / config.iterations, by_time))
 
     def close(self) -> None:
-        """Ends the processes that train, if there are any."""
+        """Ends the worker processes, if any."""
         if isinstance(self._cohort, WorkerPool):
             self._cohort.close()
 
@@ -396,7 +387,7 @@ class VirtualRun:
         return [node for node, member in self.world.members.items() if member.ended is not None]
 
     def told(self) -> dict[str, Any]:
-        """`virtual` of the summary."""
+        """The table `virtual` of the summary."""
         world = self.world
         return {
             "duration_s": world.timeline.now,
@@ -412,9 +403,11 @@ class VirtualRun:
     # -- looking at the nodes ----------------------------------------------------------------------
 
     def _plan_look(self) -> None:
-        """The next one; a coordinator looks at itself. Nobody knows how long nodes wait for what
-        gets lost: a run that takes longer than its training is looked at ever more rarely, unless
-        somebody has said how often."""
+        """Schedules the next scoring of peers; a coordinator scores itself.
+
+        Lost messages can prolong a run without bound, so past the horizon the default interval
+        doubles each time.
+        """
         now, every_s = self.world.timeline.now, self.design.config.virtual.score_every_s
         if every_s is None:
             every_s = self.horizon_s / LOOKS_PER_RUN
@@ -428,8 +421,7 @@ class VirtualRun:
         self._plan_look()
 
     def look(self) -> None:
-        """Scores of some nodes and the consensus of all that are not lost, as they last were
-        between two pieces of work, into the log."""
+        """Logs the scores of some nodes and the consensus of all, as of their latest jobs."""
         begun_s = time.monotonic()
         standing = self._standing()
         scored = self._with_running_means(standing)
@@ -447,8 +439,7 @@ class VirtualRun:
         self._looked_s += time.monotonic() - begun_s
 
     def _look_at_end(self) -> None:
-        """Scores of what nodes have saved that stopped before their last iteration, which score
-        nothing themselves, and the consensus of all."""
+        """Logs the final consensus, and scores the checkpoints of nodes that stopped early."""
         begun_s, design = time.monotonic(), self.design
         has_hub = design.algorithm.has_coordinator
         standing = {} if has_hub else self._standing()
@@ -473,7 +464,7 @@ class VirtualRun:
         return counts and is_early and self.directory.checkpoint(node).is_file()
 
     def _score(self, node: str, generator_P: Tensor) -> float:
-        """Records the scores of a node's generator; its FID."""
+        """Logs the scores of a node's generator and returns its FID."""
         machine = self.world.members[node].machine
         totals = machine.totals() if machine is not None else ()
         everybody = self.design.everybody((len(one.nodes), one.data) for one in totals)

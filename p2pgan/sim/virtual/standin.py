@@ -1,8 +1,7 @@
-"""What stands for networks where only the protocol is tried: a few numbers a node, and no data.
+"""Stand-ins for networks, to test the protocol alone: a few numbers per node, and no data.
 
-Machines, wire, mixing and checkpoints are the real ones; training and scores are made up. So
-thousands of nodes are tried in seconds, and whoever knows the numbers can check what became of
-them.
+State machines, wire, mixing and checkpoints are real; training and scores are made up. Thousands of
+nodes run in seconds, and checks can recompute every mixture.
 """
 
 from collections.abc import Collection, Mapping
@@ -39,17 +38,17 @@ from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity
 
 SUMS_WORDS: Final = 5
-"""Of the statistics that nodes share."""
+"""Length of the made-up statistics."""
 
 GIVERS: Final = 0.9
-"""Share of nodes that have enough images for that."""
+"""Fraction of the nodes that contribute statistics."""
 
 PULL: Final = 0.01
 """How far an iteration moves a node's numbers towards its own optimum."""
 
 
 def stand_in_model() -> Model:
-    """The smallest pair there is: 12 and 5 values."""
+    """A minimal generator and discriminator, of 12 and 5 values."""
     return Model(
         name="stand-in",
         latent=2,
@@ -71,14 +70,14 @@ class StandIn(RunPlan):
     """
 
     shares: bool = False
-    """Whether nodes share statistics, made up as well."""
+    """Whether nodes add up made-up statistics of test images."""
 
     @property
     def architecture(self) -> str:
         return f"stand-in-{identity(self.algorithm.name)}-{self.config.final}"
 
     def moments(self, net: Net) -> str:
-        """There are none, whatever is configured of networks that change places."""
+        """Stand-ins have no optimiser, so no moments travel."""
         del net
         return "stay"
 
@@ -87,7 +86,7 @@ class StandIn(RunPlan):
 
     @property
     def first_vectors(self) -> Mapping[Net, Tensor]:
-        """Ones: numbers of the optima are normal."""
+        """Ones, which is the scale of the optima."""
         return {net: torch.ones(self.exchanged_size(net)) for net in NETS}
 
     @property
@@ -102,7 +101,7 @@ class StandIn(RunPlan):
         return Scores(fid=0.0, ms=1.0, samples=0)
 
     def counted(self, node: str) -> int | None:
-        """Some have a thousand times as many images as others."""
+        """A made-up shard size between 10 and 10,000."""
         if not self.counts_samples:
             return None
         return int(10 ** stream(self.config.seed, f"{node} images", "stand-in").uniform(1, 4))
@@ -112,14 +111,13 @@ class StandIn(RunPlan):
         return WORD.itemsize * SUMS_WORDS if self.shares else 0
 
     def gives_sums(self, node: str) -> bool:
-        """Some have too few images."""
         return bool(stream(self.config.seed, node, "stand-in").random() < GIVERS)
 
     def sums(self, node: str) -> bytes:
         return stream(self.config.seed, f"{node} sums", "stand-in").bytes(self.sums_bytes)
 
     def optimum(self, node: str, net: Net) -> Tensor:
-        """What a node's training leads to, `(P,)`."""
+        """The vector `(P,)` that a node's training approaches."""
         rng = stream(self.config.seed, f"{node} {net}", "stand-in")
         return torch.from_numpy(rng.normal(size=self.exchanged_size(net)).astype(np.float32))
 
@@ -128,12 +126,10 @@ class StandIn(RunPlan):
         return Scores(fid=float((vector_P - self._mean).norm()), ms=1.0, samples=0)
 
     def samples(self, vector_P: Tensor, node: str) -> Tensor | None:
-        """Nobody has images."""
         del vector_P, node
         return None
 
     def epsilon(self, iterations: int, node: str | None = None) -> float | None:
-        """Nobody has images."""
         del iterations, node
         return None
 
@@ -151,9 +147,9 @@ class StandIn(RunPlan):
 
 
 class StandInCohort:
-    """All nodes' numbers; `Trainees` that train by walking towards their optima, or not at all.
+    """`Trainees` that walk towards their optima, or stand still.
 
-    They begin at different places, so that mixing shows.
+    Each node starts at its optimum, so that mixing has a visible effect.
     """
 
     def __init__(self, design: StandIn) -> None:
@@ -170,7 +166,6 @@ class StandInCohort:
         self.anchors: dict[Net, Tensor] = {}
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
-        """So many iterations of every node, or of those with these indices."""
         trained = list(range(len(self.scored)) if nodes is None else nodes)
         losses = Losses.missing(len(self.scored))
         if self._moves:
@@ -181,18 +176,18 @@ class StandInCohort:
         return losses
 
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """There is nothing to forget."""
+        """Stand-ins have no optimiser."""
 
     def replay(self, nodes: Collection[int]) -> None:
-        """There is nothing to learn from."""
+        """Stand-ins have no replay store."""
 
     def pack(self, node: int, round_: int) -> bytes:
-        """Black ones, for the sake of their size."""
+        """Black images of the real size."""
         del node, round_
         return bytes(self._images_bytes)
 
     def take(self, node: int, images: bytes) -> None:
-        """There is nothing to learn from."""
+        """Discards the images."""
 
     def remember(self, node: int) -> Memory:
         """Nothing: training draws nothing, and has no optimiser."""
@@ -204,10 +199,10 @@ class StandInCohort:
 
 
 def stand_in(config: RunConfig) -> StandIn:
-    """The run that a configuration describes, without data and networks.
+    """The plan of a configuration, without data and networks.
 
     Raises:
-        ConfigError, OverlayError: for whatever in it cannot be run.
+        ConfigError, OverlayError: if it cannot be run.
     """
     chosen = algorithm(config.algorithm)
     refuse(compatibility.STAND_IN, config, chosen)

@@ -1,8 +1,4 @@
-"""A trial of swaps: one of two nodes that change discriminators is killed amid it.
-
-The moment, the overlay and the links are drawn from the seed. All the others must go on, each with
-a discriminator of its own.
-"""
+"""A trial in which a node is killed in the middle of a swap."""
 
 import tempfile
 from dataclasses import dataclass
@@ -24,30 +20,33 @@ from p2pgan.sim.virtual.world import World
 NODES: Final = 6
 OVERLAYS: Final = ("complete", "ring", "star", "erdos-renyi")
 KILLED_S: Final = (5.0, 25.0)
-"""When somebody is killed, at the earliest and about the latest."""
+"""The range from which the time of the kill is drawn."""
 
 AFTERMATH_S: Final = 40.0
-"""Time after it in which all that are left must have settled what was under way."""
+"""Time after the kill in which the survivors must settle their swaps."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class SwapTrialResult:
-    """What became of a trial that no check complained about."""
+    """A swap trial that passed all checks."""
 
     killed: str
     partner: str
-    """With whom it was swapping."""
+    """The node that `killed` was swapping with."""
     lost: str
-    """The discriminator that nobody has any more, by the life of a node that it began with."""
+    """The lost discriminator, named after the incarnation that it began at."""
     moves: int
-    """How often a node has come to hold another discriminator."""
+    """How often a node's discriminator changed."""
     events: int
-    """That machines were told."""
+    """Events that the state machines handled."""
 
 
 def drawn(seed: int) -> RunConfig:
-    """The run that a seed stands for. Messages take up to a third of an iteration, so that somebody
-    is nearly always amid a swap; on some links they are lost, repeated and overtaken as well."""
+    """The configuration that `swap_trial` plays for a seed.
+
+    Messages take up to a third of an iteration, so that a swap is nearly always under way. In half
+    of the seeds they are also lost, duplicated and reordered.
+    """
     rng = stream(seed, EVERYONE, "trial")
     is_bad = rng.random() < 0.5
     return RunConfig(
@@ -75,11 +74,10 @@ def drawn(seed: int) -> RunConfig:
 
 
 def swap_trial(seed: int) -> SwapTrialResult:
-    """Plays one seed to its end.
+    """Kills a node in the middle of a swap; every survivor must keep a discriminator of its own.
 
     Raises:
-        CheckFailed: if a discriminator is doubled, or more is lost than the one of the dead, with
-            the command that plays it again.
+        CheckFailed: if a discriminator is doubled, or more than one is lost.
     """
     replay = f"python -m tools.dst --swaps --seed {seed}"
     rng = stream(seed, EVERYONE, "faults")
@@ -121,7 +119,7 @@ def swap_trial(seed: int) -> SwapTrialResult:
 
 
 def _play(world: World, until_s: float) -> int:
-    """Goes on until then; returns how often somebody has come to hold another discriminator."""
+    """Plays until a time; returns how often a node's discriminator changed."""
     moves = 0
     held: dict[str, str] = {}
     while world.timeline.now < until_s and world.step():

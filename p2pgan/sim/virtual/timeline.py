@@ -1,4 +1,4 @@
-"""Virtual time: what is due, in order. Nothing waits, and nobody looks at a clock."""
+"""The event queue of virtual time, and timers on it."""
 
 import heapq
 import itertools
@@ -10,54 +10,49 @@ Action = Callable[[], None]
 
 @dataclass(slots=True)
 class Due:
-    """Something that will happen, unless it is called off."""
+    """A scheduled action."""
 
     at_s: float
     action: Action | None
     is_look: bool = False
-    """Whether it changes nothing."""
+    """Whether the action only observes."""
 
     def call_off(self) -> None:
-        """It will not happen."""
+        """Cancels the action."""
         self.action = None
 
     @property
     def is_off(self) -> bool:
-        """Whether it was called off, or has happened."""
+        """Whether the action was cancelled or has run."""
         return self.action is None
 
 
 class Timeline:
-    """A heap of what is due; what is due at one instant happens in the order in which it was set.
-
-    Invariant: time never goes back.
-    """
+    """A heap of actions. Those of one instant run in scheduling order; time never goes back."""
 
     def __init__(self) -> None:
         self.now = 0.0
         self.actions = 0
-        """Those that have happened."""
+        """Number of actions that have run."""
         self._heap: list[tuple[float, int, Due]] = []
         self._numbers = itertools.count()
 
     def at(self, at_s: float, action: Action) -> Due:
-        """Something happens at that time, or now if that is over."""
+        """Schedules an action, for now if its time has passed."""
         due = Due(max(at_s, self.now), action)
         heapq.heappush(self._heap, (due.at_s, next(self._numbers), due))
         return due
 
     def after(self, delay_s: float, action: Action) -> Due:
-        """Something happens so many seconds from now."""
         return self.at(self.now + delay_s, action)
 
     def look(self, delay_s: float, action: Action) -> None:
-        """Somebody looks so many seconds from now, if anything else is due: where nothing is,
-        nothing changes any more, and those who look would keep each other awake."""
+        """Schedules an observation, unless only observations are left: those would never end."""
         if any(not (due.is_off or due.is_look) for _, _, due in self._heap):
             self.after(delay_s, action).is_look = True
 
     def step(self) -> bool:
-        """Lets the next thing happen; `False` if nothing is left."""
+        """Runs the next action; `False` if none is left."""
         while self._heap:
             at_s, _, due = heapq.heappop(self._heap)
             if due.action is None:
@@ -72,7 +67,7 @@ class Timeline:
 
     @property
     def next_s(self) -> float | None:
-        """When the next thing happens; `None` if nothing is left."""
+        """The time of the next action, if any."""
         while self._heap and self._heap[0][2].action is None:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
@@ -80,19 +75,19 @@ class Timeline:
 
 @dataclass
 class Timers(MutableMapping[str, float]):
-    """A machine's timers, on the timeline; one that fires is no longer set.
+    """A state machine's timers, by name. A timer is removed when it fires.
 
-    While they are held none fires. What comes in first when they are released may still take one
-    back, as in a daemon that wakes: it reads its messages before it looks at its timers.
+    None fires while they are held. A message handled before their release can still cancel one, as
+    in a daemon that wakes and reads its sockets first.
     """
 
     timeline: Timeline
     fire: Callable[[str], None]
-    """Told the name of a timer whose time has come."""
+    """Called with the name of a timer that expires."""
     is_held: bool = False
     _set: dict[str, Due] = field(default_factory=dict)
     _over: list[str] = field(default_factory=list)
-    """Those whose time has come while they were held."""
+    """Timers that expired while they were held."""
 
     def __setitem__(self, name: str, at_s: float) -> None:
         self.pop(name, None)
@@ -113,7 +108,7 @@ class Timers(MutableMapping[str, float]):
         return len(self._set)
 
     def release(self) -> None:
-        """They are held no more; those whose time has come fire, in its order."""
+        """Ends the hold, and fires expired timers in order."""
         self.is_held = False
         while self._over and not self.is_held:
             self._fire(self._over[0])

@@ -1,8 +1,8 @@
-"""A trial: one seed of everything that virtual time can do to a gossip run, with all checks on.
+"""Deterministic simulation tests: one seed of a gossip run under faults, with all checks on.
 
-The algorithm, the overlay, the settings and the rates of all faults are drawn from the seed (swarm
-testing: what is left out of a run lets the rest get far). Nodes have a few numbers in place of
-networks, so that a trial takes about a second.
+`trial` draws the algorithm, overlay, settings and fault rates from the seed (swarm testing).
+`swap_trial` kills a node in the middle of a swap. Nodes have stand-ins for networks, so that a
+trial takes about a second.
 """
 
 import tempfile
@@ -30,14 +30,14 @@ from p2pgan.sim.virtual.world import Physics
 NODES: Final = 50
 DURATION_S: Final = 600.0
 CALM_S: Final = 210.0
-"""At the end: what is late by a few rounds comes, and then views have the time to heal."""
+"""Time without faults at the end: delayed messages arrive, and then views heal."""
 
 EXCHANGE_EVERY: Final = 20
 ROUND_S: Final = 20.0
-"""Of a machine of mean speed."""
+"""Length of a round on a machine of mean speed."""
 
 END_S: Final = 60.0
-"""Everybody is gone so long after the stop: whoever trains stops at once, and leaves."""
+"""All nodes must have left this long after the stop."""
 
 ALGORITHMS: Final = ("gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd")
 OVERLAYS: Final = (
@@ -46,8 +46,8 @@ OVERLAYS: Final = (
 )
 
 WATCHED: Final = MembershipConfig(preset="lan", probe_s=2.0, suspicion=1.5)
-"""Members that watch each other seldom, since a probe a second would be most of a trial's events,
-and suspect nobody for long, so that views are whole well before the end."""
+"""Rare probes, or they would be most of a trial's events, and short suspicions, so that views heal
+well before the end."""
 
 Choice = TypeVar("Choice")
 
@@ -56,15 +56,15 @@ FINALS: Final = (*("none",) * 6, "agree", "average")
 
 @dataclass(frozen=True, kw_only=True)
 class TrialResult:
-    """What became of a trial that no check complained about."""
+    """A trial that passed all checks."""
 
     trace: str
     """Equal for equal seeds."""
     events: int
-    """That machines were told."""
+    """Events that the state machines handled."""
     virtual_s: float
     totals: int = 0
-    """Nodes that knew statistics of others at their end."""
+    """Nodes that ended with a sum of statistics."""
 
 
 def trial(
@@ -73,12 +73,10 @@ def trial(
     """Plays one seed to its end.
 
     Args:
-        seed: decides everything.
-        nodes: how many take part.
-        watched: whether they watch each other as members, which is most of what they then do.
-        shares: whether they add up statistics of their test images.
+        watched: turns failure detection on, which then causes most events.
+        statistics: nodes add up statistics of their test images.
     Raises:
-        CheckFailed: if a check complains, with the command that plays it again.
+        CheckFailed: with the command that replays the seed.
     """
     config = drawn(seed, nodes, watched=watched)
     with tempfile.TemporaryDirectory(prefix="p2pgan-trial-") as folder:
@@ -98,7 +96,7 @@ def trial(
 
 
 def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
-    """The run that a seed stands for; as `trial`."""
+    """The configuration that `trial` plays for a seed."""
     rng = stream(seed, EVERYONE, "trial")
     virtual = VirtualConfig(
         train=_one_of(("none", "gradient-free"), rng),
@@ -147,13 +145,12 @@ def _one_of(choices: Sequence[Choice], rng: np.random.Generator) -> Choice:
 def stage_of(
     config: RunConfig, folder: Path, replay: str = "", *, shares: bool = False
 ) -> VirtualRun:
-    """A gossip run without data, with all checks on, of which nothing is written.
+    """A run of stand-ins with all checks and no log, ready to be played.
 
     Args:
-        config: what is run, its preset resolved.
+        config: with its preset resolved.
         folder: an empty one, for checkpoints.
-        replay: the command that plays it again; empty: that of a `trial`.
-        shares: as for `trial`.
+        replay: the command that replays the run; empty: that of a `trial`.
     """
     design = replace(stand_in(config), shares=shares)
     watched = " --watched" if config.membership.preset != "auto" else ""
@@ -172,8 +169,8 @@ def stage_of(
 
 
 def _physics(design: StandIn) -> Physics:
-    """What surrounds the nodes. Speeds are against their mean: where a third of the machines are
-    ten times as fast as the usual ones, a trial would be all theirs."""
+    """Speeds are relative to their mean, or the fastest class of machines would dominate a
+    trial."""
     config, seed, nodes = design.config.virtual, design.config.seed, design.nodes
     machines = speeds(config, nodes, stream(seed, EVERYONE, "machines"))
     mean = sum(machines.values()) / len(machines)

@@ -1,10 +1,9 @@
-"""Work in virtual time: training lasts as long as the machine needs, and is computed together.
+"""Jobs in virtual time: a training lasts as long as its machine needs, and is computed in a batch.
 
-Between its begin and its end a training depends on nothing but its own node. So nobody's is
-computed before somebody's is due, and then all that have begun are, in one batched call: exact,
-however the machines differ in speed, and as large as can be. Whoever may be stopped before its end
-by a stop that is planned (`virtual.duration_s`) waits for that, and is computed as far as it comes;
-a stop that nobody knew of finds some computed to their end, and they count in full.
+A training depends only on its own node. So none is computed until one is due, and then all that
+have begun are computed in one call, which is exact at any mix of speeds. A training that the
+planned stop (`virtual.duration_s`) may cut short waits, and is computed as far as it gets. After an
+unplanned stop, trainings that are already computed count in full.
 """
 
 import math
@@ -24,22 +23,22 @@ from p2pgan.protocol import instructions as do
 from p2pgan.sim.virtual.timeline import Action, Due, Timeline
 
 SPLIT_SHARE: Final = 0.5
-"""Of an iteration, what a step of MD-GAN takes: its workers have the discriminator's part, about
-half of the work (thesis, section 5.2.3), and its coordinator the generator's."""
+"""The part of an iteration that a step of MD-GAN takes: workers and coordinator each do about half
+of the work (thesis, section 5.2.3)."""
 
 Losses = tuple[float | None, float | None]
-"""Of a generator and a discriminator."""
+"""The generator's and the discriminator's loss."""
 
 
 class Computer(Protocol):
-    """What computes trainings; `together` and `one_by_one` make one."""
+    """Computes trainings: `one_by_one`, or the result of `together`."""
 
     def __call__(self, orders: Sequence[tuple[NodeWork, int]]) -> Sequence[Losses]:
-        """So many iterations of each of these; their losses."""
+        """Trains each work for its number of iterations; returns the losses."""
 
 
 def one_by_one(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[Losses]:
-    """Each work trains itself."""
+    """Trains each work separately."""
     return [work.train(iterations) for work, iterations in orders]
 
 
@@ -72,29 +71,24 @@ class Training:
     work: NodeWork
     iterations: int
     losses: Losses | None = None
-    """Once it is computed."""
+    """`None` until it is computed."""
     ends_s: float = math.inf
-    """When it ends; infinite while that is not certain, since its node stands still, or will."""
+    """When it ends; infinite while a current or coming outage makes that uncertain."""
 
 
 @dataclass(slots=True, eq=False)
 class Task:
-    """Something that takes time."""
+    """A job that takes virtual time."""
 
     begun_s: float
     due: Due
     finish: Action
     held_s: float = 0.0
-    """How long it has stood still."""
+    """Time spent paused."""
 
 
 class TrainingQueue:
-    """Trainings that have begun and are not computed yet.
-
-    Args:
-        compute: computes them.
-        until_s: when all nodes will be stopped; infinite: nobody plans to.
-    """
+    """Trainings that have begun and are not yet computed. `until_s` is the planned stop."""
 
     def __init__(self, compute: Computer, until_s: float = math.inf) -> None:
         self._compute, self._until_s = compute, until_s
@@ -103,24 +97,23 @@ class TrainingQueue:
         """By row of the cohort: the generator's running mean before a training that is computed
         and not yet due."""
         self.calls = 0
-        """Batched ones."""
+        """Number of batched calls."""
         self.trainings = 0
         self.trained = 0
         """Iterations, of all nodes together."""
 
     def begin(self, training: Training) -> None:
-        """Adds one."""
         self._waiting.append(training)
 
     def drop(self, training: Training) -> None:
-        """Forgets one that is over, or whose node is gone."""
+        """Removes a training that is over, or whose node is gone."""
         if training in self._waiting:
             self._waiting.remove(training)
         if isinstance(training.work, CohortWork):
             self.means_before.pop(training.work.row.place, None)
 
     def losses_of(self, training: Training) -> Losses:
-        """Those of one that is due; all that wait and will come to their end are computed with
+        """The losses of a due training. All waiting ones that will complete are computed with
         it."""
         if training.losses is None:
             ready: list[Training] = []
@@ -144,17 +137,11 @@ class TrainingQueue:
 
 
 class VirtualWorker:
-    """One node's work, as `p2pgan.node.host.Worker` wants it. Training takes time, and so do the
-    steps of MD-GAN; all else is done at once.
+    """The `Worker` of a host. Training and MD-GAN's steps take time; other jobs are instant.
 
     Args:
-        timeline: virtual time.
-        together: what computes trainings.
-        work: the node's networks, or what stands for them.
-        iteration_s: seconds that an iteration takes.
-        outcome: takes what has come of a job, and whether the machine has to be told: it is at work
-            while it gives a job.
-        standstills_s: when it will have to stand still, ascending.
+        outcome: gets a job's result, and whether it comes after `give` has returned.
+        standstills_s: start times of the outages that will pause it, ascending.
     """
 
     def __init__(
@@ -171,12 +158,11 @@ class VirtualWorker:
         self._standstills_s = standstills_s
         self._task: Task | None = None
         self._training: Training | None = None
-        """What the task is, if it is that."""
+        """Set while the task is a training."""
         self._stood_s: float | None = None
-        """Since when it stands still, if it does."""
+        """The start of the current pause."""
 
     def give(self, job: Job) -> None:
-        """Does a job, at once or in time."""
         match job:
             case do.Train():
                 self._training = Training(self._work, job.iterations)
@@ -188,8 +174,7 @@ class VirtualWorker:
                 self._outcome(perform(self._work, job), False)
 
     def stop_training(self) -> None:
-        """Ends the running training where it is; all of it, if it is computed already, which can
-        only be where the stop was not planned."""
+        """Ends the training at its current iteration; in full if it is already computed."""
         task, training = self._task, self._training
         if task is None or training is None:
             return
@@ -205,7 +190,7 @@ class VirtualWorker:
         self._foresee()
 
     def hold(self) -> None:
-        """Stands still from now on."""
+        """Pauses the work."""
         if self._stood_s is None:
             self._stood_s = self._timeline.now
             if self._task is not None:
@@ -213,7 +198,7 @@ class VirtualWorker:
                 self._foresee()
 
     def go_on(self) -> None:
-        """Goes on; what was being done ends that much later."""
+        """Ends the pause, which delays the current task by its length."""
         if self._stood_s is None:
             return
         stood_s, self._stood_s = self._timeline.now - self._stood_s, None
@@ -224,7 +209,7 @@ class VirtualWorker:
             self._foresee()
 
     def vanish(self) -> None:
-        """The process is gone."""
+        """Cancels the work of a process that is gone."""
         if self._task is not None:
             self._task.due.call_off()
         if self._training is not None:
@@ -240,7 +225,7 @@ class VirtualWorker:
         self._foresee()
 
     def _foresee(self) -> None:
-        """Tells the training when it ends, if nothing holds it up until then."""
+        """Updates `Training.ends_s`."""
         task, training, planned = self._task, self._training, self._standstills_s
         if task is None or training is None:
             return
@@ -250,7 +235,7 @@ class VirtualWorker:
         training.ends_s = task.due.at_s if is_certain else math.inf
 
     def _end(self) -> float:
-        """The task is over; seconds since it was begun."""
+        """Ends the task; returns its duration."""
         task, self._task = self._task, None
         assert task is not None
         return self._timeline.now - task.begun_s

@@ -1,13 +1,12 @@
-"""The world: every node's production machine, and all that happens to it, in virtual time.
+"""Hosts every node's production state machine in virtual time, and applies outages to it.
 
-Theory of operation. One heap says what happens next: a message arrives, a timer or a training is
-due, an outage begins or ends. Each node has the host that a daemon has (`p2pgan.node.host`), around
-the same machine; network, timers, work and disk are simulated. A node that crashes loses all of
-that but its disk, and comes back, if it does, as another incarnation with another boot id. A node
-that is suspended keeps it, and hears what has happened once it is awake; nobody waits for one that
-never will be.
+One heap says what happens next: a message arrives, a timer or a training is due, an outage begins
+or ends. Each node has a daemon's host (`p2pgan.node.host`); network, timers, work and disk are
+simulated. A node that crashes keeps only its disk, and restarts as a new incarnation with a new
+boot id. A suspended node keeps its state and gets its events when it wakes; the run does not wait
+for one that never will.
 
-Nothing here draws from a stream that depends on when it is asked: the same seed is the same world.
+The same seed gives the same course of events.
 """
 
 from bisect import insort
@@ -39,7 +38,7 @@ from p2pgan.sim.virtual.worker import TrainingQueue, VirtualWorker
 from p2pgan.types import Net
 
 STANDSTILLS: Final = ("freeze", "absence", "pause")
-"""Kinds of outages in which nobody trains."""
+"""Outages during which a node does not train."""
 
 INCARNATIONS_MAX: Final = 2**32
 """Boot ids have eight digits."""
@@ -47,7 +46,7 @@ INCARNATIONS_MAX: Final = 2**32
 
 @dataclass(frozen=True, kw_only=True)
 class Role:
-    """What a node does in this life."""
+    """A node's `NodeParts` with its work built."""
 
     machine: Machine
     work: NodeWork
@@ -56,25 +55,18 @@ class Role:
     voice: Voice | None = None
     write: Callable[[Net, bytes], bytes] = lambda net, data: data
     restored: Resumption | None = None
-    """The checkpoint that it goes on from."""
 
 
 class Cast(Protocol):
-    """Gives every incarnation of every node its machine and its work."""
+    """Assembles every incarnation of every node."""
 
     def role(self, node: str, boot: str, write: Callable[[Path, bytes], None]) -> Role:
-        """What a process that starts now does.
-
-        Args:
-            node: its id.
-            boot: tells it from its earlier incarnations.
-            write: writes a file to its disk, or raises `CheckpointError`.
-        """
+        """The parts of a node that starts now; `write` saves a file to its simulated disk."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class MachineStep:
-    """A machine was fed an event."""
+    """An event that a state machine handled, with the instructions it returned."""
 
     now: float
     node: str
@@ -84,25 +76,23 @@ class MachineStep:
 
 
 Watch = Callable[[MachineStep], None]
-"""Told of everything that any machine does."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Surfaces:
-    """What of the world shows outside."""
+    """Callbacks through which the log and the checks observe a world."""
 
     record: Callable[[str, do.Record], None] = lambda node, record: None
-    """Takes every record of every machine."""
     watch: Watch = lambda moment: None
     injected: Callable[[Outage, str], None] = lambda outage, what: None
-    """Told when an outage begins or ends, and how it went in words."""
+    """Called with an outage and `begins`, `ends` or `joins`."""
     failed: Callable[[MachineStep, Exception], None] = lambda moment, error: None
-    """Told of what a machine could not take, before that is raised."""
+    """Called with a state machine's exception, before it is raised."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Physics:
-    """What the world is made of."""
+    """The links, outages and machine speeds of a world."""
 
     links: Links
     outages: Sequence[Outage]
@@ -110,17 +100,16 @@ class Physics:
     """Seconds of an iteration at each node."""
     chunk_bytes: int
     rng: np.random.Generator
-    """For what the network leaves to chance."""
+    """The stream of `SimulatedWire`."""
 
 
 class Watched:
-    """A machine whose every step is shown to somebody."""
+    """A state machine whose steps are reported to the observers."""
 
     def __init__(self, machine: Machine, member: "Member", surfaces: Surfaces) -> None:
         self._machine, self._member, self._surfaces = machine, member, surfaces
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
-        """As `Machine.handle`."""
         self._member.events += 1
         try:
             instructions = self._machine.handle(event, now)
@@ -141,37 +130,36 @@ class Watched:
 
 @dataclass(slots=True, eq=False)
 class Member:
-    """A node, in whatever life."""
+    """A node through all its incarnations."""
 
     node: str
     incarnation: int = 0
     host: Host | None = None
-    """While a process runs."""
+    """`None` while no process runs."""
     machine: Machine | None = None
-    """The latest."""
+    """The state machine of the latest incarnation."""
     worker: VirtualWorker | None = None
     timers: Timers | None = None
     suspended: int = 0
-    """Outages that keep it from doing anything."""
+    """Current outages that stop the process."""
     paused: int = 0
-    """Outages that keep it from training, those among them."""
+    """Current outages that stop training, those of `suspended` included."""
     events: int = 0
-    """That its machines were fed."""
+    """Events handled by all incarnations."""
     deferred: list[ev.Event] = field(default_factory=list)
-    """What happened while it was suspended."""
+    """Events that arrived during a suspension."""
     ended: Ended | None = None
-    """How its process ended by itself."""
+    """Set once the process has ended in good order."""
     left: Mapping[Net, bytes] = field(default_factory=dict)
-    """The networks that it ended with, if it did."""
+    """The networks that it ended with."""
 
     def statistics(self) -> PeerMachineStatistics:
-        """Of the latest machine; there was one."""
+        """The counters of the latest incarnation. The node must have started."""
         assert self.machine is not None
         return self.machine.statistics()
 
     def vectors(self, design: RunPlan) -> dict[Net, Tensor]:
-        """The networks `(P,)` as they were after the last piece of work; empty if none was done, or
-        if they are lost."""
+        """The networks `(P,)` after the latest job; empty before the first and after a crash."""
         snapshot = self.host.snapshot if self.host is not None else self.left
         return {
             net: torch.frombuffer(bytearray(data), dtype=torch.float32)[
@@ -182,16 +170,7 @@ class Member:
 
 
 class World:
-    """All nodes of a run, from the first start to the last end.
-
-    Args:
-        neighbors: whom each node connects to.
-        cast: gives them their parts.
-        physics: what surrounds them.
-        together: what computes their trainings.
-        disk: what they save to.
-        surfaces: what shows outside.
-    """
+    """All nodes of a run, from the first start to the last end."""
 
     def __init__(
         self,
@@ -209,13 +188,13 @@ class World:
         self.network = SimulatedWire(self.timeline, physics.links, neighbors, self, physics.rng)
         self.members = {node: Member(node) for node in neighbors}
         self._coming = set(neighbors)
-        """Nodes that do not run, and will."""
+        """Nodes that will start or restart."""
         self._running: dict[str, None] = {}
         """Nodes whose process runs, in the order in which they started."""
         self._lost: set[str] = set()
-        """Nodes that sleep for ever; they neither run nor come any more."""
+        """Nodes that are suspended for good."""
         self.is_stopping = False
-        """Whether everybody has been asked to stop; nobody starts any more."""
+        """Whether `stop` was called."""
         late = {
             node for outage in physics.outages if outage.kind == "late" for node in outage.nodes
         }
@@ -233,11 +212,11 @@ class World:
     # -- running -----------------------------------------------------------------------------------
 
     def step(self) -> bool:
-        """Lets the next thing happen; `False` if nothing is left."""
+        """Runs the next action; `False` if none is left."""
         return self.timeline.step()
 
     def run(self, until_s: float | None = None) -> None:
-        """Lets things happen until all nodes have ended, or until that time."""
+        """Runs until all nodes have ended, or until `until_s`."""
         while not self.is_over:
             next_s = self.timeline.next_s
             if next_s is None or (until_s is not None and next_s > until_s):
@@ -245,7 +224,7 @@ class World:
             self.timeline.step()
 
     def stop(self) -> None:
-        """Asks everybody to stop; who is not there does not come any more."""
+        """Asks all running nodes to stop, and cancels further starts."""
         self.is_stopping = True
         self._coming.clear()
         for node in self.living:
@@ -253,17 +232,17 @@ class World:
 
     @property
     def events(self) -> int:
-        """That machines were fed."""
+        """Events handled by all nodes."""
         return sum(member.events for member in self.members.values())
 
     @property
     def is_over(self) -> bool:
-        """Whether nobody runs, and nobody comes."""
+        """Whether no node runs or will start."""
         return not (self._running or self._coming)
 
     @property
     def living(self) -> list[str]:
-        """Nodes whose process runs, suspended or not, but for those that never wake."""
+        """Nodes whose process runs or will wake."""
         return list(self._running)
 
     def iteration_s(self, node: str) -> float:
@@ -273,15 +252,13 @@ class World:
     # -- what the network asks ---------------------------------------------------------------------
 
     def is_up(self, node: str) -> bool:
-        """Whether a process runs there, suspended or not."""
         return self.members[node].host is not None
 
     def is_suspended(self, node: str) -> bool:
-        """Whether its process stands still."""
         return self.members[node].suspended > 0
 
     def tell(self, node: str, event: ev.Event) -> None:
-        """Something has happened to a node; it hears of it once it is awake."""
+        """Delivers an event to a node, or defers it while the node is suspended."""
         member = self.members[node]
         if member.host is None:
             return
@@ -333,7 +310,7 @@ class World:
         self.tell(node, ev.Started())
 
     def _outcome(self, member: Member, done: JobDone, is_new: bool) -> None:
-        """What has come of a job; `is_new`: the machine is not at work, and may look at it."""
+        """Delivers a job's result; `is_new`: the host is idle and has to be woken."""
         assert member.host is not None
         member.host.take(done)
         if is_new:
@@ -347,7 +324,7 @@ class World:
             self._leave(member)
 
     def _leave(self, member: Member) -> None:
-        """A process is gone, by itself or not."""
+        """Cleans up after a process that has ended or crashed."""
         assert member.worker is not None
         assert member.timers is not None
         member.worker.vanish()
@@ -415,7 +392,7 @@ class World:
                     self.disk.free(node)
 
     def crash(self, node: str, *, returns: bool) -> None:
-        """Its process is gone from one moment to the next; `returns`: another will start there."""
+        """Kills a node's process; `returns`: it will restart."""
         member = self.members[node]
         if member.host is not None:
             self._leave(member)
@@ -432,7 +409,6 @@ class World:
             self.network.suspend(node)
 
     def _lose(self, node: str) -> None:
-        """It sleeps, and never wakes."""
         self._lost.add(node)
         self._running.pop(node, None)
         self._coming.discard(node)

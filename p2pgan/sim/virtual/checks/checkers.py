@@ -1,9 +1,7 @@
-"""Checks of a whole cluster after every event: what no node may ever do, however bad its luck.
+"""Runs all invariants of a cluster: after every event, and in periodic sweeps.
 
-Theory of operation. Whoever runs a world hands it `Checkers.watch` and `Checkers.injected`. Most
-invariants look at what changes, when it changes. What must not fail to happen is looked for every
-few virtual seconds, between two events; that is the only action of checks on the timeline, and does
-not change a run. What an invariant finds is told as a `CheckFailed`.
+Safety is checked when a state machine handles an event. Liveness is checked by a sweep every few
+virtual seconds, which does not change the run. A violation raises `CheckFailed`.
 """
 
 import math
@@ -22,22 +20,21 @@ from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.world import MachineStep, World
 
 SWEEP_S: Final = 5.0
-"""Virtual seconds between two looks at everything: a quarter of a round of twenty."""
+"""Virtual seconds between two sweeps: a quarter of a trial's round."""
 
 STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
     *(Vectors, Waiting, Members, Views, Memory),
 )
-"""What can be checked of every gossip run, whatever its networks are."""
+"""The invariants of every gossip run."""
 
 
 class Checkers:
     """All checks of one world.
 
     Args:
-        design: what is run.
-        replay: the command that plays the same run again.
-        calm_s: from when on the links lose and change nothing.
-        invariants: what is checked, beside the standard.
+        replay: the command that replays the run.
+        calm_s: the time from which links are free of faults.
+        invariants: checked in addition to `STANDARD`.
     """
 
     def __init__(
@@ -59,7 +56,7 @@ class Checkers:
         self._orders: dict[type[do.Instruction], list[Obey]] = {}
 
     def attach(self, world: World) -> None:
-        """Takes the world that is looked at, before anything has happened in it."""
+        """Starts to observe a world that has not run yet."""
         self._ground = Ground(
             world=world,
             design=self._design,
@@ -79,10 +76,10 @@ class Checkers:
         world.timeline.after(SWEEP_S, self._look)
 
     def watch(self, moment: MachineStep) -> None:
-        """Looks at what a machine was told, and what it made of it.
+        """Checks one step of a state machine.
 
         Raises:
-            CheckFailed: if that must not be.
+            CheckFailed: if an invariant is violated.
         """
         self.story.add(moment)
         event = moment.event
@@ -100,7 +97,7 @@ class Checkers:
                     read(moment, one)
 
     def failed(self, moment: MachineStep, error: Exception) -> None:
-        """Takes note of what a machine could not take.
+        """Reports a state machine's exception with the node's story.
 
         Raises:
             CheckFailed: always.
@@ -117,18 +114,17 @@ class Checkers:
         self.story.befell(self._ground.now, outage, what)
 
     def _look(self) -> None:
-        """Looks at the whole cluster, now and in a while. Who is left when nothing is due any more
-        has been forgotten."""
+        """Sweeps, and schedules the next sweep."""
         assert self._ground is not None
         for invariant in self._invariants:
             invariant.sweep()
         self._ground.world.timeline.look(SWEEP_S, self._look)
 
     def finish(self) -> None:
-        """Everybody should be gone.
+        """Checks that all nodes have left.
 
         Raises:
-            CheckFailed: if somebody is not.
+            CheckFailed: if one still runs.
         """
         assert self._ground is not None
         left = self._ground.world.living

@@ -13,22 +13,23 @@ from p2pgan.types import SUMMANDS_MIN
 
 
 class CommonSums(Invariant):
-    """Every total is the sum of what its nodes have, and of `SUMMANDS_MIN` nodes at least. No node
-    is in two different ones, whose difference would tell of fewer, and none tells two keys."""
+    """Every total of statistics is the exact sum over at least `SUMMANDS_MIN` nodes.
+
+    No node is in two different totals, whose difference would reveal a smaller group, and no node
+    announces two keys.
+    """
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         self._rosters: dict[str, tuple[str, ...]] = {}
-        """Who is in the total that a node is in."""
+        """By node: all nodes of its total."""
         self._keys: dict[str, tuple[int, bytes]] = {}
-        """That a node has told, with the number of its roster."""
+        """By node: the roster number and key that it announced."""
 
     def records(self) -> Mapping[str, Read]:
-        """As `Invariant.records`."""
         return {"statistics_shared": self._adds_up}
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        """As `Invariant.orders`."""
         return {do.Send: self._tells}
 
     def _adds_up(self, moment: MachineStep, record: do.Record) -> None:

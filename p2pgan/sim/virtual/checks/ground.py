@@ -1,4 +1,4 @@
-"""What every check stands on: the world that it looks at, and how it says what it has found."""
+"""The base class of invariants, and their view of the cluster."""
 
 import math
 from collections import Counter
@@ -19,11 +19,9 @@ from p2pgan.sim.virtual.world import MachineStep, Member, World
 
 
 class Weather:
-    """Which outages last, and when the last one ended.
+    """Tracks outages: the protocol's time limits hold only while a node is undisturbed.
 
-    Args:
-        nodes: all of the run.
-        calm_s: from when on the links lose and change nothing; infinite: never.
+    `calm_s` is the time from which links are free of faults, and may be infinite.
     """
 
     def __init__(self, nodes: Iterable[str], calm_s: float) -> None:
@@ -46,15 +44,15 @@ class Weather:
                 self._lasting[node] += change
 
     def shifted(self, now: float, node: str) -> None:
-        """A node has begun a life, or ended it."""
+        """Notes that a node has started or stopped."""
         self._since_s[node] = now
 
     def since_s(self, node: str) -> float:
-        """Since when nothing disturbs a node; infinite while something does."""
+        """Since when a node is undisturbed; infinite during an outage."""
         return math.inf if self._lasting[node] else self._since_s[node]
 
     def last_s(self, node: str) -> float:
-        """When something last began or ended at a node."""
+        """The latest start or end of a node's process or of one of its outages."""
         return self._since_s[node]
 
     def whole_since_s(self) -> float:
@@ -62,7 +60,7 @@ class Weather:
         return math.inf if self._partitions else self._healed_s
 
     def calm_since_s(self) -> float:
-        """Since when links lose and change nothing."""
+        """Since when links are free of faults."""
         return self._calm_s
 
 
@@ -87,25 +85,18 @@ class Ground:
         return self.world.timeline.now
 
     def member(self, node: str) -> Member:
-        """A node, in whatever life."""
         return self.world.members[node]
 
     def is_awake(self, node: str) -> bool:
-        """Whether a process runs there and does not stand still."""
+        """Whether a node's process runs and is not suspended."""
         return self.world.is_up(node) and not self.world.is_suspended(node)
 
     def quiet_s(self, *nodes: str) -> float:
-        """How long nothing has disturbed these nodes; negative while something does."""
+        """How long these nodes have been undisturbed; negative during an outage."""
         return self.now - max(map(self.weather.since_s, nodes))
 
     def fail(self, node: str, *, expected: str, got: str) -> NoReturn:
-        """Something must not be so.
-
-        Args:
-            node: where it shows.
-            expected: the rule.
-            got: what was found instead.
-        """
+        """Raises `CheckFailed` with the node's story and the command that replays the run."""
         seed = self.design.config.seed
         error = CheckFailed(
             expected=expected,
@@ -118,26 +109,22 @@ class Ground:
 
 
 class Invariant:
-    """Something that holds in every run, whatever happens. It costs no more than what changes.
-
-    Args:
-        ground: what it looks at.
-    """
+    """A property that holds under all faults. Subclasses name the handlers that check it."""
 
     def __init__(self, ground: Ground) -> None:
         self.ground = ground
 
     def events(self) -> Mapping[type[ev.Event], See]:
-        """What looks at which events, before the records that they give rise to are read."""
+        """Handlers by type of event; they run before those of the resulting instructions."""
         return {}
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        """What looks at which instructions, records apart."""
+        """Handlers by type of instruction."""
         return {}
 
     def records(self) -> Mapping[str, Read]:
-        """What reads which records."""
+        """Handlers by kind of record."""
         return {}
 
     def sweep(self) -> None:
-        """Looks at the whole cluster, every few virtual seconds: for what does not happen."""
+        """Checks the whole cluster, every few virtual seconds."""

@@ -1,4 +1,4 @@
-"""Views heal: whoever is there is known to its neighbors, and nobody else is taken for ready."""
+"""Invariants of membership: after the last fault, links and member tables match reality."""
 
 from collections.abc import Collection, Sequence
 from typing import Final
@@ -18,15 +18,16 @@ HANDSHAKE_S: Final = 10.0
 HEALED_S: Final = (
     SILENCE_S + RECONNECT_MAX_S + max(GREET_AGAIN_MAX_S, REFUSED_S) + HANDSHAKE_S
 )  # fmt: skip
-"""A dead connection is found to be so and is made again; whoever had refused, or had lost the
-answer to a greeting, greets again."""
+"""Time to detect a dead connection, redial, and repeat a refused or unanswered greeting."""
 
 LEAVES: Final = frozenset({Phase.SAVING, Phase.LEAVING, Phase.CLOSED})
 
 
 class Members(Invariant):
-    """Some time after the last disturbance of two neighbors, each is ready for the other exactly
-    if that one is there, and is not about to leave."""
+    """Between long undisturbed neighbors, a link is ready exactly if the peer is awake.
+
+    Nodes that are about to leave are exempt.
+    """
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
@@ -34,7 +35,6 @@ class Members(Invariant):
         self._pairs = [(node, peer) for node, peers in neighbors.items() for peer in peers]
 
     def sweep(self) -> None:
-        """Every pair that has had the time."""
         ground = self.ground
         whole_s = max(ground.weather.whole_since_s(), ground.weather.calm_since_s())
         if ground.now - whole_s <= HEALED_S:
@@ -72,16 +72,16 @@ def is_leaving(ground: Ground, node: str) -> bool:
 # Everybody knows who is there: tables of members agree with the world, once that is calm.
 
 SUSPICIONS: Final = 12
-"""Probe intervals, times the factor of suspicion: six of them are the longest that a suspicion
-takes while nobody confirms it, and our own senses may be dulled."""
+"""In probe intervals times the suspicion factor: an unconfirmed suspicion lasts up to six, and poor
+local health stretches them."""
 
 NEWS_S: Final = 30.0
-"""For news to go round, and for tables to be compared where some was lost."""
+"""Time for news to spread, and for lost news to be repaired by comparing tables."""
 
 
 class Views(Invariant):
-    """Where members watch each other: after the last disturbance every one of them that is there
-    takes for alive exactly those that are, as far as the overlay joins them."""
+    """With failure detection, every node eventually lists exactly the awake nodes of its component
+    as alive."""
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
@@ -90,7 +90,6 @@ class Views(Invariant):
         self._pieces = [frozenset(piece) for piece in _pieces(ground)]
 
     def sweep(self) -> None:
-        """Every table, once all is calm for long."""
         ground, settled_s = self.ground, self._settled_s
         if settled_s is None:
             return

@@ -1,4 +1,5 @@
-"""Nobody waits for ever: every phase of a peer ends by itself, in a time that is known before."""
+"""Invariants of nodes: bounded waits, bounded memory, loadable checkpoints, unique
+discriminators."""
 
 import math
 from collections import Counter
@@ -26,30 +27,29 @@ SLACK_S: Final = 1.0
 AT_WORK: Final = frozenset(
     {Phase.GATHERING, Phase.TRAINING, Phase.SWAPPING, Phase.MIXING, Phase.SCORING}
 )
-"""Phases of whoever has not made its iterations."""
+"""Phases of a node with iterations left."""
 
 WORK_DONE: Final = (
     *(ev.TrainingDone, ev.MixingDone, ev.JudgingDone, ev.AdoptingDone, ev.ScoringDone),
     *(ev.SavingDone, ev.TimerFired, ev.Started),
 )
-"""What shows that a node goes on."""
+"""Events that count as progress."""
 
 
 class Waiting(Invariant):
-    """A node that is awake goes on: it trains in the time that its machine takes, waits no longer
-    than it was told to, and does everything else at once."""
+    """An awake node makes progress: every phase ends within its training time or configured
+    wait."""
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         self._since_s: dict[str, float] = {}
-        """When each node last went on."""
+        """When each node last made progress."""
         self._seen: dict[str, tuple[Phase, float]] = {}
         """In what phase each node was seen last, and since when."""
         self._at_work_s = 0.0
-        """When somebody last had iterations to make."""
+        """When a node with iterations left was last seen."""
 
     def events(self) -> Mapping[type[ev.Event], See]:
-        """As `Invariant.events`."""
         return dict.fromkeys(WORK_DONE, self._goes_on)
 
     def _goes_on(self, moment: MachineStep) -> None:
@@ -58,7 +58,6 @@ class Waiting(Invariant):
             self._seen.pop(moment.node, None)
 
     def sweep(self) -> None:
-        """Every node that is awake, against the bound of its phase."""
         ground = self.ground
         phases = {node: self._phase(node) for node in ground.world.living}
         if not AT_WORK.isdisjoint(phases.values()):
@@ -91,7 +90,7 @@ class Waiting(Invariant):
             )
 
     def _limit_s(self, node: str, phase: Phase) -> float:
-        """How long a phase lasts from the last sign of going on."""
+        """How long a phase may last without progress."""
         design, daemon = self.ground.design, self.ground.design.config.daemon
         match phase:
             case Phase.GATHERING:
@@ -117,7 +116,7 @@ class Waiting(Invariant):
 
 
 def waited_s_of_all(ground: Ground) -> float:
-    """How long nothing has disturbed anybody."""
+    """How long the whole cluster has been undisturbed."""
     whole_s = ground.now - ground.weather.whole_since_s()
     return min(whole_s, ground.quiet_s(*ground.design.nodes))
 
@@ -136,12 +135,11 @@ QUEUED_PER_NET: Final = 2
 """Vectors to one neighbor: one that has begun, and the latest."""
 
 DOUBLED: Final = 2
-"""Messages on the way for one that was let through: the links may double it."""
+"""The last message that a lane admits may be duplicated."""
 
 
 class Memory(Invariant):
-    """What a machine holds, and what waits on its connections, stays below what follows from its
-    neighbors and the limits of its queues."""
+    """Held vectors and queues are bounded by the number of neighbors, however long a run lasts."""
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
@@ -152,7 +150,6 @@ class Memory(Invariant):
         self._queued_max = QUEUED_PER_NET * (len(NETS) + 1)
 
     def records(self) -> Mapping[str, Read]:
-        """As `Invariant.records`."""
         return {"vector_received": self._takes}
 
     def _takes(self, moment: MachineStep, record: do.Record) -> None:
@@ -170,7 +167,6 @@ class Memory(Invariant):
             )
 
     def sweep(self) -> None:
-        """All queues of whoever runs."""
         for node in self.ground.world.living:
             for peer in self._neighbors[node]:
                 self._check(node, peer)
@@ -196,15 +192,13 @@ class Memory(Invariant):
 
 
 class Saved(Invariant):
-    """What a node has saved can be loaded: when it was saved, when something else could not be, and
-    when the node starts again."""
+    """A checkpoint can be loaded after a save, after a failed save, and at a restart."""
 
     def __init__(self, ground: Ground, directory: RunDirectory) -> None:
         super().__init__(ground)
         self._directory = directory
 
     def events(self) -> Mapping[type[ev.Event], See]:
-        """As `Invariant.events`."""
         return {
             ev.SavingDone: self._saved,
             **dict.fromkeys((ev.SavingFailed, ev.Started), self._former),
@@ -216,7 +210,7 @@ class Saved(Invariant):
             self._check(moment.node, Path(moment.event.path))
 
     def _former(self, moment: MachineStep) -> None:
-        """What was saved before, if anything was."""
+        """Checks the existing checkpoint, if any."""
         path = self._directory.checkpoint(moment.node)
         if path.is_file():
             self._check(moment.node, path)
@@ -236,8 +230,10 @@ class Saved(Invariant):
 
 
 class Swaps(Invariant):
-    """No two nodes are certain to hold the same discriminator, unless one of them has taken a
-    partner for dead that was only out of reach."""
+    """No two nodes hold the same discriminator, unless one gave up a living partner as dead.
+
+    Every node starts and ends with one, so this also shows that only a crash loses any.
+    """
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
@@ -245,7 +241,6 @@ class Swaps(Invariant):
         """Discriminators that may be in two places, since their holders gave each other up."""
 
     def records(self) -> Mapping[str, Read]:
-        """As `Invariant.records`."""
         return {"peer_lost": self._loses, "vector_mixed": self._takes}
 
     def _held(self, node: str) -> Held:
@@ -254,7 +249,7 @@ class Swaps(Invariant):
         return machine.held
 
     def _loses(self, moment: MachineStep, record: do.Record) -> None:
-        """What both hold may be the same from now on, or what they have sent each other."""
+        """Exempts the discriminators of two living nodes that lose contact."""
         peer = record.fields["peer"]
         if record.fields["reason"] == "silent" and self.ground.world.is_up(peer):
             self._parted |= {self._held(moment.node).origin, self._held(peer).origin}
@@ -264,7 +259,6 @@ class Swaps(Invariant):
             self._check(moment.node)
 
     def sweep(self) -> None:
-        """All nodes, against each other."""
         if living := self.ground.world.living:
             self._check(living[0])
 

@@ -1,6 +1,6 @@
-"""What has happened in virtual time: every node's last events, and a digest of them all.
+"""Every node's latest events, for the report of a failed check, and a digest of all events.
 
-Both cost a few microseconds an event: a story is kept raw and put into words when somebody asks.
+Both cost a few microseconds per event, since a story is formatted only on demand.
 """
 
 import hashlib
@@ -15,7 +15,7 @@ from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.world import MachineStep
 
 STORY_EVENTS: Final = 40
-"""Kept of each node: two rounds of one with four neighbors, and the handshake before them."""
+"""Events kept per node: the handshakes and two rounds with four neighbors."""
 
 TRACE_LINES: Final = 512
 """Lines that are hashed at once, which is cheaper than one by one."""
@@ -27,17 +27,16 @@ _SMALL: Final = (
     *(do.Record, do.Send, do.Reply, do.SetTimer, do.CancelTimer),
     *(do.Train, do.StopTraining, do.Score, do.Close),
 )
-"""Instructions that carry none."""
+"""Instructions without networks or images."""
 
 
 class Story:
-    """The last events of every node, with what it answered and what befell it."""
+    """The latest events of every node, with its instructions and outages."""
 
     def __init__(self) -> None:
         self._lines: dict[str, deque[tuple[Any, ...]]] = {}
 
     def add(self, moment: MachineStep) -> None:
-        """Takes note of an event."""
         answers = tuple(map(_kept_instruction, moment.instructions))
         line = (moment.now, moment.incarnation, _kept_event(moment.event), answers)
         self._of(moment.node).append(line)
@@ -48,7 +47,7 @@ class Story:
             self._of(node).append((now, f"{outage.kind} {what}"))
 
     def of(self, node: str) -> str:
-        """A node's story in words, a line an event, the latest last."""
+        """A node's story, one line per event, the latest last."""
         lines = self._lines.get(node, ())
         return "\n".join([f"the last {len(lines)} events of `{node}`:", *map(_told, lines)])
 
@@ -60,11 +59,11 @@ class Story:
 
 
 class Trace:
-    """A digest of all that happened, in order: equal for the same seed.
+    """A digest of all events in order, equal for equal seeds.
 
-    Times, nodes and exchanges enter it, and no value of a network: the last digits of those depend
-    on the number of threads. What happens does not, unless a decision rests on a network's numbers:
-    a vote (`final = "agree"`), or the refusal of networks that have diverged.
+    It covers times, nodes and exchanges, but no parameters, whose last digits depend on the number
+    of threads. Events depend on those only through a vote (`final = "agree"`) or the refusal of
+    diverged networks.
     """
 
     def __init__(self) -> None:
@@ -73,7 +72,6 @@ class Trace:
         self._lines: list[str] = []
 
     def add(self, moment: MachineStep) -> None:
-        """Takes note of an event."""
         self.events += 1
         event = moment.event
         kind, what = type(event).__name__, _what(event)
@@ -84,7 +82,6 @@ class Trace:
             self._flush()
 
     def digest(self) -> str:
-        """In hexadecimal digits."""
         self._flush()
         return self._hash.hexdigest()
 
@@ -94,7 +91,7 @@ class Trace:
 
 
 def _what(event: ev.Event) -> str:
-    """What tells an event from others of its kind."""
+    """The detail that distinguishes an event from others of its type."""
     match event:
         case ev.Received() | ev.Answered():
             message = event.message

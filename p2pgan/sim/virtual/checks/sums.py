@@ -1,4 +1,4 @@
-"""Push-sum: all mass is somewhere, once, however its pieces travel."""
+"""Invariants of arithmetic: push-sum's mass, the weights of mixtures, and sums of statistics."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -23,16 +23,16 @@ from p2pgan.sim.virtual.world import MachineStep
 from p2pgan.types import NETS, Net
 
 Amount = npt.NDArray[np.float64]
-"""A weight, and the numbers that it weighs times the weight, if nobody trains them."""
+"""A weight, followed by the weighted parameters if nodes do not train."""
 
 GIVEN_UP: Final = frozenset({"restarted", "peer_lost", "unacknowledged"})
-"""Why a sender stops to ask about a piece; its receiver may have it, or have had it."""
+"""Reasons for which a sender gives up a piece that its receiver may have taken."""
 
 DECIDED_S: Final = HEALED_S + RESEND_MAX_S
-"""Two who know each other: the longest wait until a piece is sent again, and its answer."""
+"""Time for a link to heal, and for a piece to be resent and answered."""
 
 ROUNDING: Final = 2.0**-22
-"""Of a number around 1 that is mixed in float32, times its weight: a few roundings."""
+"""Error of one mixing in float32, per unit of weight, for numbers around 1."""
 
 EXACT: Final = 1e-9
 """Sums of weights are float64 and hundreds at most."""
@@ -48,13 +48,15 @@ class Piece:
     amount: Amount
     sent_s: float
     holder: str = ""
-    """Who has it for certain; empty: it is in doubt."""
+    """The node that certainly has it; empty while it is in doubt."""
 
 
 class Masses(Invariant):
-    """What all nodes and pieces hold together stays what it was, but for what ends with a life;
-    a piece is merged by one node and in its next mixing, and is forgotten by its sender only if
-    another has it; where nothing disturbs two nodes, none stays in doubt."""
+    """Push-sum conserves mass, except for what a node holds when it dies.
+
+    A piece is merged by one node, in its next mixing. Its sender forgets it only once another node
+    has it. Between undisturbed nodes no piece stays in doubt.
+    """
 
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
         super().__init__(ground)
@@ -64,23 +66,22 @@ class Masses(Invariant):
         self._rows = {node: index for index, node in enumerate(ground.design.nodes)}
         nothing = self._numbers(ground.design.nodes[0]) * 0.0
         self._own: dict[str, Amount] = dict.fromkeys(ground.design.nodes, nothing)
-        """What each node holds itself, or held when its process ended."""
+        """Each node's mass, now or when its process ended."""
         self._mixed_numbers: dict[str, Amount] = {}
-        """Of each node, after its latest mixing of mass: the last step moves networks as well."""
+        """Each node's parameters after its latest merge of mass; a last step changes them too."""
         self._pieces: dict[str, Piece] = {}
-        """Not merged, by exchange."""
+        """Unmerged pieces, by exchange."""
         self._open: dict[str, Piece] = {}
-        """Those that their senders wait for an answer about, merged or not."""
+        """Pieces whose senders await an answer, merged or not."""
         self._taken: dict[str, dict[str, Piece]] = {}
-        """What each node is mixing, by exchange."""
+        """The pieces that each node is mixing, by exchange."""
         self._due: dict[str, frozenset[str]] = {}
-        """What each node must mix in the round at hand."""
+        """The exchanges that each node must mix in its current round."""
         self._all = nothing
-        """What there should be."""
+        """The expected total."""
         self._rounding = EXACT
 
     def events(self) -> Mapping[type[ev.Event], See]:
-        """As `Invariant.events`."""
         return {
             ev.Started: self._begins,
             ev.TrainingDone: self._trained,
@@ -88,11 +89,9 @@ class Masses(Invariant):
         }
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        """As `Invariant.orders`."""
         return {do.SendVector: self._sends, do.Mix: self._mixes, do.Forget: self._forgets}
 
     def records(self) -> Mapping[str, Read]:
-        """As `Invariant.records`."""
         return {
             "vector_received": self._takes,
             "vector_dropped": self._drops,
@@ -102,7 +101,7 @@ class Masses(Invariant):
     # -- nodes -------------------------------------------------------------------------------------
 
     def _numbers(self, node: str) -> Amount:
-        """What a weight of 1 stands for at a node."""
+        """A node's amount per unit of weight."""
         row = self._rows[node]
         parts = [self._vectors[net][row] for net in self._nets] if self._is_weighed else []
         return np.concatenate([[1.0], *parts]).astype(np.float64)
@@ -113,7 +112,7 @@ class Masses(Invariant):
         return machine.weight
 
     def _begins(self, moment: MachineStep) -> None:
-        """A life begins with mass of its own; that of the one before is gone, and what it held."""
+        """A new incarnation brings its own mass; that of the previous one is lost."""
         node = moment.node
         for exchange, piece in list(self._pieces.items()):
             if piece.holder == node:
@@ -240,7 +239,7 @@ class Masses(Invariant):
     # -- the whole ---------------------------------------------------------------------------------
 
     def sweep(self) -> None:
-        """The sum of everything, and what is in doubt for long."""
+        """Checks the total, and pieces that are long in doubt."""
         amounts = [*self._own.values(), *(piece.amount for piece in self._pieces.values())]
         error = np.abs(np.sum(amounts, 0) - self._all)
         if error[0] > EXACT or error.max() > self._rounding:
@@ -280,35 +279,34 @@ class Masses(Invariant):
 Exact = npt.NDArray[np.float64]
 
 TOLERANCE: Final = 1e-5
-"""Of numbers around 1 in float32, summed in another order."""
+"""For float32 numbers around 1 that are summed in another order."""
 
 
 class Begun(NamedTuple):
-    """What is being mixed, and what into."""
+    """A mixing under way, and the node's vectors before it."""
 
     mix: do.Mix
-    """With the vectors of its own that it needs."""
+    """Completed with the vectors that the host keeps."""
     before: Mapping[Net, Exact]
 
 
 class Mixtures(Invariant):
-    """After a mixing every number is the stated mean of what the node had and what came or came
-    back, and lies between the least and the largest of them; to that, half of every difference from
-    what the node had sent is added. The stated weights are those that the machine has asked for."""
+    """A mixing gives the weighted mean of its inputs, plus half of each pairwise difference.
+
+    The mean lies within the range of the inputs, and the logged weights are those that the state
+    machine asked for.
+    """
 
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
         super().__init__(ground)
         self._rows = {node: index for index, node in enumerate(ground.design.nodes)}
         self._vectors = {net: cohort.exchanged[net].numpy() for net in NETS}
         self._begun: dict[str, Begun] = {}
-        """By node."""
 
     def events(self) -> Mapping[type[ev.Event], See]:
-        """As `Invariant.events`."""
         return {ev.MixingDone: self._mixed}
 
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
-        """As `Invariant.orders`."""
         return {do.Mix: self._begins}
 
     def _begins(self, moment: MachineStep, order: do.Instruction) -> None:
@@ -338,8 +336,7 @@ class Mixtures(Invariant):
             self._check(moment.node, net, inputs, [1 - sum(shares), *shares], moved)
 
     def _own_weight(self, mix: do.Mix, parts: list[MixedArrival]) -> float:
-        """Beside a discriminator that has changed places it is `swap.kept` of all. One that comes
-        back is whole."""
+        """In a swap a node keeps `swap.kept` of its own, or none if its vector is returned."""
         swapped = [one for one in parts if one.arrival.purpose == "swap"]
         if not swapped:
             return mix.own

@@ -1,7 +1,6 @@
-"""What becomes of vectors: one of them is sent, taken and mixed once, and both ends agree on that.
+"""The invariant of delivery: a vector is sent, accepted and mixed once, and both ends agree.
 
-Only vectors between peers are followed: those of runs with a coordinator name their purpose in the
-log, and are answered by other vectors.
+Only ordinary vectors between peers are followed: those without a `purpose` in the log.
 """
 
 from collections.abc import Mapping
@@ -16,7 +15,7 @@ from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See
 from p2pgan.sim.virtual.world import MachineStep
 
 REJECTIONS: Final = frozenset({*FAULTS, "overtaken", "incomplete"})
-"""Why a vector is dropped before it is taken; a repetition of one that was taken is, too."""
+"""Reasons for dropping a vector, or its duplicate, before it is accepted."""
 
 
 @dataclass(slots=True)
@@ -30,37 +29,37 @@ class Sent:
 
 
 class Life:
-    """What one incarnation of a node has to do with vectors."""
+    """The vectors and peers of one incarnation."""
 
     __slots__ = ("held", "incarnation", "latest", "met", "sent")
 
     def __init__(self, incarnation: int) -> None:
         self.incarnation = incarnation
         self.sent: dict[str, Sent] = {}
-        """Not accounted for yet, by exchange."""
+        """Vectors that are neither acknowledged nor dropped, by exchange."""
         self.held: set[str] = set()
-        """Exchanges of vectors that were taken, and have not ended."""
+        """Exchanges that are accepted, and not yet mixed, voted on or dropped."""
         self.met: dict[str, int] = {}
         """The latest incarnation of each peer that it has met."""
         self.latest: dict[tuple[str, tuple[str, ...]], tuple[int, int]] = {}
-        """Incarnation and number of what was taken last, by sender and networks."""
+        """Incarnation and number of the latest accepted vector, by sender and networks."""
 
 
 class Vectors(Invariant):
-    """Every vector is sent, taken and mixed once; nothing of an earlier life is taken; whoever
-    leaves in good order has accounted for all; whoever is told that its vector was taken can rely
-    on it, and is told."""
+    """Every vector is sent, accepted and mixed once, and none from an earlier incarnation.
+
+    A vector is acknowledged exactly if it is accepted. A node that leaves in good order has
+    accounted for all its vectors.
+    """
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         self._lives: dict[str, Life] = {}
 
     def events(self) -> Mapping[type[ev.Event], See]:
-        """As `Invariant.events`."""
         return {ev.Started: self._begins, ev.Received: self._hears, ev.Answered: self._is_answered}
 
     def records(self) -> Mapping[str, Read]:
-        """As `Invariant.records`."""
         return {
             "vector_sent": self._sends,
             "vector_received": self._takes,
@@ -131,8 +130,7 @@ class Vectors(Invariant):
         del life.sent[ack.exchange]
 
     def sweep(self) -> None:
-        """Where nothing is on its way between two nodes that are awake, and nothing was lost, every
-        vector is accounted for."""
+        """On an idle, intact connection between awake nodes, no vector is unanswered."""
         network = self.ground.world.network
         for node, life in self._lives.items():
             if not life.sent or not self.ground.is_awake(node):
