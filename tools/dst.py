@@ -1,4 +1,4 @@
-"""Many seeds of virtual time with random faults and all checks on; what fails is told in full.
+"""Many seeds of virtual time with random faults and all checks on; prints each failure.
 
 python -m tools.dst --seed 0 --count 200 --jobs 2
 """
@@ -15,11 +15,11 @@ import torch
 
 from p2pgan.errors import CheckFailed
 from p2pgan.sim.virtual.swap_trial import SwapTrialResult, swap_trial
-from p2pgan.sim.virtual.trial import NODES, TrialResult, trial
+from p2pgan.sim.virtual.trial import NODES, TrialResult, command, trial
 
 
 class Outcome(NamedTuple):
-    """What became of one seed."""
+    """The result of one seed."""
 
     seed: int
     result: TrialResult | SwapTrialResult | None
@@ -27,16 +27,15 @@ class Outcome(NamedTuple):
     """How it failed; empty if it did not."""
 
 
-def attempt(seed: int, nodes: int, *, watched: bool = False, shares: bool = False) -> Outcome:
+def attempt(seed: int, nodes: int, *, watched: bool = False, statistics: bool = False) -> Outcome:
     """One seed."""
     torch.set_num_threads(1)
     try:
-        return Outcome(seed, trial(seed, nodes, watched=watched, shares=shares), "")
+        return Outcome(seed, trial(seed, nodes, watched=watched, statistics=statistics), "")
     except CheckFailed as error:
         return Outcome(seed, None, f"{error}\n{error.story}")
     except Exception:  # noqa: BLE001 - the other seeds are still to be played
-        again = f"python -m tools.dst --seed {seed} --nodes {nodes}{' --watched' * watched}"
-        again += " --shares" * shares
+        again = command(seed, nodes, watched=watched, statistics=statistics)
         return Outcome(seed, None, f"no check, but an error; hint: {again}\n{format_exc()}")
 
 
@@ -56,13 +55,13 @@ def main() -> int:
     parser.add_argument("--count", type=int, default=1, help="how many (default: 1)")
     parser.add_argument("--nodes", type=int, default=NODES, help=f"of a run (default: {NODES})")
     parser.add_argument("--watched", action="store_true", help="nodes watch each other as members")
-    parser.add_argument("--shares", action="store_true", help="they share statistics as well")
-    parser.add_argument("--swaps", action="store_true", help="kill somebody amid a swap instead")
+    parser.add_argument("--statistics", action="store_true", help="nodes add up statistics")
+    parser.add_argument("--swaps", action="store_true", help="kill a node during a swap instead")
     parser.add_argument("--jobs", type=int, default=1, help="processes (default: 1)")
     asked = parser.parse_args()
     begun_s = time.perf_counter()
     failures = events = 0
-    play = partial(attempt, nodes=asked.nodes, watched=asked.watched, shares=asked.shares)
+    play = partial(attempt, nodes=asked.nodes, watched=asked.watched, statistics=asked.statistics)
     with multiprocessing.get_context("spawn").Pool(asked.jobs) as pool:
         seeds = range(asked.seed, asked.seed + asked.count)
         for outcome in pool.imap(attempt_swap if asked.swaps else play, seeds):

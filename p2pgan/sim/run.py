@@ -2,24 +2,22 @@
 
 import hashlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import msgspec
-import numpy as np
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.files import remove_parts
 from p2pgan.inspect.text import count_text
+from p2pgan.mixing.families import SystemName
 from p2pgan.record.rewinding import exclusive, rewind
 from p2pgan.record.rundir import RunDirectory, to_json
-from p2pgan.record.writer import RecordWriter
 from p2pgan.run import compatibility, extension
 from p2pgan.run.checks import check_own_draw
 from p2pgan.run.experiment import Experiment
@@ -33,22 +31,23 @@ from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.gossip import Lockstep
 from p2pgan.sim.lockstep.md_gan import SplitRun
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.sim.output import (
+    RECORDS_AT_ONCE as RECORDS_AT_ONCE,
+)
+from p2pgan.sim.output import (
+    Finished as Finished,
+)
+from p2pgan.sim.output import (
+    open_log,
+)
 from p2pgan.sim.parallel.ranks import Alone, Ranks
 from p2pgan.sim.parallel.shares import Shares
 
-RECORDS_AT_ONCE = 1000
-"""Records that may wait in memory; at the end of a round none does."""
-
-
-@dataclass(frozen=True)
-class Finished:
-    """A run that is over: where it lies and what came of it."""
-
-    directory: RunDirectory
-    summary: dict[str, Any]
-    is_stop_wanted: bool = False
-    """Whether whoever has more to run should stop: there was an interrupt, too late for this run
-    or not."""
+ENGINES: Final[Mapping[SystemName, type[Simulation]]] = {
+    "peers": Lockstep,
+    "federated": Lockstep,
+    "split": SplitRun,
+}
 
 
 def simulate(
@@ -105,7 +104,7 @@ class _Run:
         self, config: RunConfig, data_dir: Path, out: Path | RunDirectory | None
     ) -> Finished:
         ranks = self.ranks
-        experiment, shares = ranks.everywhere(lambda: self._prepare(config, data_dir))
+        experiment, rank = ranks.everywhere(lambda: self._prepare(config, data_dir))
         if not ranks.is_alone:
             ranks.check_same(fingerprint(experiment))
         if isinstance(out, RunDirectory):
@@ -115,9 +114,8 @@ class _Run:
             directory = RunDirectory(Path(made))
         with ExitStack() as stack:
             ranks.from_first(lambda: stack.enter_context(exclusive(directory.path)) or "")
-            kind = SplitRun if experiment.algorithm.is_split else Lockstep
-            simulation = kind(
-                experiment, shares, directory, None, time.monotonic, self._after_round
+            simulation = ENGINES[experiment.algorithm.system](
+                experiment, rank, directory, None, time.monotonic, self._after_round
             )
             stack.callback(simulation.close)
             if experiment.config.engine.resumable:
@@ -129,21 +127,26 @@ class _Run:
                     lambda: ranks.is_first and _rewind(simulation, head)
                 )
             if ranks.is_first:
-                simulation.records = stack.enter_context(self._log(directory, experiment))
+                name = directory.read_run_toml()[RUN_TABLE]["name"]
+                log = open_log(experiment, directory, name, self._elapsed_s)
+                simulation.records = stack.enter_context(log)
                 if has_new_settings:
                     simulation.records.write(first_record(experiment))
-            with self.interrupt:  # until all is saved, which a first one shall not break off
+            with self.interrupt:  # a first interrupt must not break off the saving
                 try:
                     interrupted = self._play(simulation)
                 finally:
                     simulation.close()
                 simulation.save("interrupted" if interrupted else "finished")
-                told = self._close(simulation, interrupted)
+                result = self._close(simulation, interrupted)
         is_stop_wanted = interrupted or self.is_agreed or self.interrupt.is_noted
-        return Finished(directory, told, is_stop_wanted)
+        return Finished(directory, result, is_stop_wanted)
+
+    def _elapsed_s(self) -> float:
+        return time.monotonic() - self.start_s
 
     def _save_state(self, simulation: Simulation) -> None:
-        pieces = simulation.shares.collect_bytes(simulation.state())
+        pieces = simulation.rank.collect_bytes(simulation.state())
         if simulation.records is None:
             list(pieces)  # sends them to the first process
             return
@@ -152,7 +155,7 @@ class _Run:
             ranks=self.ranks.link.count,
             data=self.data_digest,
             records=self.earlier_records + simulation.records.mark(),
-            wall_s=time.monotonic() - self.start_s,
+            wall_s=self._elapsed_s(),
             samples=snapshot.sample_files(simulation.directory),
         )
         snapshot.write(simulation.directory, head, pieces)
@@ -204,18 +207,6 @@ class _Run:
             got, at = f"`{self.ranks.link.count}`", "the processes of the run"
             raise ConfigError(expected=error.expected, got=got, at=at, hint=error.hint) from None
 
-    def _log(self, directory: RunDirectory, experiment: Experiment) -> RecordWriter:
-        records = RecordWriter(
-            directory.events,
-            directory.read_run_toml()[RUN_TABLE]["name"],
-            node="",
-            wall=lambda: datetime.now(UTC),
-            time_s=lambda: time.monotonic() - self.start_s,
-            flush_every=RECORDS_AT_ONCE,
-        )
-        records.part_at(experiment.config.log.part_bytes)
-        return records
-
     def _play(self, simulation: Simulation) -> bool:
         """Runs all rounds; returns whether an interrupt cut them short."""
         try:
@@ -250,7 +241,7 @@ class _Run:
             last_step=simulation.last_step,
             messages=simulation.messages,
             bytes_total=simulation.bytes_total,
-            wall_s=time.monotonic() - self.start_s,
+            wall_s=self._elapsed_s(),
             busy_s=simulation.busy_s,
             interrupted=interrupted,
             costs=simulation.costs,
@@ -266,8 +257,8 @@ class _Run:
             simulation.directory.write_summary(result)
             return to_json(result)
 
-        told: dict[str, Any] = msgspec.json.decode(self.ranks.from_first(write))
-        return told
+        result: dict[str, Any] = msgspec.json.decode(self.ranks.from_first(write))
+        return result
 
 
 def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
@@ -299,18 +290,11 @@ def fingerprint(experiment: Experiment) -> str:
     config, overlay = experiment.config, experiment.overlay
     common = msgspec.structs.replace(
         config,
-        overlay="",  # a path, perhaps; what is in it counts
+        overlay="",  # may be a local path; the edges count
         engine=msgspec.structs.replace(config.engine, threads=None, block_nodes=None),
     )
-    edges = [overlay.neighbor_indices(), overlay.nodes]
-    digest = hashlib.blake2b(repr((common, edges, versions())).encode(), digest_size=16)
-    for array in (
-        *experiment.shards.values(),
-        experiment.dataset.images,
-        experiment.dataset.labels,
-    ):
-        digest.update(np.ascontiguousarray(array).data)
-    return digest.hexdigest()
+    parts = (common, overlay.nodes, snapshot.data_digest(experiment), versions())
+    return hashlib.blake2b(repr(parts).encode(), digest_size=16).hexdigest()
 
 
 def _is_whole(simulation: Simulation) -> bool:

@@ -1,1 +1,1 @@
-"""All nodes at one instant."""
+"""Synchronous rounds without a protocol: all nodes train, then exchange at one instant."""

@@ -144,10 +144,6 @@ def _row(rows: Rows, node: int) -> Iterator[tuple[int, float]]:
     yield from zip(w_MN.indices[start:end].tolist(), w_MN.data[start:end].tolist(), strict=True)
 
 
-# --------------------------------------------------------------------------------------------------
-# `gossip-feedback` in lockstep: who asks whom in an iteration, and what that would have sent.
-
-
 class Askings:
     """`gossip-feedback`: draws the neighbors that each node asks, and counts that traffic.
 
@@ -180,8 +176,8 @@ class Askings:
         is_other_TN = asked_TN != own_N
         for turn_N in asked_TN:
             self._asked_NN[own_N, turn_N] += 1
-        shares_N = self._degrees_N / np.maximum(1, is_other_TN.sum(0))
-        weights_TN = is_other_TN * shares_N * self._sizes_N[asked_TN]
+        represented_N = self._degrees_N / np.maximum(1, is_other_TN.sum(0))
+        weights_TN = is_other_TN * represented_N * self._sizes_N[asked_TN]
         return Turns(
             torch.from_numpy(np.vstack([own_N, asked_TN])).to(self._device),
             torch.from_numpy(np.vstack([self._sizes_N, weights_TN])).float().to(self._device),

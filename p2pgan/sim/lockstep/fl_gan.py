@@ -37,7 +37,7 @@ class Federation:
     ) -> None:
         """`exchanged` are the cohort's matrices; the coordinator starts from their first row."""
         settings = experiment.config.fl
-        self._nodes, self._exchanged = nodes, exchanged
+        self._rank, self._exchanged = nodes, exchanged
         self._workers = {net: experiment.sender(net) for net in NETS}
         self._coordinator = {net: experiment.sender(net) for net in NETS}
         self._samples = [len(experiment.shards[node]) for node in experiment.nodes]
@@ -70,14 +70,14 @@ class Federation:
         server = self._servers.get(net)
         if self._limit is not None:
             self._round(weights, matrix_OP, self._limit)
-        own = self._nodes.own
+        own = self._rank.own
         sending = [index - own.start for index in chosen if index in own]
         self._workers[net].round_(matrix_OP, sending)
         if rule is None or server is None:
-            self._nodes.mix(mean_rows(chosen, weights_K, len(self._samples)), matrix_OP)
+            self._rank.mix(mean_rows(chosen, weights_K, len(self._samples)), matrix_OP)
             mean_P = matrix_OP[0]
         else:
-            updates, size = self._nodes.rows(chosen, matrix_OP), self._networks[net].size
+            updates, size = self._rank.rows(chosen, matrix_OP), self._networks[net].size
             mean_P = robust_mean(rule, updates, weights_K, server.model_P, size)
         if server is not None:
             server.step(mean_P)
@@ -89,7 +89,7 @@ class Federation:
 
     def _round(self, weights: Weights, matrix_OP: Tensor, limit: float) -> None:
         """Rounds the networks of this rank as workers do before they mask them."""
-        own = self._nodes.own
+        own = self._rank.own
         for index in weights.keys() & {*own}:
             row_P = matrix_OP[index - own.start]
             rounded_P = rounded(row_P.cpu().numpy(), weights[index], limit)

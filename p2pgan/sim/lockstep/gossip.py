@@ -14,17 +14,17 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.state import packed, restored, unpacked
 from p2pgan.inspect.traffic import count_sent, count_vector
-from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, Tours, push
+from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, Tours
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.last_step import Schedule, averaging_rounds, judging, spreading_rounds
 from p2pgan.mixing.rules import Rows, copying_rows, distances_from_mean, mixing_rows, swapping_rows
-from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows, weighting
+from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
@@ -33,10 +33,9 @@ from p2pgan.run.summary import LastStep
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.exchange_log import Askings, Entry, ExchangeLog
 from p2pgan.sim.lockstep.fl_gan import Federation, Weights
-from p2pgan.sim.lockstep.hostile import Liars, OneByOne
+from p2pgan.sim.lockstep.hostile import Liars, LossyExchange, OneByOne
 from p2pgan.sim.lockstep.last_step import Election
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.parallel.shares import LossyExchange
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS, Net
 
@@ -66,8 +65,8 @@ class Lockstep(Simulation):
         "_tours",
         "_movements",
         "_round",
-        "_liars",
-        "_telling",
+        "_attackers",
+        "_lossy",
         "_one_by_one",
         "_federation",
     )
@@ -77,7 +76,7 @@ class Lockstep(Simulation):
         experiment = self.experiment
         self._askings = Askings(experiment) if experiment.algorithm.asks else None
         self.cohort = (
-            trainees(experiment, [experiment.nodes[i] for i in self.shares.own])
+            trainees(experiment, [experiment.nodes[i] for i in self.rank.own])
             if self._askings is None
             else experiment.cohort(experiment.nodes, asking=self._askings.asking)
         )
@@ -91,34 +90,29 @@ class Lockstep(Simulation):
         self._tours = Tours(len(experiment.nodes), is_random=is_random)
         watched = [
             movement(experiment.algorithm, experiment.config.exchange, self._networks(place))
-            for place in range(len(self.shares.own))
+            for place in range(len(self.rank.own))
         ]
         self._movements = [one for one in watched if one is not None]
         self._silent: frozenset[int] = frozenset()
         """Nodes that send nothing in this round (`exchange.threshold`)."""
-        self._round = Round(experiment, self.cohort, range(len(self.shares.own)))
-        self._liars, self._telling = Liars(experiment), LossyExchange(experiment, self.shares)
-        is_plain = experiment.config.robust.is_trusting and not experiment.algorithm.has_own_mixer
-        self._one_by_one = (
-            OneByOne(experiment, self.cohort.exchanged)
-            if not experiment.algorithm.has_coordinator and (self._liars or not is_plain)
-            else None
-        )
-        self._federation = (
-            Federation(experiment, self.shares, self.cohort.exchanged)
-            if experiment.algorithm.is_federated
-            else None
-        )
+        self._round = Round(experiment, self.cohort, range(len(self.rank.own)))
+        self._attackers, self._lossy = Liars(experiment), LossyExchange(experiment, self.rank)
+        self._federation: Federation | None = None
+        self._one_by_one: OneByOne | None = None
+        if experiment.algorithm.is_federated:
+            self._federation = Federation(experiment, self.rank, self.cohort.exchanged)
+        elif self._attackers or not experiment.algorithm.mixes_linearly(experiment.config):
+            self._one_by_one = OneByOne(experiment, self.cohort.exchanged)
 
     def state(self) -> Iterator[bytes]:
         yield from super().state()
         yield packed(self)
-        yield from map(self.cohort.state, range(len(self.shares.own)))
+        yield from map(self.cohort.state, range(len(self.rank.own)))
 
     def restore(self, pieces: Iterator[bytes]) -> None:
         super().restore(pieces)
         restored(self, unpacked(next(pieces), self.experiment.device))
-        for place in range(len(self.shares.own)):
+        for place in range(len(self.rank.own)):
             self.cohort.restore(place, next(pieces))
 
     def _nodes(self) -> Iterable[str]:
@@ -127,32 +121,27 @@ class Lockstep(Simulation):
     def score(self) -> None:
         nodes = self.experiment.nodes
         with self._timed("score_s"):
-            everybody = self.experiment.scoring.shared_reference
-            real = None if everybody is None else everybody.real
+            is_shared = self.experiment.scoring.shared_reference is not None
             own = [
-                self.experiment.score(vector_P, nodes[index], real)
-                for vector_P, index in zip(self.cohort.scored, self.shares.own, strict=True)
+                self._score_generator(vector_P, nodes[index])
+                for vector_P, index in zip(self.cohort.scored, self.rank.own, strict=True)
             ]
-            figures = [[s.fid, s.ms, s.samples, s.fid if real is None else s.fid_all] for s in own]
-            figures_NK = self.shares.gather(np.array(figures, dtype=np.float64))
+            figures = [[s.fid, s.ms, s.samples, s.fid_all] for s in own]
+            figures_NK = self.rank.gather(np.array(figures, dtype=np.float64))
             scores = {
-                node: Scores(fid, ms, int(samples), None if real is None else fid_all)
+                node: Scores(fid, ms, int(samples), fid_all if is_shared else None)
                 for node, (fid, ms, samples, fid_all) in zip(
                     nodes, figures_NK.tolist(), strict=True
                 )
                 if node not in self.experiment.attackers
             }
-            self.scores, self.distances = list(scores.values()), self._distances()
+            self.distances = self._distances()
             if self.experiment.config.score.discriminators:
                 self.recognition = self._recognition()
-        with self._timed("log_s"):
-            self._record_scores(scores)
-            self._record_recognition()
         sampled = self.experiment.scoring.sampled_nodes
         indices = [nodes.index(node) for node in sampled]
-        rows = self.shares.rows(indices, self.cohort.scored)
-        self._save_samples(dict(zip(sampled, rows, strict=True)))
-        self.scored_round = self.round
+        rows = self.rank.rows(indices, self.cohort.scored)
+        self._finish_scoring(scores, dict(zip(sampled, rows, strict=True)))
 
     def _recognition(self) -> dict[str, list[float]]:
         """How well each honest node's discriminator recognises each class."""
@@ -160,10 +149,10 @@ class Lockstep(Simulation):
         own_OC = [
             experiment.scoring.recognition(generator_P, discriminator_P, experiment.nodes[index])
             for generator_P, discriminator_P, index in zip(
-                vectors["G"], vectors["D"], self.shares.own, strict=True
+                vectors["G"], vectors["D"], self.rank.own, strict=True
             )
         ]
-        rows = self.shares.gather(np.array(own_OC)).tolist()
+        rows = self.rank.gather(np.array(own_OC)).tolist()
         return {
             node: classes
             for node, classes in zip(experiment.nodes, rows, strict=True)
@@ -174,17 +163,15 @@ class Lockstep(Simulation):
         nodes = self.experiment.nodes
         measured = set(self.experiment.scoring.measured_nodes)
         with self._timed("score_s"):
-            own_OK = np.zeros((len(self.shares.own), FIGURES + self.experiment.dataset.classes))
+            own_OK = np.zeros((len(self.rank.own), FIGURES + self.experiment.dataset.classes))
             for row_K, vector_P, index in zip(
-                own_OK, self.cohort.scored, self.shares.own, strict=True
+                own_OK, self.cohort.scored, self.rank.own, strict=True
             ):
                 if nodes[index] in measured:
                     row_K[:] = self.experiment.scoring.quality(vector_P, nodes[index]).numbers()
-            rows = zip(nodes, self.shares.gather(own_OK).tolist(), strict=True)
+            rows = zip(nodes, self.rank.gather(own_OK).tolist(), strict=True)
         self.quality = {node: Quality.of_numbers(row) for node, row in rows if node in measured}
-        with self._timed("log_s"):
-            self._record_quality()
-            self._flush()
+        self._record_quality()
 
     def save(self, reason: str) -> None:
         with self._timed("log_s"):
@@ -210,13 +197,13 @@ class Lockstep(Simulation):
         before = self.standing()
         if not self._are_equal():
             with self._timed("log_s"):
-                self._save()  # a day's training is not lost with what follows
+                self._save()  # a failure in the last step must not lose the training
             self._publish()
             before = self.standing()
             if step == "agree":
                 agreed, origin = self._agree()
             else:
-                self.scored_round = None  # of no worth from the first round on
+                self.scored_round = None  # averaging outdates the scores
                 self._average()
             self.score()
             self._keep_best()
@@ -229,12 +216,12 @@ class Lockstep(Simulation):
     def _are_equal(self) -> bool:
         """Whether all nodes hold the same networks, running means among them."""
         first_N = [0] * len(self.experiment.nodes)
-        differ_O = np.zeros((len(self.shares.own), 1))
+        differ_O = np.zeros((len(self.rank.own), 1))
         for matrix_OP in (self.cohort.scored, self.cohort.vectors["G"], self.cohort.vectors["D"]):
-            for place, first_P in enumerate(self.shares.fetch(first_N, matrix_OP)):
+            for place, first_P in enumerate(self.rank.fetch(first_N, matrix_OP)):
                 own_P = matrix_OP[place]
                 differ_O[place] += not torch.allclose(own_P, first_P, 0, 0, equal_nan=True)
-        return not self.shares.gather(differ_O).any()
+        return not self.rank.gather(differ_O).any()
 
     def _publish(self) -> None:
         """Replaces each generator by its running mean, since training is over."""
@@ -245,31 +232,32 @@ class Lockstep(Simulation):
     def _distances(self) -> dict[Net, np.ndarray]:
         """How far the networks of the honest nodes are from their mean."""
         vectors = self.cohort.vectors
-        if self._liars:
-            return {net: distances_from_mean(self._liars.without(vectors[net])) for net in vectors}
-        return {net: self.shares.distances_from_mean(vectors[net]) for net in vectors}
+        if self._attackers:
+            return {
+                net: distances_from_mean(self._attackers.without(vectors[net])) for net in vectors
+            }
+        return {net: self.rank.distances_from_mean(vectors[net]) for net in vectors}
 
     def _agree(self) -> tuple[int, str]:
         """Every node adopts the best pair it knows; returns the largest group's size and origin."""
         experiment = self.experiment
-        if experiment.algorithm.has_coordinator:  # it has no data to judge on
-            self._draw = push(experiment.config.exchange.fanout)
+        self._draw = experiment.algorithm.last_step_draw(experiment.config)
         with self._timed("exchange_s"):
             schedule = Schedule(self._rehearsed(spreading_rounds))
-        election = Election(experiment, self.shares, self.cohort.vectors["G"], schedule)
+        election = Election(experiment, self.rank, self.cohort.vectors["G"], schedule)
         asked = judging(experiment.overlay.neighbor_indices(), self._rng)
         for round_ in range(1, schedule.rounds + 1):
             self.last_rounds = round_
             arrivals = asked[round_ - 1] if round_ <= len(asked) else self._arrivals()
             log = self._exchange_log(NETS)
-            # Not the exchange's time: what takes long in it is scoring.
+            # Votes are scores, and dominate the time.
             with self._timed("score_s"):
                 entries = list(election.play(round_, arrivals, log))
             self._end_last_round([(log, entries)])
         origins = election.origins()
         with self._timed("exchange_s"):
             for net in NETS:
-                self.shares.mix(copying_rows(origins), self.cohort.vectors[net])
+                self.rank.mix(copying_rows(origins), self.cohort.vectors[net])
             self.cohort.scored.copy_(self.cohort.vectors["G"])
         for voter in election.voters():
             merit = voter.merit(voter.choice)
@@ -280,14 +268,14 @@ class Lockstep(Simulation):
 
     def _average(self) -> None:
         """Exchanges without training, until the nodes are nearly equal."""
-        groups = self.experiment.algorithm.groups or (NETS,)
+        groups = self.experiment.algorithm.last_step_groups
         with self._timed("exchange_s"):
             rounds = self._rehearsed(averaging_rounds)
         for round_ in range(1, rounds + 1):
             self.last_rounds = round_
             with self._timed("exchange_s"):
                 exchanges = [(self._exchange_log(nets), self._exchange(nets)) for nets in groups]
-                self.cohort.scored.copy_(self.cohort.vectors["G"])  # who interrupts has it scored
+                self.cohort.scored.copy_(self.cohort.vectors["G"])  # scored after an interrupt
             self._end_last_round([(log, self._entries(log, heard)) for log, heard in exchanges])
 
     def _rehearsed(self, rounds: Callable[[Draw, Neighbors, np.random.Generator], int]) -> int:
@@ -306,50 +294,42 @@ class Lockstep(Simulation):
         matrices: dict[str, Tensor] = {net: self.cohort.vectors[net] for net in NETS}
         if self.experiment.config.train.ema:
             matrices["ema"] = self.cohort.scored
-        for index, vectors in self.shares.collect(matrices):
-            node = self.experiment.nodes[index]
-            yield Checkpoint(
-                vectors={net: vectors[net] for net in NETS},
-                ema=vectors.get("ema"),
-                run=self.directory.path.name,
-                node=node,
-                iterations=self.iterations,
-            )
+        for index, vectors in self.rank.collect(matrices):
+            networks = {net: vectors[net] for net in NETS}
+            yield self._checkpoint(self.experiment.nodes[index], networks, vectors.get("ema"))
 
     def _save(self) -> None:
         for checkpoint in self._checkpoints():
-            node = checkpoint.node
-            path = self.directory.checkpoint(node)
-            save(path, checkpoint, self.experiment.model)
-            place = str(path.relative_to(self.directory.path))
-            self._record(schema.CheckpointSaved(path=place, iterations=self.iterations), node)
+            self._write_checkpoint(checkpoint, self.experiment.model)
         self.saved_iterations = self.iterations
 
     def _play_round(self) -> None:
         before, iterations_before = self.costs, self.iterations
         weights = self._federation.select() if self._federation else None
-        trained = list(range(self.shares.nodes) if weights is None else weights)
+        trained = list(range(self.rank.nodes) if weights is None else weights)
         with self._timed("train_s"):
             self._round.start(self.round, self._places(i for i in trained if self._iterations_N[i]))
             losses = self._train(trained)
         self.round += 1
+        algorithm, config = self.experiment.algorithm, self.experiment.config
+        groups, swapped = algorithm.due(self.round, config), algorithm.swaps_due(self.round, config)
         with self._timed("exchange_s"):
-            self._silent = self._without_news()
+            self._silent = self._without_news() if groups else frozenset()
             self._round.end(self.iterations - iterations_before)
-            exchanges = [(nets, self._exchange(nets, weights)) for nets in self._groups]
-            swapped = self._swap()
+            exchanges = [(nets, self._exchange(nets, weights)) for nets in groups]
+            sources = self._swap(swapped) if swapped else ()
         train_s = self.costs.train_s - before.train_s
         exchange_s = self.costs.exchange_s - before.exchange_s
         with self._timed("exchange_s"):  # if this takes time, it is waiting for other processes
             own = [(d, g, train_s, exchange_s) for d, g in zip(losses.d, losses.g, strict=True)]
-            figures_NK = self.shares.gather(np.array(own, dtype=np.float64))
+            figures_NK = self.rank.gather(np.array(own, dtype=np.float64))
         with self._timed("log_s"):
             for nets, heard in exchanges:
-                self._record_exchange(nets, heard)
-            if swapped is not None:
-                log = self._exchange_log(self.experiment.algorithm.swapped)
-                weight = 1 - self.experiment.config.swap.kept
-                self._record_entries(log, log.between_partners(swapped, weight))
+                log = self._exchange_log(nets)
+                self._record_entries(log, self._entries(log, heard))
+            if swapped:
+                log = self._exchange_log(swapped)
+                self._record_entries(log, log.between_partners(sources, 1 - config.swap.kept))
             self._record_askings()
             self._record_round(figures_NK, trained)
 
@@ -365,14 +345,14 @@ class Lockstep(Simulation):
 
     def _places(self, nodes: Iterable[int]) -> list[int]:
         """Cohort rows of those nodes that belong to this rank."""
-        own = self.shares.own
+        own = self.rank.own
         return [node - own.start for node in nodes if node in own]
 
     def _exchange(self, nets: tuple[Net, ...], weights: Weights | None = None) -> Exchanged:
         """Draws and mixes one group of networks; with `weights`, takes the coordinator's mean."""
         if self._federation and weights is not None:
             for net in nets:
-                self._liars.poison(net, self.cohort.exchanged[net])
+                self._attackers.poison(net, self.cohort.exchanged[net])
                 self._federation.average(net, weights)
             return weights
         heard = self._heard(self._arrivals(nets))
@@ -383,7 +363,7 @@ class Lockstep(Simulation):
             round_ = None if self.last_rounds else self.round
             return Heard(heard.arrivals, self._one_by_one.mix(nets, heard.rows, round_))
         for net in nets:
-            self._telling.mix(net, heard.rows, self.cohort.exchanged[net], heard.arrivals)
+            self._lossy.mix(net, heard.rows, self.cohort.exchanged[net], heard.arrivals)
         return heard
 
     def _send_images(self, arrivals: Arrivals) -> None:
@@ -394,27 +374,16 @@ class Lockstep(Simulation):
             for source in sources:
                 self.cohort.take(receiver, packets[source])
 
-    @property
-    def _groups(self) -> tuple[tuple[Net, ...], ...]:
-        """Networks that are mixed after this round."""
-        algorithm = self.experiment.algorithm
-        if algorithm.sends_images and self.round < self.experiment.rounds_alone:
-            return ()
-        return algorithm.groups if "G" in self.experiment.exchanged(self.round) else ()
-
-    def _swap(self) -> Sequence[int] | None:
-        """Swaps networks if that is due; returns the source of each node's new one."""
-        swapped = self.experiment.algorithm.swapped
-        if not set(swapped) & set(self.experiment.exchanged(self.round)):
-            return None
+    def _swap(self, swapped: tuple[Net, ...]) -> Sequence[int]:
+        """Swaps these networks between neighbors; returns the source of each node's new ones."""
         sources = self._tours.swap(self.experiment.overlay.neighbor_indices(), self._rng)
         kept = self.experiment.config.swap.kept
         for net in swapped:
             exchanged_OE = self.cohort.exchanged[net]
-            if self._liars:
-                self._liars.swap(net, exchanged_OE, sources)
+            if self._attackers:
+                self._attackers.swap(net, exchanged_OE, sources)
                 without_negative_moments(exchanged_OE, self.experiment.model.networks[net])
-            self._telling.mix(net, swapping_rows(sources, kept), exchanged_OE)
+            self._lossy.mix(net, swapping_rows(sources, kept), exchanged_OE)
         return sources
 
     def _heard(self, arrivals: Arrivals) -> Heard:
@@ -447,23 +416,18 @@ class Lockstep(Simulation):
 
     def _without_news(self) -> frozenset[int]:
         """Nodes that have moved less than `exchange.threshold` since they last sent."""
-        if not self._movements or not self._groups:
+        if not self._movements:
             return frozenset()
         own = [[one.is_news(self._networks(i))] for i, one in enumerate(self._movements)]
-        is_news_N = self.shares.gather(np.array(own, dtype=np.float64))[:, 0]
+        is_news_N = self.rank.gather(np.array(own, dtype=np.float64))[:, 0]
         return frozenset(np.flatnonzero(is_news_N == 0).tolist())
-
-    def _record_exchange(self, nets: tuple[Net, ...], heard: Exchanged) -> None:
-        log = self._exchange_log(nets)
-        self._record_entries(log, self._entries(log, heard))
 
     def _entries(self, log: ExchangeLog, heard: Exchanged) -> Iterator[Entry]:
         if isinstance(heard, Mapping):
             return log.through_coordinator(heard)
-        algorithm = self.experiment.algorithm
-        if algorithm.has_coordinator:
+        if self._federation:  # the mean of a last step
             return log.through_coordinator()
-        if algorithm.merging == "pairwise" and not self.last_rounds:
+        if self.experiment.algorithm.traits.trade == "pair" and not self.last_rounds:
             return log.between_pairs(heard.arrivals)
         is_uneven = self._weights or self._one_by_one is not None
         return log.between_nodes(heard.arrivals, heard.rows if is_uneven else None)
@@ -471,19 +435,10 @@ class Lockstep(Simulation):
     def _exchange_log(self, nets: tuple[Net, ...]) -> ExchangeLog:
         size = sum(self.experiment.codecs[net].bytes for net in nets)
         size = size or self.experiment.images_bytes
-        averages = self.last_rounds and self.experiment.config.final == "average"
-        return ExchangeLog(
-            self.experiment.nodes,
-            self.round + self.last_rounds,
-            nets,
-            size,
-            "average" if averages else self._purpose,
-        )
-
-    @property
-    def _purpose(self) -> str | None:
-        """The `purpose` that the log gives the vectors of this round."""
-        return None if self.last_rounds else self.experiment.algorithm.traits.purpose
+        purpose: str | None = self.experiment.algorithm.traits.purpose
+        if self.last_rounds:
+            purpose = "average" if self.experiment.config.final == "average" else None
+        return ExchangeLog(self.experiment.nodes, self._log_round, nets, size, purpose)
 
     def _record_entries(self, log: ExchangeLog, entries: Iterable[Entry]) -> None:
         if self.records is None:
@@ -521,6 +476,6 @@ class Lockstep(Simulation):
 
 def _travelling_weights(experiment: Experiment) -> list[Averaging | SumWeights]:
     """The weights of all nodes, where they travel with the networks; else none."""
-    rule, config = experiment.algorithm.merging, experiment.config.exchange
-    made = [weighting(rule, config, experiment.counted(node)) for node in experiment.nodes]
+    algorithm, config = experiment.algorithm, experiment.config.exchange
+    made = [algorithm.weighting(config, experiment.counted(node)) for node in experiment.nodes]
     return [weights for weights in made if weights is not None and weights.travels]

@@ -12,16 +12,19 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 import numpy as np
+import torch
 from scipy.sparse import csr_array
 from torch import Tensor
 
 from p2pgan.mixing.attacks import AIMED, Crowd, forged
+from p2pgan.mixing.draws import Arrivals
 from p2pgan.mixing.mixers import mixer
 from p2pgan.mixing.own import Arrival
 from p2pgan.mixing.rules import Incoming, Rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream
+from p2pgan.sim.parallel.shares import Shares
 from p2pgan.types import NETS, Net
 
 
@@ -81,13 +84,13 @@ class Liars:
 class OneByOne:
     """Mixes node by node, for rules whose weights depend on the vectors that arrive."""
 
-    STATE = ("_liars", "_senders", "_mixers", "_memories")
+    STATE = ("_attackers", "_senders", "_mixers", "_memories")
 
     def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
         """`exchanged` are the cohort's matrices before any training; `mix` changes them in
         place."""
         self._networks, self._exchanged = experiment.model.networks, exchanged
-        self._liars = Liars(experiment)
+        self._attackers = Liars(experiment)
         self._senders = {net: experiment.sender(net) for net in NETS}
         self._experiment = experiment
         self._mixers = {
@@ -132,23 +135,25 @@ class OneByOne:
         for net in nets:
             sent_NE = self._exchanged[net].clone()
             self._senders[net].round_(sent_NE, senders)
-            crowd = self._liars.crowd(net, sent_NE)
+            crowd = self._attackers.crowd(net, sent_NE)
             for node, (sources, weights, own) in enumerate(heard):
                 if not len(sources):
                     continue
                 own_E = self._exchanged[net][node]
                 incoming = {
-                    j: Incoming(self._liars.sent(net, j, sent_NE[node], sent_NE[j], crowd), weight)
+                    j: Incoming(
+                        self._attackers.sent(net, j, sent_NE[node], sent_NE[j], crowd), weight
+                    )
                     for j, weight in zip(sources.tolist(), weights.tolist(), strict=True)
                 }
                 if round_ is not None and self._experiment.algorithm.has_own_mixer:
-                    shares = self._own_mix(net, node, round_, incoming)
+                    used = self._own_mix(net, node, round_, incoming)
                 else:
-                    shares = self._mixers[net][node](own_E, [*incoming.values()], own)
+                    used = self._mixers[net][node](own_E, [*incoming.values()], own)
                 without_negative_moments(own_E, self._networks[net])
-                given[node] = np.minimum(given[node], shares)
+                given[node] = np.minimum(given[node], used)
         columns = [np.append(sources, node) for node, (sources, _, _) in enumerate(heard)]
-        values = [np.append(shares, 1 - shares.sum()) for shares in given]
+        values = [np.append(used, 1 - used.sum()) for used in given]
         starts = np.cumsum([0, *map(len, columns)])
         shape = (len(heard), len(heard))
         w_NN = csr_array((np.concatenate(values), np.concatenate(columns), starts), shape=shape)
@@ -162,3 +167,52 @@ def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:
     columns, weights = w_MN.indices[row], w_MN.data[row]
     is_own = columns == node
     return columns[~is_own], weights[~is_own], float(weights[is_own].sum())
+
+
+class LossyExchange:
+    """Mixes each node's exact vector with the others' as the codec delivers them."""
+
+    STATE = ("_senders",)
+
+    def __init__(self, experiment: Experiment, shares: Shares) -> None:
+        self._rank, self._networks = shares, experiment.model.networks
+        self._senders = {net: experiment.sender(net) for net in NETS}
+        self._buffers: dict[Net, Tensor] = {}
+
+    @torch.no_grad()
+    def mix(self, net: Net, w: Rows, vectors_OE: Tensor, arrivals: Arrivals | None = None) -> None:
+        """`X <- W X` in place, with every vector but a node's own rounded by the codec.
+
+        Args:
+            w: `W` of all nodes.
+            vectors_OE: the networks of this rank's nodes.
+            arrivals: each node's senders; `None`: all nodes send.
+        """
+        sender = self._senders[net]
+        if sender.codec.is_exact:
+            self._rank.mix(w, vectors_OE)
+            return
+        own = np.arange(self._rank.own.start, self._rank.own.stop)
+        kept_O = torch.from_numpy(np.asarray(w.w_MN[w.row_of_N[own], own])).to(vectors_OE)
+        error_OE = self._buffer(net, vectors_OE)
+        error_OE.copy_(vectors_OE)
+        sender.round_(vectors_OE, self._sending_rows(arrivals) if sender.has_feedback else None)
+        error_OE.sub_(vectors_OE).mul_(kept_O[:, None])
+        error_OE[kept_O == 0] = 0.0  # NaN * 0 would keep a diverged network that leaves
+        self._rank.mix(w, vectors_OE)
+        vectors_OE += error_OE
+        without_negative_moments(vectors_OE, self._networks[net])
+
+    def _buffer(self, net: Net, vectors_OE: Tensor) -> Tensor:
+        """A reused buffer for rounding errors: allocating takes longer than the rounding."""
+        if net not in self._buffers:
+            self._buffers[net] = torch.empty_like(vectors_OE)
+        return self._buffers[net]
+
+    def _sending_rows(self, arrivals: Arrivals | None) -> Sequence[int] | None:
+        """Cohort rows of this rank's senders."""
+        if arrivals is None:
+            return None
+        own = self._rank.own
+        heard = {source for sources in arrivals for source in sources}
+        return [index - own.start for index in heard if index in own]

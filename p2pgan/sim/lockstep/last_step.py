@@ -23,21 +23,21 @@ class Election:
         self, experiment: Experiment, shares: Shares, generators_OP: Tensor, schedule: Schedule
     ) -> None:
         """`generators_OP` are this rank's generators, which must not change during the election."""
-        self._experiment, self._shares, self._generators_OP = experiment, shares, generators_OP
+        self._experiment, self._rank, self._generators_OP = experiment, shares, generators_OP
         self._schedule = schedule
         self._voters = [Voter(node) for node in experiment.nodes]
         self._index = {node: index for index, node in enumerate(experiment.nodes)}
 
     def play(self, round_: int, arrivals: Arrivals, log: ExchangeLog) -> Iterator[Entry]:
         """Plays one round of the election, counted from 1, and yields its records."""
-        stage = self._schedule.stage(round_)
+        phase = self._schedule.stage(round_)
         books = [voter.book.copy() for voter in self._voters]  # as they are when all send
-        choices = [voter.choice for voter in self._voters] if stage is Stage.SPREADING else []
-        if stage is not Stage.JUDGING:  # pairs go alone then, as between daemons
+        choices = [voter.choice for voter in self._voters] if phase is Stage.SPREADING else []
+        if phase is not Stage.JUDGING:  # pairs go alone then, as between daemons
             for receiver, sources in enumerate(arrivals):
                 for source in sources:
                     self._voters[receiver].book.merge(books[source])
-        match stage:
+        match phase:
             case Stage.JUDGING:
                 yield from self._judge(arrivals, log)
             case Stage.SPREADING:
@@ -67,18 +67,18 @@ class Election:
     def _scores(self, arrivals: Arrivals) -> np.ndarray:
         """Each node's scores of its arrivals, `(N, K)`; 0 where no vote is needed."""
         most = max(map(len, arrivals))
-        nodes, own = self._experiment.nodes, self._shares.own
+        nodes, own = self._experiment.nodes, self._rank.own
         scores_OK = np.zeros((len(own), most))
         for k in range(most):
             sources_N = [
                 sources[k] if k < len(sources) else node for node, sources in enumerate(arrivals)
             ]
-            fetched = self._shares.fetch(sources_N, self._generators_OP)
+            fetched = self._rank.fetch(sources_N, self._generators_OP)
             for place, node in enumerate(own):
                 if self._voters[node].may_judge(nodes[sources_N[node]]):
                     vector_P = fetched[place]
                     scores_OK[place, k] = min(WORST, self._experiment.judge(vector_P, nodes[node]))
-        return self._shares.gather(scores_OK)
+        return self._rank.gather(scores_OK)
 
     def _spread(
         self, receiver: int, sources: Sequence[int], choices: Sequence[str], log: ExchangeLog

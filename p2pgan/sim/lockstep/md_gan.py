@@ -21,13 +21,12 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Logits
-from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses, calls_on, mean_losses
 from p2pgan.gan.judges import Opinion, Reminder
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.machine import even, products_in, threads_of_calls
 from p2pgan.gan.md_gan import Batches, Fakes, criticise, dense, sparse
-from p2pgan.gan.models import Model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Reading
 from p2pgan.gan.state import packed, restored, unpacked
@@ -41,14 +40,6 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.exchange_log import ExchangeLog
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.types import COORDINATOR, Net
-
-# --------------------------------------------------------------------------------------------------
-# All discriminators of a simulated run of MD-GAN, those of one architecture in one computation.
-#
-# Discriminators have rows of their own and stay where they are; what moves is whose images they
-# see.
-#
-# Shape letters: N discriminators of one architecture, P parameters, B batch, C H W image.
 
 
 @dataclass
@@ -84,35 +75,35 @@ class Panel:
         """One iteration of every discriminator; returns the feedback in order of slots."""
         game, opinions = self._parties.game, list[Opinion]()
         count = game.discriminator_steps if game.loss.penalty is not None else 0
-        looks = [next(proportions) for _ in range(count)]
-        for part in self._parts:
+        points = [next(proportions) for _ in range(count)]
+        for block in self._blocks:
             made = criticise(
-                part.critics,
-                real.part(part.rows),
-                part.of(learnt),
-                part.of(judged),
-                (look_NB[part.rows] for look_NB in looks),
+                block.critics,
+                real.part(block.rows),
+                block.of(learnt),
+                block.of(judged),
+                (points_NB[block.rows] for points_NB in points),
                 logits=self._parties.judge_together,
             )
-            part.steps += made.steps
-            part.judged.append(made.judged)
+            block.steps += made.steps
+            block.judged.append(made.judged)
             opinions += made.opinions
         return opinions
 
     def losses(self) -> Losses:
         """Mean losses of the iterations since the last call, of which there is at least one."""
         game = self._parties.game
-        losses = [mean_losses(game, part.steps, part.judged) for part in self._parts]
-        for part in self._parts:
-            part.steps, part.judged = [], []
+        losses = [mean_losses(game, block.steps, block.judged) for block in self._blocks]
+        for block in self._blocks:
+            block.steps, block.judged = [], []
         return Losses.joined(losses)
 
     @torch.inference_mode()
     def vectors(self) -> Tensor:
         """The parameters, `(N, P)`."""
-        for part in self._parts:
-            part.critics.player.store()
-            part.critics.player.load()
+        for block in self._blocks:
+            block.critics.player.store()
+            block.critics.player.load()
         return self._rows_NE[:, : self._network.size]
 
     @torch.inference_mode()
@@ -120,19 +111,19 @@ class Panel:
         """Replaces the discriminators of some slots by the forgeries that attackers pass on."""
         if not sent:
             return
-        for part in self._parts:
-            part.critics.player.store()
+        for block in self._blocks:
+            block.critics.player.store()
         for slot, send in sent.items():
             vector_P = self._rows_NE[self.slots.index(slot), : self._network.size]
             vector_P.copy_(send("D", vector_P))
-        for part in self._parts:
-            part.critics.player.load()
+        for block in self._blocks:
+            block.critics.player.load()
 
     @torch.inference_mode()
     def forget(self) -> None:
         """Resets Adam."""
-        for part in self._parts:
-            player = part.critics.player
+        for block in self._blocks:
+            player = block.critics.player
             player.store()
             player.forget()
             player.load()
@@ -145,9 +136,9 @@ class Panel:
             sources: for each remaining slot, the slot whose parameters and moments it gets; `None`:
                 initial ones.
         """
-        for part in self._parts:
-            assert not part.steps, "losses that nobody has asked for"
-            part.critics.player.store()
+        for block in self._blocks:
+            assert not block.steps, "uncollected losses"
+            block.critics.player.store()
         place = {slot: row for row, slot in enumerate(self.slots)}
         rows = [
             self._parties.discriminator_row(slot)
@@ -157,14 +148,14 @@ class Panel:
         ]
         self.slots = sorted(sources)
         if rows:
-            # One count for all, as in a block; who begins anew has nobody beside it to copy.
+            # A panel has one step count. A slot is reset only if it is the panel's last.
             is_new = None in sources.values()
-            self._set(torch.cat(rows), 0 if is_new else self._parts[0].critics.player.steps)
+            self._set(torch.cat(rows), 0 if is_new else self._blocks[0].critics.player.steps)
 
     def state(self) -> bytes:
         """Networks, moments and Adam's steps."""
         self.vectors()
-        return packed([self._rows_NE, self._parts[0].critics.player.steps])
+        return packed([self._rows_NE, self._blocks[0].critics.player.steps])
 
     def restore(self, state: bytes) -> None:
         """Resumes from the `state` of a panel with the same slots."""
@@ -173,12 +164,12 @@ class Panel:
     def _set(self, rows_NE: Tensor, steps: int) -> None:
         self._rows_NE = rows_NE
         most = self._parties.experiment.config.engine.block_nodes or len(rows_NE)
-        self._parts = []
+        self._blocks = []
         for rows in even(len(rows_NE), -(-len(rows_NE) // most)):
             own = slice(rows.start, rows.stop)
             critics = self._parties.critics(self._network, rows_NE[own])
             critics.player.steps = steps
-            self._parts.append(PanelBlock(own, critics))
+            self._blocks.append(PanelBlock(own, critics))
 
 
 @dataclass(frozen=True)
@@ -195,8 +186,8 @@ class Data:
         """`count` batches of each of these workers, and the proportions of their gradient
         penalties."""
         nodes = [self.workers[worker] for worker in workers]
-        looks = iter(lambda: self.proportions.proportions(nodes, self.batch), None)
-        return self.real(nodes, count), looks
+        points = iter(lambda: self.proportions.proportions(nodes, self.batch), None)
+        return self.real(nodes, count), points
 
 
 def panels_of(parties: Parties) -> list[Panel]:
@@ -226,7 +217,7 @@ class SplitRun(Simulation):
         "_row_1E",
         "_source",
         "_streams",
-        "_liars",
+        "_attackers",
         "_reminder",
     )
 
@@ -250,8 +241,10 @@ class SplitRun(Simulation):
             parties.proportions(self.workers),
             parties.batch_shape[0],
         )
-        self._liars = {
-            node: liar for node in experiment.nodes if (liar := experiment.liar(node)) is not None
+        self._attackers = {
+            node: attacker
+            for node in experiment.nodes
+            if (attacker := experiment.liar(node)) is not None
         }
         self._reminder: Reminder | None = None
         """Pulls the generator towards its state when a worker was lost."""
@@ -296,23 +289,17 @@ class SplitRun(Simulation):
         return (COORDINATOR, *self.workers)
 
     def _take_last_step(self) -> None:
-        raise AssertionError("one generator has no other to agree with, and the checks know it")
+        raise AssertionError("MD-GAN refuses `final`")
 
     def score(self) -> None:
         with self._timed("score_s"):
-            everybody = self.experiment.scoring.shared_reference
-            real = None if everybody is None else everybody.real
-            self.scores = [self.experiment.score(self._generator, COORDINATOR, real)]
+            scores = self._score_generator(self._generator, COORDINATOR)
             self.distances = {}
             if len(self._panels) == 1:  # other architectures have no distance
                 self.distances["D"] = distances_from_mean(self._panels[0].vectors())
             if self.experiment.config.score.discriminators:
                 self.recognition = self._recognition()
-        with self._timed("log_s"):
-            self._record_scores({COORDINATOR: self.scores[0]})
-            self._record_recognition()
-        self._save_samples({COORDINATOR: self._generator})
-        self.scored_round = self.round
+        self._finish_scoring({COORDINATOR: scores}, {COORDINATOR: self._generator})
 
     def _recognition(self) -> dict[str, list[float]]:
         """How well each discriminator recognises each class, by its current worker."""
@@ -329,9 +316,7 @@ class SplitRun(Simulation):
             self.quality = {
                 COORDINATOR: self.experiment.scoring.quality(self._generator, COORDINATOR)
             }
-        with self._timed("log_s"):
-            self._record_quality()
-            self._flush()
+        self._record_quality()
 
     def save(self, reason: str) -> None:
         with self._timed("log_s"):
@@ -393,9 +378,9 @@ class SplitRun(Simulation):
         for _ in range(count):
             batches = self._sent_batches()
             feedback: dict[int, Opinion] = {}
-            for panel, real, looks in feeds:
+            for panel, real, points in feeds:
                 learnt, judged = (self._fakes(panel, batches, part) for part in ("d", "g"))
-                given = panel.criticise(next(real), learnt, judged, looks)
+                given = panel.criticise(next(real), learnt, judged, points)
                 feedback |= {
                     slot: self._as_received(slot, truth)
                     for slot, truth in zip(panel.slots, given, strict=True)
@@ -434,8 +419,8 @@ class SplitRun(Simulation):
     def _as_received(self, slot: int, feedback: Opinion) -> Opinion:
         """A discriminator's feedback after forgery and sparsification."""
         gradient, share = feedback.gradient, self.experiment.config.md.share
-        if (liar := self._liars.get(self.places[slot])) is not None:
-            gradient = liar.sent("G", gradient)
+        if (attacker := self._attackers.get(self.places[slot])) is not None:
+            gradient = attacker.sent("G", gradient)
         if share < 1:
             gradient = dense(*sparse(gradient, share), gradient.shape)
         return feedback._replace(gradient=gradient)
@@ -457,7 +442,7 @@ class SplitRun(Simulation):
             gradient += self._reminder.gradient(batches.images, batches.z_KBZ)
         self._source.learn(batches, gradient)
 
-    # -- who is where ------------------------------------------------------------------------------
+    # -- moves and crashes--------------------------------------------------------------------------
 
     def _move(self) -> None:
         """Every discriminator goes to another worker."""
@@ -465,8 +450,14 @@ class SplitRun(Simulation):
         if self.places == before:  # with nowhere to go
             return
         for panel in self._panels:
-            liars = {slot: self._liars.get(before[slot]) for slot in panel.slots}
-            panel.change({slot: liar.sent for slot, liar in liars.items() if liar is not None})
+            attackers = {slot: self._attackers.get(before[slot]) for slot in panel.slots}
+            panel.change(
+                {
+                    slot: attacker.sent
+                    for slot, attacker in attackers.items()
+                    if attacker is not None
+                }
+            )
         for slot, worker in self.places.items():
             self._record_move(slot, before[slot], worker)
         if self.experiment.config.md.moments == "reset":
@@ -500,8 +491,8 @@ class SplitRun(Simulation):
         if lost is None:
             return
         del self.places[lost]
-        for told in (self._waiting, self._losses):
-            told.pop(lost, None)
+        self._waiting.pop(lost, None)
+        self._losses.pop(lost, None)
         kinds = len(self.parties.kinds)
         made = replacement(lost, self.places, self.workers, kinds, self._draws)
         sources: dict[int, int | None] = {slot: slot for slot in self.places}
@@ -570,33 +561,15 @@ class SplitRun(Simulation):
     def _checkpoints(self) -> Iterator[Checkpoint]:
         size = self.experiment.model.generator.size
         ema = self._generator if self.experiment.config.train.ema else None
-        yield Checkpoint(
-            vectors={"G": self._row_1E[0, :size]},
-            ema=ema,
-            run=self.directory.path.name,
-            node=COORDINATOR,
-            iterations=self.iterations,
-        )
+        yield self._checkpoint(COORDINATOR, {"G": self._row_1E[0, :size]}, ema)
 
     def _save(self) -> None:
-        self._save_one(COORDINATOR, next(self._checkpoints()), self.experiment.model)
+        self._write_checkpoint(next(self._checkpoints()), self.experiment.model)
         for panel in self._panels:
             for slot, vector_P in zip(panel.slots, panel.vectors(), strict=True):
-                worker = self.places[slot]
-                checkpoint = Checkpoint(
-                    vectors={"D": vector_P},
-                    run=self.directory.path.name,
-                    node=worker,
-                    iterations=self.iterations,
-                )
-                self._save_one(worker, checkpoint, self.parties.model(slot))
+                checkpoint = self._checkpoint(self.places[slot], {"D": vector_P})
+                self._write_checkpoint(checkpoint, self.parties.model(slot))
         for worker in set(self.experiment.nodes) - set(self.places.values()):
-            # Of a discriminator that has moved on, or was lost.
+            # Its discriminator has moved on, or was lost.
             self.directory.checkpoint(worker).unlink(missing_ok=True)
         self.saved_iterations = self.iterations
-
-    def _save_one(self, node: str, checkpoint: Checkpoint, model: Model) -> None:
-        path = self.directory.checkpoint(node)
-        save(path, checkpoint, model)
-        place = str(path.relative_to(self.directory.path))
-        self._record(schema.CheckpointSaved(path=place, iterations=self.iterations), node)

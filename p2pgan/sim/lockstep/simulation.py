@@ -4,29 +4,30 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
-from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 import msgspec
 import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.gan.models import Model
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.state import packed, restored, unpacked
 from p2pgan.inspect.scores import OfAll
 from p2pgan.mixing.rules import consensus_of
-from p2pgan.node.saving import save_samples
 from p2pgan.protocol.patience import Patience
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.keeping import keep_if_best
+from p2pgan.run.scoring import scores_record
 from p2pgan.run.summary import Costs, LastStep, Standing, attacks, consensus_record
 from p2pgan.seeds import EVERYONE
+from p2pgan.sim.output import save_node_samples, with_relative_path
 from p2pgan.sim.parallel.shares import Shares
 from p2pgan.types import Net
 
@@ -40,7 +41,7 @@ class Simulation(ABC):
 
     experiment: Experiment
     shares: Shares
-    """Passed under this name; read it as `rank`."""
+    """The nodes of this process; the engines call them `rank`."""
     directory: RunDirectory
     records: RecordWriter | None
     """`None` at all ranks but the first."""
@@ -79,6 +80,7 @@ class Simulation(ABC):
     """Called between two rounds when `state` should be saved."""
 
     def __post_init__(self) -> None:
+        self.rank = self.shares
         self.patience = Patience(self.experiment.config.score.patience)
         self._is_resumed = False
 
@@ -120,11 +122,11 @@ class Simulation(ABC):
             with self._timed("log_s"):
                 if self._is_saved_now():
                     self._save()
-                self._flush()  # who follows the log, now or after a crash, has the round
+                self._flush()  # for live readers, and in case of a crash
             if self._is_saved_now() or self.patience.is_over:
                 self.offer_state()
             self.on_round(self)
-        if self.patience.is_over and self.scored_round != self.round:  # resumed with less of it
+        if self.patience.is_over and self.scored_round != self.round:  # resumed with lower limit
             self.score()
         if self.experiment.config.score.final_samples:
             self.measure()
@@ -213,10 +215,10 @@ class Simulation(ABC):
 
     def _of_all(self, scores: Scores) -> OfAll | None:
         """The FID against the test images of all nodes, if their statistics are shared."""
-        everybody = self.experiment.scoring.shared_reference
-        if everybody is None or scores.fid_all is None:
+        shared = self.experiment.scoring.shared_reference
+        if shared is None or scores.fid_all is None:
             return None
-        return OfAll(scores.fid_all, everybody.nodes, everybody.real.samples)
+        return OfAll(scores.fid_all, shared.nodes, shared.real.samples)
 
     @property
     def epsilon(self) -> float | None:
@@ -229,27 +231,36 @@ class Simulation(ABC):
         every = self.experiment.config.engine.checkpoint_every
         return every > 0 and self.round % every == 0 and self.round < self.experiment.rounds
 
+    def _score_generator(self, vector_P: Tensor, node: str) -> Scores:
+        shared = self.experiment.scoring.shared_reference
+        return self.experiment.score(vector_P, node, None if shared is None else shared.real)
+
+    def _finish_scoring(self, scores: Mapping[str, Scores], sampled: Mapping[str, Tensor]) -> None:
+        """Keeps and logs this round's scores, and saves images of the `sampled` generators."""
+        self.scores = list(scores.values())
+        with self._timed("log_s"):
+            self._record_scores(scores)
+            self._record_recognition()
+        self._save_samples(sampled)
+        self.scored_round = self.round
+
     def _record_scores(self, scores: Mapping[str, Scores]) -> None:
         """Logs each node's scores and the consensus distance."""
-        when = {"round": self.round + self.last_rounds, "iterations": self.iterations}
         final = self.experiment.config.final
         after = final if self.last_rounds and final != "none" else None
+        shared, round_ = self.experiment.scoring.shared_reference, self._log_round
         for node, own in scores.items():
-            of_all = self._of_all(own)
-            body = schema.Scores(
-                fid=own.fid,
-                ms=own.ms,
-                samples=own.samples,
-                fid_all=own.fid_all,
-                nodes_all=of_all.nodes if of_all else None,
-                images_all=of_all.images if of_all else None,
-                after=after,
+            body = scores_record(
+                own,
+                shared,
+                round_=round_,
+                iterations=self.iterations,
                 epsilon=self._epsilon(node),
-                **when,
+                after=after,
             )
             self._record(body, node)
         self._record(
-            consensus_record(self.experiment.honest, self.distances, when["round"], self.iterations)
+            consensus_record(self.experiment.honest, self.distances, round_, self.iterations)
         )
 
     def _save_samples(self, generators: Mapping[str, Tensor]) -> None:
@@ -258,11 +269,23 @@ class Simulation(ABC):
             return
         with self._timed("score_s"):
             for node, vector_P in generators.items():
-                folder = self.directory.checkpoint(node).parent
-                saved = save_samples(self.experiment, node, vector_P, folder, self.iterations)
+                saved = save_node_samples(
+                    self.experiment, self.directory, node, vector_P, self.iterations
+                )
                 if saved is not None:
-                    path = str(Path(saved.path).relative_to(self.directory.path))
-                    self._record(msgspec.structs.replace(saved, path=path), node)
+                    self._record(saved, node)
+
+    def _checkpoint(
+        self, node: str, vectors: Mapping[Net, Tensor], ema: Tensor | None = None
+    ) -> Checkpoint:
+        run = self.directory.path.name
+        return Checkpoint(vectors=vectors, ema=ema, run=run, node=node, iterations=self.iterations)
+
+    def _write_checkpoint(self, checkpoint: Checkpoint, model: Model) -> None:
+        path = self.directory.checkpoint(checkpoint.node)
+        save(path, checkpoint, model)
+        saved = schema.CheckpointSaved(path=str(path), iterations=self.iterations)
+        self._record(with_relative_path(saved, self.directory), checkpoint.node)
 
     @abstractmethod
     def _epsilon(self, node: str) -> float | None:
@@ -277,16 +300,21 @@ class Simulation(ABC):
             self._record(body, node)
 
     def _record_quality(self) -> None:
-        for node, quality in self.quality.items():
-            figures: dict[str, Any] = asdict(quality)
-            round_ = self.round + self.last_rounds
-            body = schema.Quality(round=round_, iterations=self.iterations, **figures)
-            self._record(body, node)
+        with self._timed("log_s"):
+            for node, quality in self.quality.items():
+                figures = asdict(quality)
+                body = schema.Quality(round=self._log_round, iterations=self.iterations, **figures)
+                self._record(body, node)
+            self._flush()
+
+    @property
+    def _log_round(self) -> int:
+        return self.round + self.last_rounds
 
     def _record(self, body: schema.Body, node: str = EVERYONE) -> None:
         # All nodes step together, so one count of rounds is a Lamport clock for all of them.
         if self.records is not None:
-            self.records.write(body, node=node, clock=self.round + self.last_rounds)
+            self.records.write(body, node=node, clock=self._log_round)
 
     def _flush(self) -> None:
         if self.records is not None:
@@ -298,6 +326,6 @@ class Simulation(ABC):
         start_s = self.time_s()
         yield
         if self.experiment.device.type == "cuda":
-            torch.cuda.synchronize()  # what was asked of the GPU belongs here
+            torch.cuda.synchronize()  # queued GPU work belongs to this part
         parts = asdict(self.costs)
         self.costs = Costs(**parts | {part: parts[part] + self.time_s() - start_s})

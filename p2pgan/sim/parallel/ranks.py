@@ -91,10 +91,10 @@ class Ranks:
             result = action()
         except P2PGanError as error:
             failure = error
-        told = self._texts("" if failure is None else _written(failure))
-        failed = [rank for rank, text in enumerate(told) if text]
+        texts = self._texts("" if failure is None else _written(failure))
+        failed = [rank for rank, text in enumerate(texts) if text]
         if failed and (failure is None or failed[0] != self.link.rank):
-            raise _read(told[failed[0]], failed[0])
+            raise _read(texts[failed[0]], failed[0])
         if failure is not None:
             raise failure
         return result  # type: ignore[return-value]
@@ -113,8 +113,8 @@ class Ranks:
         Raises:
             ConfigError: at every rank, if their texts are not all the same.
         """
-        told = self._texts(text)
-        others = [str(rank) for rank, other in enumerate(told) if other != told[0]]
+        texts = self._texts(text)
+        others = [str(rank) for rank, other in enumerate(texts) if other != texts[0]]
         if others:
             raise ConfigError(
                 expected="the same settings, overlay, data and kind of device at every rank",
@@ -148,12 +148,6 @@ def _read(text: str, rank: int) -> P2PGanError:
     return P2PGanError(expected=expected, got=got, at=f"rank {rank}: {at}", hint=hint)
 
 
-# --------------------------------------------------------------------------------------------------
-# Ranks as processes of `torch.distributed`, on one machine or several.
-#
-# Numbers that everybody needs travel by gloo. Vectors travel by NCCL where every rank has a GPU
-# of its own, else by gloo. The one process group of torch is made and taken down here.
-
 GOT_LETTERS_MAX = 200
 """Characters that are quoted of an unknown error from torch."""
 
@@ -184,7 +178,7 @@ class Processes:
 
     def add(self, values: Tensor) -> Tensor:
         values = values.clone()
-        with self._losing_nobody():
+        with self._reporting_loss():
             distributed.all_reduce(values)
         return values
 
@@ -193,13 +187,13 @@ class Processes:
         came = {rank: torch.empty(size, device=self._carrier) for rank, size in incoming.items()}
         ways = [distributed.P2POp(distributed.isend, sent[rank], rank) for rank in sent]
         ways += [distributed.P2POp(distributed.irecv, came[rank], rank) for rank in came]
-        with self._losing_nobody():
+        with self._reporting_loss():
             for work in distributed.batch_isend_irecv(ways) if ways else ():
                 work.wait()
         return list(came.values())
 
     @contextmanager
-    def _losing_nobody(self) -> Iterator[None]:
+    def _reporting_loss(self) -> Iterator[None]:
         try:
             yield
         except RuntimeError as error:
@@ -256,7 +250,7 @@ def _link(place: Place, has_own_gpu: bool, timeout_s: float) -> Processes:
     if int(owners) < place.count:
         return link
     gpu = torch.device("cuda")
-    distributed.all_reduce(torch.zeros(1, device=gpu))  # NCCL wants everybody at its first call
+    distributed.all_reduce(torch.zeros(1, device=gpu))  # NCCL needs all ranks in its first call
     return Processes(place, gpu, timeout_s)
 
 

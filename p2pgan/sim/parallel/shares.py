@@ -20,12 +20,7 @@ from torch import Tensor
 
 from p2pgan.errors import ConfigError
 from p2pgan.mixing import rules
-from p2pgan.mixing.draws import Arrivals
-from p2pgan.mixing.rules import Rows
-from p2pgan.node.work.gossip import without_negative_moments
-from p2pgan.run.experiment import Experiment
 from p2pgan.sim.parallel.ranks import Ranks
-from p2pgan.types import NETS, Net
 
 Name = TypeVar("Name")
 
@@ -75,12 +70,12 @@ class Shares:
         if self._ranks.is_alone:
             rules.mix(w, vectors_OP)
             return
-        needs = [_rows_of(w, share) for share in self.ranges]
+        needs = [_rows_of(w, owned) for owned in self.ranges]
         mine = needs[self._link.rank]
         given = {rank: PartialSums.of(need.w_MN, self.own) for rank, need in enumerate(needs)}
-        taken = {rank: PartialSums.of(mine.w_MN, share) for rank, share in enumerate(self.ranges)}
+        taken = {rank: PartialSums.of(mine.w_MN, owned) for rank, owned in enumerate(self.ranges)}
         given.pop(self._link.rank)
-        most = max(len(share) for share in self.ranges)
+        most = max(len(owned) for owned in self.ranges)
         for columns_OC in torch.split(vectors_OP, max(1, VALUES_AT_ONCE // most), dim=1):
             mixed_UC = self._mixed(given, taken, columns_OC)
             columns_OC.copy_(mixed_UC[mine.row_of_N])
@@ -150,8 +145,8 @@ class Shares:
 
         The first rank holds one foreign node at a time. No rank finishes before it has taken all.
         """
-        for rank, share in enumerate(self.ranges):
-            for place, node in enumerate(share):
+        for rank, owned in enumerate(self.ranges):
+            for place, node in enumerate(owned):
                 if self._ranks.is_first:
                     yield node, self._node_of(rank, place, vectors)
                 elif rank == self._link.rank:
@@ -192,9 +187,9 @@ class Shares:
         }
 
 
-def _rows_of(w: rules.Rows, share: range) -> rules.Rows:
+def _rows_of(w: rules.Rows, owned: range) -> rules.Rows:
     """The rows of `W` of one rank's nodes."""
-    used, row_of_O = np.unique(w.row_of_N[share.start : share.stop], return_inverse=True)
+    used, row_of_O = np.unique(w.row_of_N[owned.start : owned.stop], return_inverse=True)
     return rules.Rows(w.w_MN[used], row_of_O.ravel())
 
 
@@ -210,9 +205,9 @@ class PartialSums:
     """The weights of its vectors in these rows, without duplicates."""
 
     @classmethod
-    def of(cls, w_UN: csr_array, share: range) -> "PartialSums":
+    def of(cls, w_UN: csr_array, owned: range) -> "PartialSums":
         """The contribution of one rank's nodes to some rows of `W`."""
-        w_UO = w_UN[:, share.start : share.stop]
+        w_UO = w_UN[:, owned.start : owned.stop]
         rows = np.flatnonzero(np.diff(w_UO.indptr))
         return cls(w_UO.shape[0], rows, rules.unique_rows(w_UO[rows]))
 
@@ -223,59 +218,3 @@ class PartialSums:
 
     def add_to(self, mixed_UC: Tensor, sums_KC: Tensor) -> None:
         mixed_UC[self.rows] += sums_KC[self.sums.row_of_N]
-
-
-# --------------------------------------------------------------------------------------------------
-# Exchanges in lockstep as they are on the wire: a node has its own networks as they are, and
-# those of others as they were written.
-#
-# Shape letters: N nodes, O nodes of one rank, E values of a network as it is exchanged.
-
-
-class LossyExchange:
-    """Mixes each node's exact vector with the others' as the codec delivers them."""
-
-    STATE = ("_senders",)
-
-    def __init__(self, experiment: Experiment, shares: Shares) -> None:
-        self._shares, self._networks = shares, experiment.model.networks
-        self._senders = {net: experiment.sender(net) for net in NETS}
-        self._rooms: dict[Net, Tensor] = {}
-
-    @torch.no_grad()
-    def mix(self, net: Net, w: Rows, vectors_OE: Tensor, arrivals: Arrivals | None = None) -> None:
-        """`X <- W X` in place, with every vector but a node's own rounded by the codec.
-
-        Args:
-            w: `W` of all nodes.
-            vectors_OE: the networks of this rank's nodes.
-            arrivals: each node's senders; `None`: all nodes send.
-        """
-        sender = self._senders[net]
-        if sender.codec.is_exact:
-            self._shares.mix(w, vectors_OE)
-            return
-        own = np.arange(self._shares.own.start, self._shares.own.stop)
-        kept_O = torch.from_numpy(np.asarray(w.w_MN[w.row_of_N[own], own])).to(vectors_OE)
-        beyond_OE = self._beyond(net, vectors_OE)
-        beyond_OE.copy_(vectors_OE)
-        sender.round_(vectors_OE, self._heard(arrivals) if sender.has_feedback else None)
-        beyond_OE.sub_(vectors_OE).mul_(kept_O[:, None])
-        beyond_OE[kept_O == 0] = 0.0  # also of a network that has diverged, and leaves its node
-        self._shares.mix(w, vectors_OE)
-        vectors_OE += beyond_OE
-        without_negative_moments(vectors_OE, self._networks[net])
-
-    def _beyond(self, net: Net, vectors_OE: Tensor) -> Tensor:
-        """A reused buffer for rounding errors: allocating takes longer than the rounding."""
-        if net not in self._rooms:
-            self._rooms[net] = torch.empty_like(vectors_OE)
-        return self._rooms[net]
-
-    def _heard(self, arrivals: Arrivals | None) -> Sequence[int] | None:
-        """Cohort rows of this rank's senders."""
-        if arrivals is None:
-            return None
-        own = self._shares.own
-        heard = {source for sources in arrivals for source in sources}
-        return [index - own.start for index in heard if index in own]

@@ -73,10 +73,10 @@ class WorkerPool:
         self._workers: list[multiprocessing.process.BaseProcess] = []
         self._channels: list[Connection] = []
         atexit.register(self.close)  # `multiprocessing` would send SIGTERM, and wait for ever
-        self._shares = even(len(nodes), count)
-        for share in self._shares:
-            own = {net: matrix[share.start : share.stop] for net, matrix in rows.items()}
-            self._start(experiment, [nodes[index] for index in share], own)
+        self._ranges = even(len(nodes), count)
+        for owned in self._ranges:
+            own = {net: matrix[owned.start : owned.stop] for net, matrix in rows.items()}
+            self._start(experiment, [nodes[index] for index in owned], own)
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
         assert iterations >= 1
@@ -110,21 +110,21 @@ class WorkerPool:
 
     def _at(self, node: int, order: int, *more: bytes) -> bytes:
         """Sends an order to one node's worker and returns the answer."""
-        index = next(i for i, share in enumerate(self._shares) if node in share)
+        index = next(i for i, owned in enumerate(self._ranges) if node in owned)
         try:
-            self._order(index, order, [node - self._shares[index].start])
+            self._order(index, order, [node - self._ranges[index].start])
             for part in more:
                 self._channels[index].send_bytes(part)
-            return self._heard(index)
+            return self._receive(index)
         except BaseException:
             self.close()
             raise
 
     def _everywhere(self, iterations: int, nodes: Collection[int] | None) -> Losses:
-        wanted = range(self._shares[-1].stop) if nodes is None else frozenset(nodes)
+        wanted = range(self._ranges[-1].stop) if nodes is None else frozenset(nodes)
         try:
-            for index, share in enumerate(self._shares):
-                trained = [place for place, node in enumerate(share) if node in wanted]
+            for index, owned in enumerate(self._ranges):
+                trained = [place for place, node in enumerate(owned) if node in wanted]
                 self._order(index, iterations, trained)
             return Losses.joined(self._answers())
         except BaseException:
@@ -169,10 +169,10 @@ class WorkerPool:
         return [answers[channel] for channel in self._channels]
 
     def _answer(self, index: int) -> Losses:
-        d, g = np.frombuffer(self._heard(index), np.float32).reshape(2, -1)
+        d, g = np.frombuffer(self._receive(index), np.float32).reshape(2, -1)
         return Losses(d=d, g=g)
 
-    def _heard(self, index: int) -> bytes:
+    def _receive(self, index: int) -> bytes:
         """A worker's answer, less its first byte."""
         try:
             answer = self._channels[index].recv_bytes()
@@ -232,7 +232,7 @@ def _work(
         return
     except ConfigError as error:
         channel.send_bytes(REFUSED + msgspec.msgpack.encode(error.args))
-    # Whatever went wrong has to reach the parent, which would otherwise know a status only.
+    # Every failure must reach the parent, which would otherwise see only an exit status.
     except BaseException as error:  # noqa: BLE001
         channel.send_bytes(FAILED + f"{type(error).__name__}: {error}".encode())
 

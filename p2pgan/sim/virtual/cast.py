@@ -1,20 +1,17 @@
-"""Who plays: gives every incarnation of every node its machine and its work."""
+"""Assembles the nodes of virtual time as daemons do, and decides what a restart resumes from."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 
 from p2pgan.gan.cohort import Trainees
-from p2pgan.node.attacker import speaker
-from p2pgan.node.members import KnownMembers, Views, around_of, timing_of
-from p2pgan.node.receiving import Writer
-from p2pgan.node.roles import part_of, peer_draws, peer_settings
+from p2pgan.node.members import KnownMembers, Views, timing_of
+from p2pgan.node.roles import part_of
 from p2pgan.node.saving import NodePlace, Resumption
 from p2pgan.node.work.gossip import CohortWork, Row
 from p2pgan.overlay.graph import Overlay
-from p2pgan.protocol.build import machine_of
+from p2pgan.protocol.settings import NodeSettings, Settings
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 from p2pgan.sim.virtual.world import Role
@@ -24,112 +21,78 @@ Write = Callable[[Path, bytes], None]
 
 
 def addresses_of(nodes: Iterable[str]) -> dict[str, str]:
-    """Addresses of nodes that need none: what machines tell each other has its usual length."""
+    """Placeholder addresses, which give membership messages their real length."""
     return {node: f"tcp://10.0.0.1:{1 + number}" for number, node in enumerate(nodes)}
 
 
 class Peers:
-    """Nodes of a gossip run: rows of one cohort.
+    """The nodes of a gossip run, as rows of one cohort.
 
-    A node that starts again goes on from its checkpoint to the bit, or from the beginning if it has
-    none: the cohort lives on, but its row, streams and optimisers are set back.
-
-    Args:
-        design: what is run.
-        cohort: all nodes, in the run's order.
-        directory: where they save.
-        run: name of the run.
+    The cohort outlives a crash. A restart resets the node's row, streams and optimisers to its
+    checkpoint, or to their initial state if it has none.
     """
 
     def __init__(
         self, design: RunPlan, cohort: Trainees, directory: RunDirectory, run: str
     ) -> None:
-        self._design, self._cohort, self._directory, self._run = design, cohort, directory, run
-        self._index = {node: index for index, node in enumerate(design.nodes)}
-        self._timing = timing_of(design.config.membership, "off")
-        self._company = KnownMembers(base=design.overlay.with_addresses(addresses_of(design.nodes)))
-        self._views = Views(self._company.base, mend=design.config.membership.mend)
-        self._first: dict[str, Resumption] = {}
-        """What each node began with, of those that have lived."""
+        self._plan, self._directory, self._run = design, directory, run
+        self._rows = {node: Row(cohort, index) for index, node in enumerate(design.nodes)}
+        self._members = _known_members(design)
+        self._initial: dict[str, Resumption] = {}
 
     def role(self, node: str, boot: str, write: Write) -> Role:
-        """What a process that starts now does."""
-        path = self._directory.checkpoint(node)
-        saved, resumption = None, self._first.get(node)
-        if resumption is not None:
-            saved = Resumption.newest(path, self._design.model)
-            resumption = saved or resumption
-        seat = NodePlace(
+        plan, path = self._plan, self._directory.checkpoint(node)
+        initial = self._initial.get(node)
+        saved = None if initial is None else Resumption.newest(path, plan.model)
+        place = NodePlace(
             node=node,
             run=self._run,
             checkpoint=path,
             boot=boot,
-            resumption=resumption,
-            # Secrets of a simulation are none, and the same seed is the same run.
-            random=stream(self._design.config.seed, node, "masks").bytes,
+            resumption=saved or initial,
+            random=stream(plan.config.seed, node, "masks").bytes,  # repeatable, and no secret
             write=write,
         )
-        work = CohortWork(self._design, seat, Row(self._cohort, self._index[node]))
-        draws = peer_draws(self._design, seat)
-        if resumption is None:
-            self._first[node] = Resumption.of(path, work.checkpoint(draws.seal(b"")))
-        settings = replace(
-            peer_settings(self._design, self._design.overlay, seat, draws),
-            is_scored=lambda round_: False,  # who looks at the nodes is no node
-            checkpoint_s=0.0,  # only rounds count, so that equal seeds save alike
-        )
-        if self._timing is not None and settings.neighbors:
-            around = around_of(self._design, seat, self._company, self._timing, self._views)
-            settings = replace(settings, around=around)
-        voice = speaker(self._design, node)
-        return Role(
-            machine=machine_of(settings),
-            work=work,
-            seal=draws.seal,
-            voice=voice,
-            write=Writer(self._design),
-            restored=saved,
-        )
+        parts = part_of(plan, plan.overlay, place, self._members, _simulated, row=self._rows[node])
+        role = Role.of(replace(parts, restored=saved))
+        if initial is None:
+            assert isinstance(role.work, CohortWork)
+            self._initial[node] = Resumption.of(path, role.work.checkpoint(role.seal(b"")))
+        return role
+
+
+def _known_members(plan: RunPlan) -> KnownMembers | None:
+    """One set of views for all peers; `None` unless failure detection is configured."""
+    config = plan.config.membership
+    if timing_of(config, "off") is None:
+        return None
+    base = plan.overlay.with_addresses(addresses_of(plan.nodes))
+    return KnownMembers(base=base, views=Views(base, mend=config.mend))
+
+
+def _simulated(settings: NodeSettings) -> NodeSettings:
+    """Peers are scored from outside, and save by rounds only."""
+    assert isinstance(settings, Settings)
+    return replace(settings, is_scored=lambda round_: False, checkpoint_s=0.0)
 
 
 class Everybody:
-    """Nodes of a run with a coordinator, each with networks of its own.
+    """A coordinator and its workers, each with its own networks.
 
-    A worker that starts again begins anew, and a coordinator goes on from its checkpoint.
-
-    Args:
-        experiment: what is run.
-        overlay: with the coordinator.
-        directory: where they save.
-        run: name of the run.
+    A worker that restarts begins anew; the coordinator resumes from its checkpoint.
     """
 
     def __init__(
-        self, experiment: Experiment, overlay: Overlay, directory: RunDirectory, run: str
+        self, experiment: RunPlan, overlay: Overlay, directory: RunDirectory, run: str
     ) -> None:
         self._experiment, self._overlay = experiment, overlay
         self._directory, self._run = directory, run
 
     def role(self, node: str, boot: str, write: Write) -> Role:
-        """What a process that starts now does."""
         path = self._directory.checkpoint(node)
-        resumption = None
-        if node == COORDINATOR and path.is_file():
-            resumption = Resumption.read(path, self._experiment.model)
-        seat = NodePlace(
-            node=node,
-            run=self._run,
-            checkpoint=path,
-            boot=boot,
-            resumption=resumption,
-            write=write,
+        resumes = node == COORDINATOR and path.is_file()
+        saved = Resumption.read(path, self._experiment.model) if resumes else None
+        place = NodePlace(
+            node=node, run=self._run, checkpoint=path, boot=boot, resumption=saved, write=write
         )
-        part = part_of(self._experiment, self._overlay, seat)
-        return Role(
-            machine=part.machine,
-            work=part.make_work(),
-            seal=part.seal,
-            snapshot=part.snapshot,
-            write=part.write,
-            restored=resumption,
-        )
+        return Role.of(part_of(self._experiment, self._overlay, place))

@@ -8,9 +8,8 @@ Faults are drawn per message, but once per vector: with a draw per chunk, a larg
 hardly ever arrive. `SimulatedWire` keeps the order of messages, except for `Delivery.overtakes`.
 """
 
-from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -18,11 +17,9 @@ import numpy as np
 from p2pgan.config.distributions import Constant, PerEdge
 from p2pgan.config.distributions import latency as parsed
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.node.sending import Frames, Outbox, QueuedVector
 from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.virtual.capacity import Ends, capacity, edge_numbers, of_edge
-from p2pgan.sim.virtual.timeline import Due
 
 HELD_ROUNDS: Final = 1.0
 """The longest delay of a reordered message. Most connections carry another within a round."""
@@ -159,100 +156,3 @@ def _latency(
     if isinstance(found, Constant):
         return lambda ends: found.value
     return lambda ends: found.draw(rng)
-
-
-# --------------------------------------------------------------------------------------------------
-# What connections of the simulated network are: lanes, sessions, and what is on its way there.
-
-
-class Copy(NamedTuple):
-    """A chunk of a duplicated vector."""
-
-    frames: Frames
-    delivery: Delivery
-
-
-@dataclass(slots=True)
-class Lane:
-    """One direction of a session."""
-
-    ends: tuple[str, str]
-    """Sender and receiver."""
-    is_open: bool = True
-    """Whether messages in flight still arrive."""
-    last_s: float = 0.0
-    """Arrival time of the latest ordered message."""
-    in_flight: int = 0
-    vector: str | None = None
-    """The latest vector sent."""
-    vector_s: float = 0.0
-    """Arrival time of its latest chunk; chunks keep their order even if the vector overtakes."""
-    doubled: list["Copy"] = field(default_factory=list)
-    """Its chunks so far, if it is duplicated."""
-    copies: deque["Copy"] = field(default_factory=deque)
-    """Unsent chunks of the duplicate."""
-    stuck: list["Passage"] = field(default_factory=list)
-    """Messages that wait for the end of a suspension or partition, in order."""
-
-
-@dataclass(slots=True, eq=False)
-class Session:
-    """A connection from its handshake to its end."""
-
-    caller: str
-    callee: str
-    route: bytes
-    forward: Lane = field(init=False)
-    back: Lane = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.forward = Lane((self.caller, self.callee))
-        self.back = Lane((self.callee, self.caller))
-
-
-@dataclass(slots=True)
-class Passage:
-    """A message in flight."""
-
-    session: Session
-    lane: Lane
-    frames: Frames
-
-
-@dataclass(slots=True, eq=False)
-class Connection:
-    """A node's queue for one neighbor, and the current session."""
-
-    caller: str
-    callee: str
-    outbox: Outbox = field(default_factory=Outbox)
-    sessions: int = 0
-    session: Session | None = None
-    dialling: Due | None = None
-    silence: Due | None = None
-    """The pending timeout of a silent session."""
-    spoiled_s: float = -1.0
-    """When a message was last lost or corrupted; negative: never."""
-    under_way: QueuedVector | None = None
-    """The latest vector that began to be sent."""
-    begun: int = 0
-    """Number of vectors begun, resent ones included."""
-    resuming: Due | None = None
-    """When a vector that waits for credit goes on without it."""
-
-    def begins(self, vector: QueuedVector) -> None:
-        """Notes that a chunk of this vector is sent."""
-        if vector is not self.under_way:
-            self.under_way = vector
-            self.begun += 1
-
-
-class Backlog(NamedTuple):
-    """The load of a connection."""
-
-    messages: int
-    """Queued messages, without vectors."""
-    vectors: int
-    """Queued or partly sent vectors."""
-    in_flight: int
-    """Messages on their way, in the busier direction."""

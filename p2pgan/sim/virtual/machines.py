@@ -20,9 +20,6 @@ from p2pgan.text import table as tables
 from p2pgan.text.decoding import decode
 from p2pgan.text.numbers import Notation
 
-# --------------------------------------------------------------------------------------------------
-# CSV files about the nodes of a run: their speeds, or when they are on.
-
 NODE = "node"
 """The column of the nodes' ids."""
 
@@ -108,10 +105,6 @@ def _number(text: str, notation: Notation, at: str) -> float:
     if value is None or not math.isfinite(value):
         raise ConfigError(expected="a number", got=f"`{text}`", at=at)
     return float(value)
-
-
-# --------------------------------------------------------------------------------------------------
-# The simulated disk: who cannot save, and since when. Files are replaced whole, or not at all.
 
 
 class Disk:

@@ -6,9 +6,11 @@ overtake. It breaks when an end dies, or after a long silence from a suspension 
 chunks of a vector arrive in order, all or none; a duplicate follows the whole first copy.
 """
 
+from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
@@ -29,17 +31,8 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.messages import Chunk, Credit, Message, VectorAck
-from p2pgan.sim.virtual.links import (
-    Backlog,
-    Connection,
-    Copy,
-    Delivery,
-    Lane,
-    Links,
-    Passage,
-    Session,
-)
-from p2pgan.sim.virtual.timeline import Timeline
+from p2pgan.sim.virtual.links import Delivery, Links
+from p2pgan.sim.virtual.timeline import Due, Timeline
 
 SILENCE_S: Final = (HEARTBEAT_MS + HEARTBEAT_TIMEOUT_MS) / 1000
 """After so long without a sign of life a connection is cut."""
@@ -48,6 +41,99 @@ RECONNECT_MAX_S: Final = RECONNECT_MAX_MS / 1000
 
 HELLO_BYTES: Final = 300
 """Approximate size of the handshakes of TCP and ZeroMQ."""
+
+
+class Copy(NamedTuple):
+    """A chunk of a duplicated vector."""
+
+    frames: Frames
+    delivery: Delivery
+
+
+@dataclass(slots=True)
+class Lane:
+    """One direction of a session."""
+
+    ends: tuple[str, str]
+    """Sender and receiver."""
+    is_open: bool = True
+    """Whether messages in flight still arrive."""
+    last_s: float = 0.0
+    """Arrival time of the latest ordered message."""
+    in_flight: int = 0
+    vector: str | None = None
+    """The latest vector sent."""
+    vector_s: float = 0.0
+    """Arrival time of its latest chunk; chunks keep their order even if the vector overtakes."""
+    doubled: list[Copy] = field(default_factory=list)
+    """Its chunks so far, if it is duplicated."""
+    copies: deque[Copy] = field(default_factory=deque)
+    """Unsent chunks of the duplicate."""
+    stuck: list["Passage"] = field(default_factory=list)
+    """Messages that wait for the end of a suspension or partition, in order."""
+
+
+@dataclass(slots=True, eq=False)
+class Session:
+    """A connection from its handshake to its end."""
+
+    caller: str
+    callee: str
+    route: bytes
+    forward: Lane = field(init=False)
+    back: Lane = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.forward = Lane((self.caller, self.callee))
+        self.back = Lane((self.callee, self.caller))
+
+
+@dataclass(slots=True)
+class Passage:
+    """A message in flight."""
+
+    session: Session
+    lane: Lane
+    frames: Frames
+
+
+@dataclass(slots=True, eq=False)
+class Connection:
+    """A node's queue for one neighbor, and the current session."""
+
+    caller: str
+    callee: str
+    outbox: Outbox = field(default_factory=Outbox)
+    sessions: int = 0
+    session: Session | None = None
+    dialling: Due | None = None
+    silence: Due | None = None
+    """The pending timeout of a silent session."""
+    spoiled_s: float = -1.0
+    """When a message was last lost or corrupted; negative: never."""
+    under_way: QueuedVector | None = None
+    """The latest vector that began to be sent."""
+    begun: int = 0
+    """Number of vectors begun, resent ones included."""
+    resuming: Due | None = None
+    """When a vector that waits for credit goes on without it."""
+
+    def begins(self, vector: QueuedVector) -> None:
+        """Notes that a chunk of this vector is sent."""
+        if vector is not self.under_way:
+            self.under_way = vector
+            self.begun += 1
+
+
+class Backlog(NamedTuple):
+    """The load of a connection."""
+
+    messages: int
+    """Queued messages, without vectors."""
+    vectors: int
+    """Queued or partly sent vectors."""
+    in_flight: int
+    """Messages on their way, in the busier direction."""
 
 
 class Ends(Protocol):
@@ -103,7 +189,7 @@ class SimulatedWire:
         for connection in self._own[node]:
             self._dial(connection, 0.0)
         for connection in self._theirs[node]:
-            # Who has waited from the start has not backed off yet.
+            # At time 0 no caller has backed off yet.
             is_new = self._timeline.now == 0.0
             self._dial(connection, 0.0 if is_new else self._backoff_s())
         return endpoint
@@ -151,7 +237,7 @@ class SimulatedWire:
     def heal(self, side: frozenset[str]) -> None:
         """Ends that partition."""
         self._parted.remove(side)
-        for connection in list(self._connections.values()):  # what arrives may make others
+        for connection in list(self._connections.values()):  # deliveries may add connections
             if (connection.caller in side) != (connection.callee in side):
                 self._reach(connection)
 
@@ -271,7 +357,7 @@ class SimulatedWire:
         for lane in (session.forward, session.back) if session is not None else ():
             if self._passes(*lane.ends):
                 stuck, lane.stuck = lane.stuck, []
-                for passage in stuck:  # now: what is due at this very instant was sent after them
+                for passage in stuck:  # at once, ahead of later messages due at this instant
                     self._arrive(passage)
         if not self._hears(connection.caller, connection.callee):
             return
@@ -280,7 +366,7 @@ class SimulatedWire:
             connection.silence = None
         if session is None:
             self._dial(connection, self._backoff_s())
-        elif not session.forward.is_open:  # the callee has gone where nobody heard of it
+        elif not session.forward.is_open:  # the callee crashed during a partition
             self._down(connection, session)
 
     def _cut(self, connection: Connection, session: Session) -> None:
@@ -502,7 +588,7 @@ class Endpoint:
         self._network.send(self._node, peer, message)
 
     def dial(self, peer: str, address: str) -> None:
-        del address  # there is one node of that name
+        del address  # nodes are found by name
         self._network.connect(self._node, peer)
 
     def hang_up(self, peer: str) -> None:

@@ -10,7 +10,8 @@ from p2pgan.config.toml import RUN_TABLE
 from p2pgan.record.rewinding import exclusive
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.extension import check_budget
-from p2pgan.sim.virtual.run import Finished, Progress, prepared, simulate
+from p2pgan.sim.output import Finished
+from p2pgan.sim.virtual.run import Progress, prepared, simulate
 
 ASIDE: Final = ".resumed"
 """Folder in the run directory that holds the new play until it ends."""

@@ -4,7 +4,6 @@ import math
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,7 +18,7 @@ from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.rules import distances_from_mean
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, neighbors_of, whole_overlay
-from p2pgan.node.saving import save_samples, write_checkpoint
+from p2pgan.node.saving import write_checkpoint
 from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import instructions as do
@@ -34,17 +33,25 @@ from p2pgan.run.keeping import keep_if_best
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.refusals import refuse
+from p2pgan.run.scoring import scores_record
 from p2pgan.run.summary import attacks, begin, consensus_record
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
+from p2pgan.sim.output import (
+    RECORDS_AT_ONCE as RECORDS_AT_ONCE,
+)
+from p2pgan.sim.output import (
+    Finished as Finished,
+)
+from p2pgan.sim.output import (
+    open_log,
+    save_node_samples,
+    with_relative_path,
+)
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.cast import Everybody, Peers
-from p2pgan.sim.virtual.checks.checkers import Checkers
-from p2pgan.sim.virtual.checks.common_sum import CommonSums
-from p2pgan.sim.virtual.checks.ground import Ground, Invariant
-from p2pgan.sim.virtual.checks.nodes import Saved, Swaps
+from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
 from p2pgan.sim.virtual.checks.story import Trace
-from p2pgan.sim.virtual.checks.sums import Masses, Mixtures
 from p2pgan.sim.virtual.faults import Outage, outages, resolved
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
 from p2pgan.sim.virtual.machines import Disk, iterations_s, speeds
@@ -53,9 +60,6 @@ from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
 from p2pgan.sim.virtual.world import Cast, MachineStep, Physics, Surfaces, Watch, World
 from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR, NETS, Net
-
-RECORDS_AT_ONCE: Final = 1000
-"""Records that may wait in memory."""
 
 LOOKS_PER_RUN: Final = 10
 """Scorings before the end, unless `virtual.score_every_s` is set."""
@@ -85,14 +89,6 @@ class Progress:
     directory: RunDirectory | None = None
 
 
-@dataclass(frozen=True, kw_only=True)
-class Finished:
-    """A run that is over: where it lies and what came of it."""
-
-    directory: RunDirectory
-    summary: dict[str, Any]
-
-
 def simulate(
     config: RunConfig,
     data_dir: Path,
@@ -117,7 +113,7 @@ def simulate(
     physics = physics_of(design, overlay)
     named = {} if name is None else {"name": name}
     directory = begin(design, out, overlay, clock="virtual", **named)
-    stage = VirtualRun(
+    run = VirtualRun(
         design=design,
         overlay=overlay,
         physics=physics,
@@ -125,31 +121,22 @@ def simulate(
         name=name or directory.path.name,
         replay=f"p2pgan simulate --replay {shell_word(directory.path)}",
     )
-    records = RecordWriter(
-        directory.events,
-        stage.name,
-        node="",
-        wall=lambda: datetime.now(UTC),
-        time_s=lambda: stage.world.timeline.now,
-        flush_every=RECORDS_AT_ONCE,
-    )
-    records.part_at(design.config.log.part_bytes)
-    stage.records = records
+    records = run.records = open_log(design, directory, run.name, lambda: run.world.timeline.now)
     try:
         with exclusive(directory.path), records, Interrupt(on_interrupt) as interrupt:
             records.write(first_record(design, "virtual"))
-            is_interrupted = stage.play(interrupt, on_progress)
+            is_interrupted = run.play(interrupt, on_progress)
     finally:
-        stage.close()
+        run.close()
     summary = sum_up(
         design,
         directory,
         wall_s=time.monotonic() - start_s,
         interrupted=is_interrupted,
-        busy_s=stage.busy_s,
-        counted=stage.survivors,
+        busy_s=run.busy_s,
+        counted=run.survivors,
     )
-    summary["virtual"] = stage.told()
+    summary["virtual"] = run.told()
     directory.write_summary(summary)
     return Finished(directory=directory, summary=summary)
 
@@ -167,12 +154,7 @@ def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
         design = prepare_all(config, data_dir)
         check_algorithm(design)
         refuse(compatibility.LINKS, design.config, design.algorithm)
-    if config.score.patience and not design.algorithm.has_coordinator:
-        raise ConfigError(
-            expected="0 in virtual time, where peers do not see their scores",
-            got=f"`{config.score.patience}`",
-            at="score.patience",
-        )
+    refuse(compatibility.PATIENCE, config, design.algorithm)
     if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
         raise ConfigError(
             expected="less than `virtual.duration_s`, at the end of which it lies",
@@ -228,17 +210,17 @@ class VirtualRun:
 
     def __post_init__(self) -> None:
         design = self.design
-        cohort, cast = self._players()
+        cohort, factory = self._node_factory()
         self._cohort = cohort
-        self._together = TrainingQueue(
+        self._trainings = TrainingQueue(
             one_by_one if cohort is None else together(cohort),
             design.config.virtual.duration_s or math.inf,
         )
         self.world = World(
             {node: neighbors_of(design, self.overlay, node) for node in self.overlay.nodes},
-            cast,
+            factory,
             self.physics,
-            self._together,
+            self._trainings,
             Disk(self._store),
             Surfaces(
                 record=self._record,
@@ -263,11 +245,10 @@ class VirtualRun:
         """Iterations of each node."""
         self._looked_s = 0.0
 
-    def _players(self) -> tuple[Trainees | None, Cast]:
+    def _node_factory(self) -> tuple[Trainees | None, Cast]:
         """The common cohort, if there is one, and the factory of nodes."""
         design = self.design
         if design.algorithm.has_coordinator:
-            assert isinstance(design, Experiment)
             return None, Everybody(design, self.overlay, self.directory, self.name)
         cohort: Trainees
         if isinstance(design, StandIn):
@@ -281,19 +262,11 @@ class VirtualRun:
         """The checks of a gossip run. Runs with a coordinator have none."""
         if cohort is None:
             return None
-        makers: list[Callable[[Ground], Invariant]] = [lambda ground: Saved(ground, self.directory)]
-        is_plain = self.design.config.robust.is_trusting and not self.design.attackers
-        is_plain = is_plain and not self.design.algorithm.has_own_mixer
-        if isinstance(self.design, StandIn) and is_plain:  # a few numbers: it costs nothing
-            makers.append(lambda ground: Mixtures(ground, cohort))
-        if self.design.algorithm.merging == "push-sum" and not self.design.attackers:
-            makers.append(lambda ground: Masses(ground, cohort))
-        if self.design.algorithm.swapped:
-            makers.append(Swaps)
-        if self.design.sums_bytes:
-            makers.append(CommonSums)
         return Checkers(
-            self.design, replay=self.replay, calm_s=self._calm_from_s(), invariants=makers
+            self.design,
+            replay=self.replay,
+            calm_s=self._calm_from_s(),
+            invariants=invariants_of(self.design, cohort, self.directory),
         )
 
     def _calm_from_s(self) -> float:
@@ -361,7 +334,7 @@ class VirtualRun:
             horizon_s=self.horizon_s,
             living=len(world.living),
             nodes=len(self.overlay.nodes),
-            iterations=self._together.trained,
+            iterations=self._trainings.trained,
             events=world.events,
             fid=self._fid,
             scores=tuple(self._scores.values()) if self._is_scored else (),
@@ -392,15 +365,15 @@ class VirtualRun:
         return {
             "duration_s": world.timeline.now,
             "events": world.events,
-            "batched_calls": self._together.calls,
-            "trainings": self._together.trainings,
+            "batched_calls": self._trainings.calls,
+            "trainings": self._trainings.trainings,
             "messages_lost": world.network.messages_lost,
             "faults": dict(sorted(self.faults.items())),
             "survivors": len(self.survivors),
             "trace": self.trace.digest(),
         }
 
-    # -- looking at the nodes ----------------------------------------------------------------------
+    # -- scoring -----------------------------------------------------------------------------------
 
     def _plan_look(self) -> None:
         """Schedules the next scoring of peers; a coordinator scores itself.
@@ -413,7 +386,7 @@ class VirtualRun:
             every_s = self.horizon_s / LOOKS_PER_RUN
             if now + every_s > self.horizon_s * (1 + 1e-9):  # sums are rounded
                 every_s = max(now, every_s)
-        if every_s and not self.design.algorithm.has_coordinator:
+        if every_s and self._cohort is not None:
             self.world.timeline.look(every_s, self._look_again)
 
     def _look_again(self) -> None:
@@ -423,43 +396,44 @@ class VirtualRun:
     def look(self) -> None:
         """Logs the scores of some nodes and the consensus of all, as of their latest jobs."""
         begun_s = time.monotonic()
-        standing = self._standing()
-        scored = self._with_running_means(standing)
+        networks_of = self._honest_networks()
+        scored = self._with_running_means(networks_of)
         fids = []
-        for node in spread_out(list(standing), self.design.config.virtual.score_nodes):
+        for node in spread_out(list(networks_of), self.design.config.virtual.score_nodes):
             fids.append(self._score(node, scored[node]["G"]))
             self._keep_if_best(node, scored[node], fids[-1])
-            self._recognise(node, standing[node])
+            self._recognise(node, networks_of[node])
         self._fid = sum(fids) / len(fids) if fids else None
         self._is_scored = True
         self._save_samples(scored)
-        self._write_consensus(standing)
+        self._write_consensus(networks_of)
         if self.records is not None:
-            self.records.flush()  # who watches the run sees it move
+            self.records.flush()  # for live readers
         self._looked_s += time.monotonic() - begun_s
 
     def _look_at_end(self) -> None:
         """Logs the final consensus, and scores the checkpoints of nodes that stopped early."""
         begun_s, design = time.monotonic(), self.design
-        has_hub = design.algorithm.has_coordinator
-        standing = {} if has_hub else self._standing()
-        is_told = self.records is not None and design.config.revision > 1
-        for node in filter(self._is_cut_short, self.survivors) if is_told else ():
+        has_hub = self._cohort is None
+        networks_of = {} if has_hub else self._honest_networks()
+        is_logged = self.records is not None and design.config.revision > 1
+        for node in filter(self._is_cut_short, self.survivors) if is_logged else ():
             saved = load(self.directory.checkpoint(node), design.model)
             fid = self._score(node, saved.generator)
             self._keep_if_best(node, {**saved.vectors, "G": saved.generator}, fid)
             self._save_samples({node: {"G": saved.generator}})
             if not has_hub:
-                standing[node] = dict(saved.vectors)
+                networks_of[node] = dict(saved.vectors)
                 self._recognise(node, saved.vectors)
-        self._write_consensus({node: standing[node] for node in design.nodes if node in standing})
+        self._write_consensus(
+            {node: networks_of[node] for node in design.nodes if node in networks_of}
+        )
         self._looked_s += time.monotonic() - begun_s
 
     def _is_cut_short(self, node: str) -> bool:
         """Whether a node has stopped early, and has saved a generator that counts."""
         design, ended = self.design, self.world.members[node].ended
-        has_hub = design.algorithm.has_coordinator
-        counts = node == COORDINATOR if has_hub else node not in design.attackers
+        counts = design.system.is_owner(node) and node not in design.attackers
         is_early = ended is not None and ended.reason != "finished"
         return counts and is_early and self.directory.checkpoint(node).is_file()
 
@@ -467,22 +441,15 @@ class VirtualRun:
         """Logs the scores of a node's generator and returns its FID."""
         machine = self.world.members[node].machine
         totals = machine.totals() if machine is not None else ()
-        everybody = self.design.everybody((len(one.nodes), one.data) for one in totals)
-        real = None if everybody is None else everybody.real
+        shared = self.design.everybody((len(one.nodes), one.data) for one in totals)
+        real = None if shared is None else shared.real
         scores = self.design.score(generator_P, node, real)
-        told = self.world.members[node].statistics()
-        body = schema.Scores(
-            round=told.round,
-            iterations=told.iterations,
-            fid=scores.fid,
-            ms=scores.ms,
-            samples=scores.samples,
-            fid_all=scores.fid_all,
-            nodes_all=None if everybody is None else everybody.nodes,
-            images_all=None if real is None else real.samples,
-            epsilon=self.design.epsilon(told.iterations, None if node == COORDINATOR else node),
+        state = self.world.members[node].statistics()
+        epsilon = self.design.epsilon(state.iterations, None if node == COORDINATOR else node)
+        body = scores_record(
+            scores, shared, round_=state.round, iterations=state.iterations, epsilon=epsilon
         )
-        self._write(body, node, told.clock)
+        self._write(body, node, state.clock)
         return scores.fid
 
     def _keep_if_best(self, node: str, vectors: Mapping[Net, Tensor], fid: float) -> None:
@@ -491,78 +458,72 @@ class VirtualRun:
         keep_if_best(self.design, self.directory.checkpoint(node), networks, fid)
 
     def _recognise(self, node: str, vectors: Mapping[Net, Tensor]) -> None:
-        told = self.world.members[node].statistics()
-        known = recognition_of(self.design, vectors, node, told.iterations)
+        state = self.world.members[node].statistics()
+        known = recognition_of(self.design, vectors, node, state.iterations)
         if known is not None:
-            self._write(known, node, told.clock)
+            self._write(known, node, state.clock)
 
-    def _save_samples(self, standing: Mapping[str, Mapping[Net, Tensor]]) -> None:
-        for node, vectors in standing.items():
-            told = self.world.members[node].statistics()
-            folder = self.directory.checkpoint(node).parent
-            saved = save_samples(self.design, node, vectors["G"], folder, told.iterations)
+    def _save_samples(self, networks_of: Mapping[str, Mapping[Net, Tensor]]) -> None:
+        for node, vectors in networks_of.items():
+            state = self.world.members[node].statistics()
+            saved = save_node_samples(
+                self.design, self.directory, node, vectors["G"], state.iterations
+            )
             if saved is not None:
-                body = msgspec.structs.replace(saved, path=self._inside(saved.path))
-                self._write(body, node, told.clock)
+                self._write(saved, node, state.clock)
 
-    def _standing(self) -> dict[str, dict[Net, Tensor]]:
+    def _honest_networks(self) -> dict[str, dict[Net, Tensor]]:
         """The networks of all honest nodes that are not lost, in the run's order."""
         members = {node: self.world.members[node] for node in self.design.honest}
         found = {node: member.vectors(self.design) for node, member in members.items()}
         return {node: vectors for node, vectors in found.items() if vectors}
 
     def _with_running_means(
-        self, standing: dict[str, dict[Net, Tensor]]
+        self, networks_of: dict[str, dict[Net, Tensor]]
     ) -> dict[str, dict[Net, Tensor]]:
         """The networks that are scored: with `train.ema`, a generator's running mean."""
         config, cohort = self.design.config, self._cohort
         if cohort is None or not config.train.ema or config.revision == 1:
-            return standing
-        before = self._together.means_before
+            return networks_of
+        before = self._trainings.means_before
         return {
-            node: {**standing[node], "G": before.get(row, cohort.scored[row].detach()).cpu()}
+            node: {**networks_of[node], "G": before.get(row, cohort.scored[row].detach()).cpu()}
             for row, node in enumerate(self.design.nodes)
-            if node in standing
+            if node in networks_of
         }
 
-    def _write_consensus(self, standing: Mapping[str, Mapping[Net, Tensor]]) -> None:
-        if not standing:
+    def _write_consensus(self, networks_of: Mapping[str, Mapping[Net, Tensor]]) -> None:
+        if not networks_of:
             return
         distances = {
-            net: distances_from_mean(torch.stack([vectors[net] for vectors in standing.values()]))
+            net: distances_from_mean(
+                torch.stack([vectors[net] for vectors in networks_of.values()])
+            )
             for net in NETS
         }
-        rounds = max(self.world.members[node].statistics().round for node in standing)
-        self._write(consensus_record(tuple(standing), distances, rounds))
+        rounds = max(self.world.members[node].statistics().round for node in networks_of)
+        self._write(consensus_record(tuple(networks_of), distances, rounds))
 
     # -- writing -----------------------------------------------------------------------------------
 
     def _store(self, path: Path, data: bytes) -> None:
-        if isinstance(self.design, StandIn):  # nobody mourns it in a power cut
+        if isinstance(self.design, StandIn):  # not worth an fsync
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(data)
         else:
             write_checkpoint(path, data)
 
     def _record(self, node: str, record: do.Record) -> None:
-        if self.records is None:
-            return
-        fields = dict(record.fields)
-        if "path" in fields:
-            fields["path"] = self._inside(fields["path"])
-        self._write(msgspec.convert(fields, schema.KINDS[record.kind]), node, record.clock)
+        if self.records is not None:
+            self._write(with_relative_path(record.body, self.directory), node, record.clock)
 
-    def _inside(self, path: str) -> str:
-        """A path as the log has it."""
-        return str(Path(path).relative_to(self.directory.path))
-
-    def _watch(self, moment: MachineStep) -> None:
+    def _watch(self, step: MachineStep) -> None:
         for watch in self.watchers:
-            watch(moment)
+            watch(step)
 
-    def _failed(self, moment: MachineStep, error: Exception) -> None:
+    def _failed(self, step: MachineStep, error: Exception) -> None:
         if self.checkers is not None:
-            self.checkers.failed(moment, error)
+            self.checkers.failed(step, error)
 
     def _injected(self, outage: Outage, what: str) -> None:
         if self.checkers is not None:

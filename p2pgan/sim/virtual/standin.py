@@ -69,7 +69,7 @@ class StandIn(RunPlan):
     from the mean of all optima: what the nodes could reach together, and none alone.
     """
 
-    shares: bool = False
+    statistics: bool = False
     """Whether nodes add up made-up statistics of test images."""
 
     @property
@@ -108,7 +108,7 @@ class StandIn(RunPlan):
 
     @property
     def sums_bytes(self) -> int:
-        return WORD.itemsize * SUMS_WORDS if self.shares else 0
+        return WORD.itemsize * SUMS_WORDS if self.statistics else 0
 
     def gives_sums(self, node: str) -> bool:
         return bool(stream(self.config.seed, node, "stand-in").random() < GIVERS)

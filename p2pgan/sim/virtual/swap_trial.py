@@ -82,8 +82,8 @@ def swap_trial(seed: int) -> SwapTrialResult:
     replay = f"python -m tools.dst --swaps --seed {seed}"
     rng = stream(seed, EVERYONE, "faults")
     with tempfile.TemporaryDirectory(prefix="p2pgan-trial-") as folder:
-        stage = stage_of(drawn(seed), Path(folder), replay)
-        world = stage.world
+        run = stage_of(drawn(seed), Path(folder), replay)
+        world = run.world
         moves = _play(world, rng.uniform(*KILLED_S))
         while not _swapping(world):
             world.step()
@@ -107,14 +107,14 @@ def swap_trial(seed: int) -> SwapTrialResult:
             )
         world.stop()
         world.run(world.timeline.now + END_S)
-        assert stage.checkers is not None, "a trial without checks"
-        stage.checkers.finish()
+        assert run.checkers is not None, "a trial without checks"
+        run.checkers.finish()
         return SwapTrialResult(
             killed=killed,
             partner=partner,
             lost=lost[0],
             moves=moves,
-            events=stage.trace.events,
+            events=run.trace.events,
         )
 
 

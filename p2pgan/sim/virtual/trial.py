@@ -68,7 +68,7 @@ class TrialResult:
 
 
 def trial(
-    seed: int, nodes: int = NODES, *, watched: bool = False, shares: bool = False
+    seed: int, nodes: int = NODES, *, watched: bool = False, statistics: bool = False
 ) -> TrialResult:
     """Plays one seed to its end.
 
@@ -80,17 +80,17 @@ def trial(
     """
     config = drawn(seed, nodes, watched=watched)
     with tempfile.TemporaryDirectory(prefix="p2pgan-trial-") as folder:
-        stage = stage_of(config, Path(folder), shares=shares)
-        stage.world.run(config.virtual.duration_s + END_S)
-        assert stage.checkers is not None, "a trial without checks"
-        stage.checkers.finish()
+        run = stage_of(config, Path(folder), statistics=statistics)
+        run.world.run(config.virtual.duration_s + END_S)
+        assert run.checkers is not None, "a trial without checks"
+        run.checkers.finish()
         return TrialResult(
-            trace=stage.trace.digest(),
-            events=stage.trace.events,
-            virtual_s=stage.world.timeline.now,
+            trace=run.trace.digest(),
+            events=run.trace.events,
+            virtual_s=run.world.timeline.now,
             totals=sum(
                 member.machine is not None and bool(member.machine.totals())
-                for member in stage.world.members.values()
+                for member in run.world.members.values()
             ),
         )
 
@@ -112,7 +112,7 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
         nodes=nodes,
         overlay=_one_of(OVERLAYS, rng),
         allow_disconnected=True,
-        # Some make all of them, and others are stopped amid their work.
+        # Some runs finish, and others are stopped in the middle.
         iterations=int(rng.choice((100, 300, 100_000))),
         exchange_every=EXCHANGE_EVERY,
         final=_one_of(FINALS, rng),
@@ -130,7 +130,7 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
             drain_s=float(rng.choice((0.0, 5.0))),
             final_wait_s=float(rng.choice((10.0, 60.0))),
             checkpoint_every=int(rng.choice((0, 3, 10))),
-            # The short one fills the queue of who does not read.
+            # The short one fills the queue to a node that does not read.
             final_round_s=float(rng.choice((0.1, 0.5))),
         ),
         membership=WATCHED if watched else MembershipConfig(),
@@ -138,12 +138,18 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
     )
 
 
+def command(seed: int, nodes: int, *, watched: bool, statistics: bool) -> str:
+    """The command that replays a `trial`."""
+    flags = " --watched" * watched + " --statistics" * statistics
+    return f"python -m tools.dst --seed {seed} --nodes {nodes}{flags}"
+
+
 def _one_of(choices: Sequence[Choice], rng: np.random.Generator) -> Choice:
     return choices[int(rng.integers(len(choices)))]
 
 
 def stage_of(
-    config: RunConfig, folder: Path, replay: str = "", *, shares: bool = False
+    config: RunConfig, folder: Path, replay: str = "", *, statistics: bool = False
 ) -> VirtualRun:
     """A run of stand-ins with all checks and no log, ready to be played.
 
@@ -152,11 +158,10 @@ def stage_of(
         folder: an empty one, for checkpoints.
         replay: the command that replays the run; empty: that of a `trial`.
     """
-    design = replace(stand_in(config), shares=shares)
-    watched = " --watched" if config.membership.preset != "auto" else ""
-    watched += " --shares" * shares
-    again = f"python -m tools.dst --seed {config.seed} --nodes {len(design.nodes)}{watched}"
-    stage = VirtualRun(
+    design = replace(stand_in(config), statistics=statistics)
+    watched = config.membership.preset != "auto"
+    again = command(config.seed, len(design.nodes), watched=watched, statistics=statistics)
+    run = VirtualRun(
         design=design,
         overlay=design.overlay,
         physics=_physics(design),
@@ -164,8 +169,8 @@ def stage_of(
         name="trial",
         replay=replay or again,
     )
-    stage.plan()
-    return stage
+    run.plan()
+    return run
 
 
 def _physics(design: StandIn) -> Physics:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Protocol
 
+import msgspec
 from torch import Tensor
 
 from p2pgan.gan.cohort import Trainees
@@ -153,7 +154,7 @@ class VirtualWorker:
         outcome: Callable[[JobDone, bool], None],
         standstills_s: Sequence[float] = (),
     ) -> None:
-        self._timeline, self._together, self._work = timeline, together, work
+        self._timeline, self._trainings, self._work = timeline, together, work
         self._iteration_s, self._outcome = iteration_s, outcome
         self._standstills_s = standstills_s
         self._task: Task | None = None
@@ -166,7 +167,7 @@ class VirtualWorker:
         match job:
             case do.Train():
                 self._training = Training(self._work, job.iterations)
-                self._together.begin(self._training)
+                self._trainings.begin(self._training)
                 self._begin(job.iterations * self._iteration_s, self._trained)
             case do.Criticise() | do.Learn():
                 self._begin(SPLIT_SHARE * self._iteration_s, partial(self._stepped, job))
@@ -183,8 +184,8 @@ class VirtualWorker:
             spent_s = until_s - task.begun_s - task.held_s
             done = int(spent_s / self._iteration_s + 1e-9)
             training.iterations = min(training.iterations, max(0, done))
-            if not training.iterations:  # others are perhaps computed before its end is told
-                self._together.drop(training)
+            if not training.iterations:  # keeps it out of another node's batch
+                self._trainings.drop(training)
         task.due.call_off()
         task.due = self._timeline.after(0.0, task.finish)
         self._foresee()
@@ -213,7 +214,7 @@ class VirtualWorker:
         if self._task is not None:
             self._task.due.call_off()
         if self._training is not None:
-            self._together.drop(self._training)
+            self._trainings.drop(self._training)
         self._task = self._training = None
 
     def _begin(self, lasts_s: float, finish: Action) -> None:
@@ -243,8 +244,8 @@ class VirtualWorker:
     def _stepped(self, job: Job) -> None:
         train_s = self._end()
         done = perform(self._work, job)
-        if isinstance(done.event, ev.CriticismDone):  # it has looked at a real clock
-            done = replace(done, event=replace(done.event, train_s=train_s))
+        if isinstance(done.event, ev.CriticismDone):  # its time is from a real clock
+            done = replace(done, event=msgspec.structs.replace(done.event, train_s=train_s))
         self._outcome(done, True)
 
     def _trained(self) -> None:
@@ -253,7 +254,7 @@ class VirtualWorker:
         assert training is not None
         loss_g, loss_d = (None, None)
         if training.iterations:
-            loss_g, loss_d = self._together.losses_of(training)
+            loss_g, loss_d = self._trainings.losses_of(training)
         event = ev.TrainingDone(
             iterations=training.iterations,
             loss_g=loss_g,

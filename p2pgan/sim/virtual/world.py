@@ -9,12 +9,13 @@ for one that never will.
 The same seed gives the same course of events.
 """
 
+import math
 from bisect import insort
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Final, Protocol, Self
 
 import numpy as np
 import torch
@@ -23,11 +24,13 @@ from torch import Tensor
 from p2pgan.errors import LocalProtocolError
 from p2pgan.node.host import Ended, Host, Surroundings, Voice
 from p2pgan.node.jobs import JobDone, NodeWork
+from p2pgan.node.roles import NodeParts
 from p2pgan.node.saving import Resumption
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.statistics import PeerMachineStatistics
+from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.links import Links
@@ -51,10 +54,22 @@ class Role:
     machine: Machine
     work: NodeWork
     seal: Callable[[bytes], bytes] = lambda state: state
-    snapshot: Mapping[Any, bytes] = field(default_factory=dict, repr=False)
+    snapshot: Mapping[Net, bytes] = field(default_factory=dict, repr=False)
     voice: Voice | None = None
     write: Callable[[Net, bytes], bytes] = lambda net, data: data
     restored: Resumption | None = None
+
+    @classmethod
+    def of(cls, parts: NodeParts) -> Self:
+        return cls(
+            machine=parts.machine,
+            work=parts.make_work(),
+            seal=parts.seal,
+            snapshot=parts.snapshot,
+            voice=parts.attacker,
+            write=parts.write,
+            restored=parts.restored,
+        )
 
 
 class Cast(Protocol):
@@ -83,10 +98,10 @@ class Surfaces:
     """Callbacks through which the log and the checks observe a world."""
 
     record: Callable[[str, do.Record], None] = lambda node, record: None
-    watch: Watch = lambda moment: None
+    watch: Watch = lambda step: None
     injected: Callable[[Outage, str], None] = lambda outage, what: None
     """Called with an outage and `begins`, `ends` or `joins`."""
-    failed: Callable[[MachineStep, Exception], None] = lambda moment, error: None
+    failed: Callable[[MachineStep, Exception], None] = lambda step, error: None
     """Called with a state machine's exception, before it is raised."""
 
 
@@ -107,21 +122,19 @@ class Watched:
     """A state machine whose steps are reported to the observers."""
 
     def __init__(self, machine: Machine, member: "Member", surfaces: Surfaces) -> None:
-        self._machine, self._member, self._surfaces = machine, member, surfaces
+        self._machine, self._member, self._observers = machine, member, surfaces
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
         self._member.events += 1
         try:
             instructions = self._machine.handle(event, now)
         except (AssertionError, LocalProtocolError) as error:
-            self._surfaces.failed(self._moment(event, now, ()), error)
+            self._observers.failed(self._step(event, now, ()), error)
             raise
-        self._surfaces.watch(self._moment(event, now, instructions))
+        self._observers.watch(self._step(event, now, instructions))
         return instructions
 
-    def _moment(
-        self, event: ev.Event, now: float, answers: Sequence[do.Instruction]
-    ) -> MachineStep:
+    def _step(self, event: ev.Event, now: float, answers: Sequence[do.Instruction]) -> MachineStep:
         node, incarnation = self._member.node, self._member.incarnation
         return MachineStep(
             now=now, node=node, incarnation=incarnation, event=event, instructions=answers
@@ -181,9 +194,9 @@ class World:
         disk: Disk,
         surfaces: Surfaces,
     ) -> None:
-        self._cast, self._physics, self._together = cast, physics, together
+        self._factory, self._physics, self._trainings = cast, physics, together
         self.neighbors = neighbors
-        self.disk, self._surfaces = disk, surfaces
+        self.disk, self._observers = disk, surfaces
         self.timeline = Timeline()
         self.network = SimulatedWire(self.timeline, physics.links, neighbors, self, physics.rng)
         self.members = {node: Member(node) for node in neighbors}
@@ -278,7 +291,7 @@ class World:
         member.incarnation += 1
         assert member.incarnation < INCARNATIONS_MAX
         boot = f"{member.incarnation:08x}"
-        role = self._cast.role(node, boot, partial(self.disk.write, node))
+        role = self._factory.role(node, boot, partial(self.disk.write, node))
         endpoint = self.network.start(node)
         member.machine = role.machine
         member.timers = Timers(
@@ -286,7 +299,7 @@ class World:
         )
         member.worker = VirtualWorker(
             self.timeline,
-            self._together,
+            self._trainings,
             role.work,
             self._physics.iteration_s[node],
             partial(self._outcome, member),
@@ -296,17 +309,19 @@ class World:
             network=endpoint,
             worker=member.worker,
             timers=member.timers,
-            record=partial(self._surfaces.record, node),
+            record=partial(self._observers.record, node),
             clock=lambda: self.timeline.now,
             chunk_bytes=self._physics.chunk_bytes,
         )
-        member.host = Host(Watched(role.machine, member, self._surfaces), around)
+        member.host = Host(Watched(role.machine, member, self._observers), around)
         member.host.provide(role.snapshot, role.seal, role.voice, role.write)
         if member.paused:
             member.worker.hold()
         member.timers.is_held = member.suspended > 0
         if role.restored is not None:
-            self._surfaces.record(node, _restored(role.restored))
+            path, iterations = str(role.restored.path), role.restored.checkpoint.iterations
+            restored = schema.CheckpointRestored(path=path, iterations=iterations)
+            self._observers.record(node, do.Record.of(restored, 0))
         self.tell(node, ev.Started())
 
     def _outcome(self, member: Member, done: JobDone, is_new: bool) -> None:
@@ -345,50 +360,44 @@ class World:
 
     def _join(self, outage: Outage, node: str) -> None:
         if not self.is_stopping:
-            self._surfaces.injected(outage, "joins")
+            self._observers.injected(outage, "joins")
             self._start(node)
 
     def _begin(self, outage: Outage) -> None:
         if self.is_stopping:
             return
-        self._surfaces.injected(outage, "begins")
-        match outage.kind:
-            case "partition":
-                self.network.part(outage.nodes)
-            case "crash":
-                for node in sorted(outage.nodes):
-                    self.crash(node, returns=outage.to_s < float("inf"))
-            case "freeze" | "absence":
-                for node in sorted(outage.nodes):
+        self._observers.injected(outage, "begins")
+        ends = math.isfinite(outage.to_s)
+        if outage.kind == "partition":
+            self.network.part(outage.nodes)
+        for node in sorted(outage.nodes):
+            match outage.kind:
+                case "crash":
+                    self.crash(node, returns=ends)
+                case "freeze" | "absence":
                     self._suspend(node)
-                    if outage.to_s == float("inf"):
+                    if not ends:
                         self._lose(node)
-            case "pause":
-                for node in sorted(outage.nodes):
+                case "pause":
                     self._pause(node)
-            case "full_disk":
-                for node in sorted(outage.nodes):
+                case "full_disk":
                     self.disk.fill(node)
-        if outage.to_s < float("inf"):
+        if ends:
             self.timeline.at(outage.to_s, partial(self._end, outage))
 
     def _end(self, outage: Outage) -> None:
-        self._surfaces.injected(outage, "ends")
-        match outage.kind:
-            case "partition":
-                self.network.heal(outage.nodes)
-            case "crash":
-                for node in sorted(outage.nodes):
-                    if node in self._coming:
-                        self._start(node)
-            case "freeze" | "absence":
-                for node in sorted(outage.nodes):
+        self._observers.injected(outage, "ends")
+        if outage.kind == "partition":
+            self.network.heal(outage.nodes)
+        for node in sorted(outage.nodes):
+            match outage.kind:
+                case "crash" if node in self._coming:
+                    self._start(node)
+                case "freeze" | "absence":
                     self._resume(node)
-            case "pause":
-                for node in sorted(outage.nodes):
+                case "pause":
                     self._unpause(node)
-            case "full_disk":
-                for node in sorted(outage.nodes):
+                case "full_disk":
                     self.disk.free(node)
 
     def crash(self, node: str, *, returns: bool) -> None:
@@ -437,9 +446,3 @@ class World:
         member.paused -= 1
         if not member.paused and member.worker is not None:
             member.worker.go_on()
-
-
-def _restored(resumption: Resumption) -> do.Record:
-    """What a daemon records before its machine starts."""
-    fields = {"path": str(resumption.path), "iterations": resumption.checkpoint.iterations}
-    return do.Record(kind="checkpoint_restored", fields=fields, clock=0)

@@ -15,8 +15,9 @@ from p2pgan.config.training import TrainConfig
 from p2pgan.mixing.rules import copying_rows, mixing_rows
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
+from p2pgan.sim.lockstep.hostile import LossyExchange
 from p2pgan.sim.parallel.ranks import Alone, Ranks
-from p2pgan.sim.parallel.shares import LossyExchange, Shares
+from p2pgan.sim.parallel.shares import Shares
 
 ARRIVALS = [[1], [0, 2], [], [2]]
 

@@ -1,0 +1,1 @@
+"""Invariants that virtual time checks after every event."""

@@ -5,18 +5,25 @@ virtual seconds, which does not change the run. A violation raises `CheckFailed`
 """
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import Final
 
+from p2pgan.gan.cohort import Trainees
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.record import schema
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import RunPlan
+from p2pgan.sim.virtual.checks.common_sum import CommonSums
 from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Obey, Read, See, Weather
 from p2pgan.sim.virtual.checks.members import Members, Views
-from p2pgan.sim.virtual.checks.nodes import Memory, Waiting
+from p2pgan.sim.virtual.checks.nodes import Memory, Saved, Swaps, Waiting
 from p2pgan.sim.virtual.checks.story import Story
+from p2pgan.sim.virtual.checks.sums import Masses, Mixtures
 from p2pgan.sim.virtual.checks.vectors import Vectors
 from p2pgan.sim.virtual.faults import Outage
+from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.world import MachineStep, World
 
 SWEEP_S: Final = 5.0
@@ -26,6 +33,23 @@ STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
     *(Vectors, Waiting, Members, Views, Memory),
 )
 """The invariants of every gossip run."""
+
+
+def invariants_of(
+    plan: RunPlan, cohort: Trainees, directory: RunDirectory
+) -> Iterator[Callable[[Ground], Invariant]]:
+    """The invariants beyond `STANDARD` that hold in this run."""
+    trade, is_honest = plan.algorithm.traits.trade, not plan.attackers
+    yield partial(Saved, directory=directory)
+    # Recomputing every mixture is cheap only for stand-ins.
+    if is_honest and isinstance(plan, StandIn) and plan.algorithm.mixes_linearly(plan.config):
+        yield partial(Mixtures, cohort=cohort)
+    if is_honest and trade == "mass":
+        yield partial(Masses, cohort=cohort)
+    if trade == "swap":
+        yield Swaps
+    if plan.sums_bytes:
+        yield CommonSums
 
 
 class Checkers:
@@ -91,7 +115,7 @@ class Checkers:
             for obey in self._orders.get(type(one), ()):
                 obey(moment, one)
             if isinstance(one, do.Record):
-                if one.kind == "node_stopped":
+                if isinstance(one.body, schema.NodeStopped):
                     self._weather.shifted(moment.now, moment.node)
                 for read in self._reads.get(one.kind, ()):
                     read(moment, one)

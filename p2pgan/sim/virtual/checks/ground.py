@@ -4,18 +4,17 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from p2pgan.errors import CheckFailed
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.gossip.peer import PeerMachine
+from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.story import Story
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.world import MachineStep, Member, World
-
-# --------------------------------------------------------------------------------------------------
-# Since when nothing has disturbed a node: from there on the protocol's own times are bounds.
 
 
 class Weather:
@@ -39,7 +38,7 @@ class Weather:
         if outage.kind == "partition":
             self._partitions += change
             self._healed_s = now
-        elif outage.kind != "crash":  # that is over at once: the process is gone
+        elif outage.kind != "crash":  # a crash leaves no process to disturb
             for node in outage.nodes:
                 self._lasting[node] += change
 
@@ -66,7 +65,17 @@ class Weather:
 
 See = Callable[[MachineStep], None]
 Read = Callable[[MachineStep, do.Record], None]
-Obey = Callable[[MachineStep, do.Instruction], None]
+Obey = Callable[[MachineStep, Any], None]
+"""Handlers of an event, a record and an instruction."""
+
+
+def handlers(by_body: Mapping[type[schema.Body], Obey]) -> Mapping[str, Read]:
+    """`Invariant.records` for handlers that take a record's typed body."""
+
+    def read(handler: Obey) -> Read:
+        return lambda step, record: handler(step, record.body)
+
+    return {schema.kind_of(body): read(handler) for body, handler in by_body.items()}
 
 
 @dataclass(kw_only=True)
@@ -86,6 +95,16 @@ class Ground:
 
     def member(self, node: str) -> Member:
         return self.world.members[node]
+
+    def peer(self, node: str) -> PeerMachine:
+        """The state machine of a node that has started."""
+        machine = self.member(node).machine
+        assert isinstance(machine, PeerMachine)
+        return machine
+
+    def calm_s(self) -> float:
+        """How long there have been no partitions and no faults of links."""
+        return self.now - max(self.weather.whole_since_s(), self.weather.calm_since_s())
 
     def is_awake(self, node: str) -> bool:
         """Whether a node's process runs and is not suspended."""

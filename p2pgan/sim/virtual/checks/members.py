@@ -1,6 +1,6 @@
 """Invariants of membership: after the last fault, links and member tables match reality."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from typing import Final
 
 from p2pgan.node.members import timing_of
@@ -36,8 +36,7 @@ class Members(Invariant):
 
     def sweep(self) -> None:
         ground = self.ground
-        whole_s = max(ground.weather.whole_since_s(), ground.weather.calm_since_s())
-        if ground.now - whole_s <= HEALED_S:
+        if ground.calm_s() <= HEALED_S:
             return
         for node, peer in self._pairs:
             if ground.is_awake(node) and ground.quiet_s(node) > HEALED_S:
@@ -45,10 +44,9 @@ class Members(Invariant):
 
     def _check(self, node: str, peer: str) -> None:
         ground = self.ground
-        machine = ground.member(node).machine
-        assert machine is not None
+        machine = ground.peer(node)
         is_there = ground.is_awake(peer)
-        # Who has been away for long is as good as who was never there, whatever else befalls it.
+        # An absent peer is settled by the length of its absence, though its outage goes on.
         settled_s = ground.quiet_s(peer) if is_there else ground.now - ground.weather.last_s(peer)
         if settled_s <= HEALED_S or is_leaving(ground, node) or is_leaving(ground, peer):
             return
@@ -68,9 +66,6 @@ def is_leaving(ground: Ground, node: str) -> bool:
     return machine is not None and ground.world.is_up(node) and machine.phase in LEAVES
 
 
-# --------------------------------------------------------------------------------------------------
-# Everybody knows who is there: tables of members agree with the world, once that is calm.
-
 SUSPICIONS: Final = 12
 """In probe intervals times the suspicion factor: an unconfirmed suspicion lasts up to six, and poor
 local health stretches them."""
@@ -87,19 +82,18 @@ class Views(Invariant):
         super().__init__(ground)
         timing = timing_of(ground.design.config.membership, "off")
         self._settled_s = settled_s(timing) if timing is not None else None
-        self._pieces = [frozenset(piece) for piece in _pieces(ground)]
+        self._components = [
+            frozenset(component) for component in ground.design.overlay.components()
+        ]
 
     def sweep(self) -> None:
         ground, settled_s = self.ground, self._settled_s
-        if settled_s is None:
+        if settled_s is None or ground.calm_s() <= settled_s:
             return
-        calm_s = max(ground.weather.whole_since_s(), ground.weather.calm_since_s())
-        if ground.now - calm_s <= settled_s:
-            return
-        for piece in self._pieces:
-            if all(self._is_settled(node, settled_s) for node in piece):
-                for node in sorted(piece):
-                    self._check(node, piece)
+        for component in self._components:
+            if all(self._is_settled(node, settled_s) for node in component):
+                for node in sorted(component):
+                    self._check(node, component)
 
     def _is_settled(self, node: str, settled_s: float) -> bool:
         """Whether a node has long been there, or has long been away."""
@@ -108,20 +102,22 @@ class Views(Invariant):
             return ground.quiet_s(node) > settled_s and not is_leaving(ground, node)
         return ground.now - ground.weather.last_s(node) > settled_s
 
-    def _check(self, node: str, piece: Collection[str]) -> None:
+    def _check(self, node: str, component: Collection[str]) -> None:
         ground = self.ground
         machine = ground.member(node).machine
         if machine is None or not ground.is_awake(node):
             return
         gone = set()
         for row in machine.members():
-            is_there = row.node in piece and ground.is_awake(row.node)
+            is_there = row.node in component and ground.is_awake(row.node)
             gone |= {row.node} if row.state in GONE else set()
-            if row.node in piece and row.state not in (("alive",) if is_there else GONE):
-                self._fail(node, f"`{row.node}` to be {_word(is_there)}", f"`{row.state}`")
+            if row.node in component and row.state not in (("alive",) if is_there else GONE):
+                self._fail(
+                    node, f"`{row.node}` to be {'alive' if is_there else 'gone'}", f"`{row.state}`"
+                )
         if ground.design.config.membership.mend:
             for peer in sorted(adjacency_now(ground.design.overlay, (), gone)[node]):
-                is_busy = peer not in piece or ground.world.network.is_busy(node, peer)
+                is_busy = peer not in component or ground.world.network.is_busy(node, peer)
                 if not is_busy and not machine.is_ready(peer):
                     self._fail(node, f"`{peer}` to be ready", "a peer that is not")
 
@@ -130,15 +126,6 @@ class Views(Invariant):
         self.ground.fail(node, expected=told, got=got)
 
 
-def _word(is_there: bool) -> str:
-    return "alive" if is_there else "gone"
-
-
 def settled_s(timing: Timing) -> float:
     """How long it may take until all agree, after the links have healed."""
     return HEALED_S + SUSPICIONS * timing.suspicion * timing.probe_s + NEWS_S
-
-
-def _pieces(ground: Ground) -> Sequence[Collection[str]]:
-    """Nodes that news can go round among."""
-    return ground.design.overlay.components()

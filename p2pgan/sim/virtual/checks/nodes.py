@@ -11,13 +11,11 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import load
 from p2pgan.node.sending import CONTROL_QUEUE_MAX, HIGH_WATER_MARK, TALK_QUEUE_MAX
 from p2pgan.protocol import events as ev
-from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.last_step import PARTS_OF_WAIT
-from p2pgan.protocol.gossip.peer import PeerMachine
-from p2pgan.protocol.gossip.trades import Held
 from p2pgan.protocol.phases import Phase
+from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See
+from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See, handlers
 from p2pgan.sim.virtual.world import MachineStep
 from p2pgan.types import NETS
 
@@ -52,14 +50,14 @@ class Waiting(Invariant):
     def events(self) -> Mapping[type[ev.Event], See]:
         return dict.fromkeys(WORK_DONE, self._goes_on)
 
-    def _goes_on(self, moment: MachineStep) -> None:
-        self._since_s[moment.node] = moment.now
-        if isinstance(moment.event, ev.Started):
-            self._seen.pop(moment.node, None)
+    def _goes_on(self, step: MachineStep) -> None:
+        self._since_s[step.node] = step.now
+        if isinstance(step.event, ev.Started):
+            self._seen.pop(step.node, None)
 
     def sweep(self) -> None:
         ground = self.ground
-        phases = {node: self._phase(node) for node in ground.world.living}
+        phases = {node: self.ground.peer(node).phase for node in ground.world.living}
         if not AT_WORK.isdisjoint(phases.values()):
             self._at_work_s = ground.now
         for node, phase in phases.items():
@@ -86,7 +84,7 @@ class Waiting(Invariant):
             self.ground.fail(
                 node,
                 expected=f"the last step to begin within {wait_s:.3f} s of the last iteration",
-                got=f"a node that waits while nobody has worked for {alone_s:.3f} s",
+                got=f"a node that waits while no node has worked for {alone_s:.3f} s",
             )
 
     def _limit_s(self, node: str, phase: Phase) -> float:
@@ -109,20 +107,12 @@ class Waiting(Invariant):
                 return math.inf
         return 0.0
 
-    def _phase(self, node: str) -> Phase:
-        machine = self.ground.member(node).machine
-        assert machine is not None
-        return machine.phase
-
 
 def waited_s_of_all(ground: Ground) -> float:
     """How long the whole cluster has been undisturbed."""
     whole_s = ground.now - ground.weather.whole_since_s()
     return min(whole_s, ground.quiet_s(*ground.design.nodes))
 
-
-# --------------------------------------------------------------------------------------------------
-# Memory is bounded: what a node holds and queues does not grow with the length of a run.
 
 HELD_PER_NEIGHBOR: Final = 4
 """Pairs of networks from one neighbor: one that comes in, one to be mixed, one to be averaged and
@@ -150,18 +140,16 @@ class Memory(Invariant):
         self._queued_max = QUEUED_PER_NET * (len(NETS) + 1)
 
     def records(self) -> Mapping[str, Read]:
-        return {"vector_received": self._takes}
+        return handlers({schema.VectorReceived: self._takes})
 
-    def _takes(self, moment: MachineStep, record: do.Record) -> None:
-        del record
-        machine = self.ground.member(moment.node).machine
-        assert machine is not None
+    def _takes(self, step: MachineStep, record: schema.VectorReceived) -> None:
+        machine = self.ground.peer(step.node)
         # Any member may become a neighbor, where they watch each other.
-        neighbors = max(len(self._neighbors[moment.node]), len(machine.members()) - 1)
+        neighbors = max(len(self._neighbors[step.node]), len(machine.members()) - 1)
         limit = self._vector_bytes * (HELD_PER_NEIGHBOR * neighbors + HELD_BESIDES)
         if machine.held_bytes > limit:
             self.ground.fail(
-                moment.node,
+                step.node,
                 expected=f"at most {limit} bytes of vectors of {neighbors} neighbors",
                 got=f"{machine.held_bytes}",
             )
@@ -187,10 +175,6 @@ class Memory(Invariant):
                 )
 
 
-# --------------------------------------------------------------------------------------------------
-# A checkpoint on disk can always be loaded, whatever happens while it is written.
-
-
 class Saved(Invariant):
     """A checkpoint can be loaded after a save, after a failed save, and at a restart."""
 
@@ -204,29 +188,22 @@ class Saved(Invariant):
             **dict.fromkeys((ev.SavingFailed, ev.Started), self._former),
         }
 
-    def _saved(self, moment: MachineStep) -> None:
-        assert isinstance(moment.event, ev.SavingDone)
-        if moment.event.path:
-            self._check(moment.node, Path(moment.event.path))
+    def _saved(self, step: MachineStep) -> None:
+        assert isinstance(step.event, ev.SavingDone)
+        if step.event.path:
+            self._check(step.node, Path(step.event.path))
 
-    def _former(self, moment: MachineStep) -> None:
+    def _former(self, step: MachineStep) -> None:
         """Checks the existing checkpoint, if any."""
-        path = self._directory.checkpoint(moment.node)
+        path = self._directory.checkpoint(step.node)
         if path.is_file():
-            self._check(moment.node, path)
+            self._check(step.node, path)
 
     def _check(self, node: str, path: Path) -> None:
         try:
             load(path, self.ground.design.model)
         except CheckpointError as error:
             self.ground.fail(node, expected="a checkpoint that can be loaded", got=f"{error}")
-
-
-# --------------------------------------------------------------------------------------------------
-# Swaps: every discriminator is somewhere, once, whoever dies amid a swap.
-#
-# Each life of a node begins with one, and ends with one. So none is lost but with a dead node,
-# and none is doubled, if no two living nodes hold the same.
 
 
 class Swaps(Invariant):
@@ -241,29 +218,27 @@ class Swaps(Invariant):
         """Discriminators that may be in two places, since their holders gave each other up."""
 
     def records(self) -> Mapping[str, Read]:
-        return {"peer_lost": self._loses, "vector_mixed": self._takes}
+        return handlers({schema.PeerLost: self._loses, schema.VectorMixed: self._takes})
 
-    def _held(self, node: str) -> Held:
-        machine = self.ground.member(node).machine
-        assert isinstance(machine, PeerMachine)
-        return machine.held
-
-    def _loses(self, moment: MachineStep, record: do.Record) -> None:
+    def _loses(self, step: MachineStep, record: schema.PeerLost) -> None:
         """Exempts the discriminators of two living nodes that lose contact."""
-        peer = record.fields["peer"]
-        if record.fields["reason"] == "silent" and self.ground.world.is_up(peer):
-            self._parted |= {self._held(moment.node).origin, self._held(peer).origin}
+        peer = record.peer
+        if record.reason == "silent" and self.ground.world.is_up(peer):
+            self._parted |= {
+                self.ground.peer(step.node).held.origin,
+                self.ground.peer(peer).held.origin,
+            }
 
-    def _takes(self, moment: MachineStep, record: do.Record) -> None:
-        if record.fields.get("purpose") == "swap":
-            self._check(moment.node)
+    def _takes(self, step: MachineStep, record: schema.VectorMixed) -> None:
+        if record.purpose == "swap":
+            self._check(step.node)
 
     def sweep(self) -> None:
         if living := self.ground.world.living:
             self._check(living[0])
 
     def _check(self, node: str) -> None:
-        held = [self._held(other) for other in self.ground.world.living]
+        held = [self.ground.peer(other).held for other in self.ground.world.living]
         certain = Counter(one.origin for one in held if one.is_certain)
         doubled = [o for o, count in certain.items() if count > 1 and o not in self._parted]
         if doubled:

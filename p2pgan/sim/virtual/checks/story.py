@@ -49,7 +49,7 @@ class Story:
     def of(self, node: str) -> str:
         """A node's story, one line per event, the latest last."""
         lines = self._lines.get(node, ())
-        return "\n".join([f"the last {len(lines)} events of `{node}`:", *map(_told, lines)])
+        return "\n".join([f"the last {len(lines)} events of `{node}`:", *map(_line_text, lines)])
 
     def _of(self, node: str) -> deque[tuple[Any, ...]]:
         lines = self._lines.get(node)
@@ -123,36 +123,36 @@ def _kept_instruction(instruction: do.Instruction) -> object:
     return type(instruction)
 
 
-def _told(line: tuple[Any, ...]) -> str:
+def _line_text(line: tuple[Any, ...]) -> str:
     if len(line) == 2:
         now, text = line
         return f"  {now:12.6f} s      {text}"
     now, incarnation, event, answers = line
-    told = f"  {now:12.6f} s  #{incarnation}  {_event_told(event)}"
-    return f"{told} -> {'; '.join(_instructions_told(answers))}" if answers else told
+    line_text = f"  {now:12.6f} s  #{incarnation}  {_event_text(event)}"
+    return f"{line_text} -> {'; '.join(_instructions_text(answers))}" if answers else line_text
 
 
-def _event_told(event: object) -> str:
+def _event_text(event: object) -> str:
     match event:
         case (bytes() as route, message):
-            return f"Received({route.decode()}, {_message_told(message)})"
+            return f"Received({route.decode()}, {_message_text(message)})"
         case ev.Answered():
-            return f"Answered({event.peer}, {_message_told(event.message)})"
+            return f"Answered({event.peer}, {_message_text(event.message)})"
         case type():
             return event.__name__
     return str(event)
 
 
-def _instructions_told(answers: Iterable[object]) -> Iterable[str]:
+def _instructions_text(answers: Iterable[object]) -> Iterable[str]:
     for answer in answers:
         match answer:
             case do.Record():
                 fields = ", ".join(f"{key}={value}" for key, value in answer.fields.items())
                 yield f"{answer.kind}({fields})"
             case do.Send():
-                yield f"Send({answer.peer}, {_message_told(answer.message)})"
+                yield f"Send({answer.peer}, {_message_text(answer.message)})"
             case do.Reply():
-                yield f"Reply({answer.route.decode()}, {_message_told(answer.message)})"
+                yield f"Reply({answer.route.decode()}, {_message_text(answer.message)})"
             case (peer, exchange):
                 yield f"SendVector({peer}, {exchange})"
             case type():
@@ -161,7 +161,7 @@ def _instructions_told(answers: Iterable[object]) -> Iterable[str]:
                 yield str(answer)
 
 
-def _message_told(message: object) -> str:
+def _message_text(message: object) -> str:
     """A message without its clock, and a chunk without its digest."""
     kind = type(message).__name__
     if isinstance(message, Chunk):

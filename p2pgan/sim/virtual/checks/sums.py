@@ -14,10 +14,9 @@ from p2pgan.node.work.gossip import MixedArrival, parts_of
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip.peer import PeerMachine
-from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.vectors.repeats import RESEND_MAX_S
-from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Obey, Read, See
+from p2pgan.record import schema
+from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Obey, Read, See, handlers
 from p2pgan.sim.virtual.checks.members import HEALED_S, LEAVES
 from p2pgan.sim.virtual.world import MachineStep
 from p2pgan.types import NETS, Net
@@ -92,11 +91,13 @@ class Masses(Invariant):
         return {do.SendVector: self._sends, do.Mix: self._mixes, do.Forget: self._forgets}
 
     def records(self) -> Mapping[str, Read]:
-        return {
-            "vector_received": self._takes,
-            "vector_dropped": self._drops,
-            "round_finished": self._finishes,
-        }
+        return handlers(
+            {
+                schema.VectorReceived: self._takes,
+                schema.VectorDropped: self._drops,
+                schema.RoundFinished: self._finishes,
+            }
+        )
 
     # -- nodes -------------------------------------------------------------------------------------
 
@@ -106,14 +107,9 @@ class Masses(Invariant):
         parts = [self._vectors[net][row] for net in self._nets] if self._is_weighed else []
         return np.concatenate([[1.0], *parts]).astype(np.float64)
 
-    def _weight(self, node: str) -> float:
-        machine = self.ground.member(node).machine
-        assert isinstance(machine, PeerMachine)
-        return machine.weight
-
-    def _begins(self, moment: MachineStep) -> None:
+    def _begins(self, step: MachineStep) -> None:
         """A new incarnation brings its own mass; that of the previous one is lost."""
-        node = moment.node
+        node = step.node
         for exchange, piece in list(self._pieces.items()):
             if piece.holder == node:
                 self._all = self._all - piece.amount
@@ -124,74 +120,72 @@ class Masses(Invariant):
         self._taken.pop(node, None)
         self._due.pop(node, None)
         self._mixed_numbers[node] = self._numbers(node)
-        own = self._weight(node) * self._mixed_numbers[node]
+        own = self.ground.peer(node).weight * self._mixed_numbers[node]
         self._all = self._all + own - self._own[node]
         self._own[node] = own
 
-    def _trained(self, moment: MachineStep) -> None:
-        node = moment.node
+    def _trained(self, step: MachineStep) -> None:
+        node = step.node
         held = (exchange for exchange, piece in self._pieces.items() if piece.holder == node)
         self._due[node] = frozenset(held)
-        self._own[node] = self._weight(node) * self._mixed_numbers[node]
+        self._own[node] = self.ground.peer(node).weight * self._mixed_numbers[node]
 
-    def _mixed(self, moment: MachineStep) -> None:
-        node = moment.node
+    def _mixed(self, step: MachineStep) -> None:
+        node = step.node
         for exchange in self._taken.pop(node, {}):
             del self._pieces[exchange]
             self._mixed_numbers[node] = self._numbers(node)
-        self._own[node] = self._weight(node) * self._mixed_numbers[node]
+        self._own[node] = self.ground.peer(node).weight * self._mixed_numbers[node]
         self._rounding += ROUNDING * float(self._own[node][0])
 
-    def _finishes(self, moment: MachineStep, record: do.Record) -> None:
-        del record
-        left = self._due.pop(moment.node, frozenset()) & self._pieces.keys()
+    def _finishes(self, step: MachineStep, record: schema.RoundFinished) -> None:
+        left = self._due.pop(step.node, frozenset()) & self._pieces.keys()
         if left:
             self.ground.fail(
-                moment.node,
+                step.node,
                 expected="a round to mix all pieces that were there when it was trained",
                 got=f"`{min(left)}` left over",
             )
 
     # -- pieces ------------------------------------------------------------------------------------
 
-    def _sends(self, moment: MachineStep, order: do.Instruction) -> None:
-        assert isinstance(order, do.SendVector)
+    def _sends(self, step: MachineStep, order: do.SendVector) -> None:
         if order.purpose != "mass":
             return
         self._pieces[order.exchange] = self._open[order.exchange] = Piece(
-            sender=moment.node,
+            sender=step.node,
             receiver=order.peer,
             weight=order.weight,
-            amount=order.weight * self._mixed_numbers[moment.node],
-            sent_s=moment.now,
+            amount=order.weight * self._mixed_numbers[step.node],
+            sent_s=step.now,
         )
 
-    def _takes(self, moment: MachineStep, record: do.Record) -> None:
-        exchange = record.fields["exchange"]
-        if record.fields.get("purpose") != "mass":
+    def _takes(self, step: MachineStep, record: schema.VectorReceived) -> None:
+        exchange = record.exchange
+        if record.purpose != "mass":
             return
         piece = self._pieces.get(exchange)
         if piece is None or piece.holder:
             self.ground.fail(
-                moment.node,
+                step.node,
                 expected="a piece of mass to be taken once",
-                got=f"`{exchange}`, which {piece.holder if piece else 'nobody'} has",
+                got=f"`{exchange}`, which {piece.holder if piece else 'no node'} has",
             )
-        piece.holder = moment.node
+        piece.holder = step.node
 
-    def _drops(self, moment: MachineStep, record: do.Record) -> None:
-        exchange, reason = record.fields["exchange"], record.fields["reason"]
+    def _drops(self, step: MachineStep, record: schema.VectorDropped) -> None:
+        exchange, reason = record.exchange, record.reason
         asked = self._open.get(exchange)
         piece = self._pieces.get(exchange)
-        if asked is not None and moment.node == asked.sender:
+        if asked is not None and step.node == asked.sender:
             del self._open[exchange]
             if reason not in GIVEN_UP:
                 self._comes_back(exchange, asked, reason)
         elif piece is None:
             return
-        elif moment.node == piece.holder and self._phase(moment.node) not in LEAVES:
+        elif step.node == piece.holder and self.ground.peer(step.node).phase not in LEAVES:
             self.ground.fail(
-                moment.node,
+                step.node,
                 expected="what is taken of a mass to be mixed",
                 got=f"`{exchange}` dropped: `{reason}`",
             )
@@ -205,35 +199,33 @@ class Masses(Invariant):
             )
         piece.holder = piece.sender
 
-    def _mixes(self, moment: MachineStep, order: do.Instruction) -> None:
-        assert isinstance(order, do.Mix)
-        taken = self._taken.setdefault(moment.node, {})
+    def _mixes(self, step: MachineStep, order: do.Mix) -> None:
+        taken = self._taken.setdefault(step.node, {})
         for arrival in order.arrivals:
             if arrival.purpose != "mass":
                 continue
             piece = self._pieces.get(arrival.exchange)
-            held = piece.weight if piece is not None and piece.holder == moment.node else 0.0
+            held = piece.weight if piece is not None and piece.holder == step.node else 0.0
             if piece is None or held != arrival.weight:
                 self.ground.fail(
-                    moment.node,
+                    step.node,
                     expected=f"a weight of {held} for `{arrival.exchange}`, which it has",
                     got=f"{arrival.weight}",
                 )
             taken[arrival.exchange] = piece
 
-    def _forgets(self, moment: MachineStep, order: do.Instruction) -> None:
-        assert isinstance(order, do.Forget)
+    def _forgets(self, step: MachineStep, order: do.Forget) -> None:
         is_open = self._open.pop(order.exchange, None) is not None
         piece = self._pieces.get(order.exchange)
         if piece is None:
             return
-        is_mixed = order.exchange in self._taken.get(moment.node, ())
-        has_other = piece.holder not in ("", moment.node)
-        if (is_open and not has_other) or (piece.holder == moment.node and not is_mixed):
+        is_mixed = order.exchange in self._taken.get(step.node, ())
+        has_other = piece.holder not in ("", step.node)
+        if (is_open and not has_other) or (piece.holder == step.node and not is_mixed):
             self.ground.fail(
-                moment.node,
+                step.node,
                 expected="a piece to be forgotten once another has it, or it is mixed",
-                got=f"`{order.exchange}`, which nobody has",
+                got=f"`{order.exchange}`, which no node has",
             )
 
     # -- the whole ---------------------------------------------------------------------------------
@@ -248,9 +240,7 @@ class Masses(Invariant):
                 expected=f"a weight of {self._all[0]:.9f} at all nodes and between them",
                 got=f"{error[0]:.3g} more or less, and {error.max():.3g} in the weighted sums",
             )
-        weather = self.ground.weather
-        calm_s = self.ground.now - max(weather.whole_since_s(), weather.calm_since_s())
-        if calm_s > DECIDED_S:
+        if self.ground.calm_s() > DECIDED_S:
             for exchange, piece in self._open.items():
                 self._check_doubt(exchange, piece)
 
@@ -259,22 +249,13 @@ class Masses(Invariant):
         if not all(map(ground.is_awake, both)):
             return
         waited_s = min(ground.now - piece.sent_s, ground.quiet_s(*both))
-        if waited_s > DECIDED_S and LEAVES.isdisjoint(map(self._phase, both)):
+        if waited_s > DECIDED_S and LEAVES.isdisjoint(ground.peer(node).phase for node in both):
             ground.fail(
                 piece.sender,
                 expected=f"an answer about a piece within {DECIDED_S:.0f} s",
                 got=f"`{exchange}`, in doubt for {waited_s:.3f} s in which nothing disturbed",
             )
 
-    def _phase(self, node: str) -> Phase:
-        machine = self.ground.member(node).machine
-        assert machine is not None
-        return machine.phase
-
-
-# --------------------------------------------------------------------------------------------------
-# Mixing is what it says: a mean of its inputs, with the weights that the log has, and half of the
-# differences between the two ends of a pair.
 
 Exact = npt.NDArray[np.float64]
 
@@ -309,31 +290,30 @@ class Mixtures(Invariant):
     def orders(self) -> Mapping[type[do.Instruction], Obey]:
         return {do.Mix: self._begins}
 
-    def _begins(self, moment: MachineStep, order: do.Instruction) -> None:
-        assert isinstance(order, do.Mix)
-        host = self.ground.member(moment.node).host
+    def _begins(self, step: MachineStep, order: do.Mix) -> None:
+        host = self.ground.member(step.node).host
         assert host is not None, "a machine without a host"
-        row = self._rows[moment.node]
+        row = self._rows[step.node]
         before = {net: vectors[row].astype(np.float64) for net, vectors in self._vectors.items()}
-        # Now: what it needs is forgotten with the next instruction.
-        self._begun[moment.node] = Begun(host.complete(order), before)
+        # Completed now, since the next instruction makes the host forget those vectors.
+        self._begun[step.node] = Begun(host.complete(order), before)
 
-    def _mixed(self, moment: MachineStep) -> None:
-        assert isinstance(moment.event, ev.MixingDone)
-        mix, before = self._begun.pop(moment.node)
-        told = dict(moment.event.weights)
+    def _mixed(self, step: MachineStep) -> None:
+        assert isinstance(step.event, ev.MixingDone)
+        mix, before = self._begun.pop(step.node)
+        logged = dict(step.event.weights)
         for net in NETS:
             parts = [one for one in parts_of(mix) if net in one.arrival.nets]
-            self._check_weights(moment.node, self._own_weight(mix, parts), parts, told)
+            self._check_weights(step.node, self._own_weight(mix, parts), parts, logged)
             means = [one for one in parts if one.base is None]
             inputs = [before[net], *(self._numbers(one.arrival, net) for one in means)]
-            shares = [told[one.exchange] for one in means]
+            weights = [logged[one.exchange] for one in means]
             moved = np.zeros(len(before[net]))
             for one in parts:
                 if one.base is not None:
                     came, base = self._numbers(one.arrival, net), self._numbers(one.base, net)
-                    moved += told[one.exchange] * (came - base)
-            self._check(moment.node, net, inputs, [1 - sum(shares), *shares], moved)
+                    moved += logged[one.exchange] * (came - base)
+            self._check(step.node, net, inputs, [1 - sum(weights), *weights], moved)
 
     def _own_weight(self, mix: do.Mix, parts: list[MixedArrival]) -> float:
         """In a swap a node keeps `swap.kept` of its own, or none if its vector is returned."""
@@ -349,16 +329,16 @@ class Mixtures(Invariant):
         return part(self.ground.design, arrival, net).numpy().astype(np.float64)
 
     def _check_weights(
-        self, node: str, own: float, parts: list[MixedArrival], told: Mapping[str, float]
+        self, node: str, own: float, parts: list[MixedArrival], logged: Mapping[str, float]
     ) -> None:
         total = own + sum(one.weight for one in parts if one.base is None)
         for one in parts:
             asked = one.weight / total if one.base is None else DIFFERENCE_SHARE
-            if abs(told[one.exchange] - asked) > TOLERANCE:
+            if abs(logged[one.exchange] - asked) > TOLERANCE:
                 self.ground.fail(
                     node,
                     expected=f"a share of {asked:.6f} for `{one.exchange}`",
-                    got=f"{told[one.exchange]:.6f}",
+                    got=f"{logged[one.exchange]:.6f}",
                 )
 
     def _check(
@@ -370,9 +350,9 @@ class Mixtures(Invariant):
         error = float(np.abs(after - stated).max())
         outside = np.maximum(stack.min(0) - after, after - stack.max(0)).max()
         if min(weights) < -TOLERANCE or error > TOLERANCE or outside > TOLERANCE:
-            told = ", ".join(f"{weight:.6f}" for weight in weights)
+            logged = ", ".join(f"{weight:.6f}" for weight in weights)
             self.ground.fail(
                 node,
-                expected=f"the mean of {len(inputs)} vectors of {net} with weights {told}",
+                expected=f"the mean of {len(inputs)} vectors of {net} with weights {logged}",
                 got=f"another, {error:.2g} away",
             )

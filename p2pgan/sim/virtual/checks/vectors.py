@@ -11,7 +11,8 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Hello, VectorAck, Welcome
 from p2pgan.protocol.statistics import FAULTS
-from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See
+from p2pgan.record import schema
+from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See, handlers
 from p2pgan.sim.virtual.world import MachineStep
 
 REJECTIONS: Final = frozenset({*FAULTS, "overtaken", "incomplete"})
@@ -60,70 +61,72 @@ class Vectors(Invariant):
         return {ev.Started: self._begins, ev.Received: self._hears, ev.Answered: self._is_answered}
 
     def records(self) -> Mapping[str, Read]:
-        return {
-            "vector_sent": self._sends,
-            "vector_received": self._takes,
-            "vector_mixed": self._ends,
-            "vector_judged": self._ends,
-            "vector_dropped": self._drops,
-            "node_stopped": self._stops,
-        }
+        return handlers(
+            {
+                schema.VectorSent: self._sends,
+                schema.VectorReceived: self._takes,
+                schema.VectorMixed: self._ends,
+                schema.VectorJudged: self._ends,
+                schema.VectorDropped: self._drops,
+                schema.NodeStopped: self._stops,
+            }
+        )
 
     # -- who has met whom --------------------------------------------------------------------------
 
-    def _begins(self, moment: MachineStep) -> None:
-        self._lives[moment.node] = Life(moment.incarnation)
+    def _begins(self, step: MachineStep) -> None:
+        self._lives[step.node] = Life(step.incarnation)
 
-    def _hears(self, moment: MachineStep) -> None:
-        assert isinstance(moment.event, ev.Received)
-        hello = moment.event.message
-        if isinstance(hello, Hello) and _welcomes(moment):
-            self._meets(moment, hello.node, hello.boot)
+    def _hears(self, step: MachineStep) -> None:
+        assert isinstance(step.event, ev.Received)
+        hello = step.event.message
+        if isinstance(hello, Hello) and _welcomes(step):
+            self._meets(step, hello.node, hello.boot)
 
-    def _is_answered(self, moment: MachineStep) -> None:
-        assert isinstance(moment.event, ev.Answered)
-        message, peer = moment.event.message, moment.event.peer
+    def _is_answered(self, step: MachineStep) -> None:
+        assert isinstance(step.event, ev.Answered)
+        message, peer = step.event.message, step.event.peer
         if isinstance(message, VectorAck):
-            self._is_acknowledged(moment, peer, message)
+            self._is_acknowledged(step, peer, message)
         elif isinstance(message, Welcome):
             joined = any(
-                isinstance(one, do.Record) and one.kind == "peer_joined"
-                for one in moment.instructions
+                isinstance(one, do.Record) and isinstance(one.body, schema.PeerJoined)
+                for one in step.instructions
             )
             if joined:
-                self._meets(moment, peer, message.boot)
+                self._meets(step, peer, message.boot)
 
-    def _meets(self, moment: MachineStep, peer: str, boot: str) -> None:
-        met, incarnation = self._lives[moment.node].met, int(boot, 16)
+    def _meets(self, step: MachineStep, peer: str, boot: str) -> None:
+        met, incarnation = self._lives[step.node].met, int(boot, 16)
         if incarnation < met.get(peer, 0):
             self.ground.fail(
-                moment.node,
-                expected="nobody to meet an earlier life of a peer after a later one",
+                step.node,
+                expected="no node to meet an earlier life of a peer after a later one",
                 got=f"life {incarnation} of `{peer}` after {met[peer]}",
             )
         met[peer] = incarnation
 
     # -- the sender's side -------------------------------------------------------------------------
 
-    def _sends(self, moment: MachineStep, record: do.Record) -> None:
-        if "purpose" in record.fields:
+    def _sends(self, step: MachineStep, record: schema.VectorSent) -> None:
+        if record.purpose is not None:
             return
-        exchange, life = record.fields["exchange"], self._lives[moment.node]
+        exchange, life = record.exchange, self._lives[step.node]
         sender, incarnation, _ = parsed(exchange)
-        if (sender, incarnation) != (moment.node, moment.incarnation) or exchange in life.sent:
+        if (sender, incarnation) != (step.node, step.incarnation) or exchange in life.sent:
             self.ground.fail(
-                moment.node, expected="a new exchange id of its own", got=f"`{exchange}`"
+                step.node, expected="a new exchange id of its own", got=f"`{exchange}`"
             )
-        life.sent[exchange] = Sent(record.fields["peer"], moment.now)
+        life.sent[exchange] = Sent(record.peer, step.now)
 
-    def _is_acknowledged(self, moment: MachineStep, peer: str, ack: VectorAck) -> None:
-        life = self._lives[moment.node]
+    def _is_acknowledged(self, step: MachineStep, peer: str, ack: VectorAck) -> None:
+        life = self._lives[step.node]
         sent = life.sent.get(ack.exchange)
         if sent is None or sent.peer != peer or not ack.accepted:
             return
         if not sent.is_taken:
             self.ground.fail(
-                moment.node,
+                step.node,
                 expected=f"`{peer}` to have recorded what it acknowledges",
                 got=f"no record of `{ack.exchange}`",
             )
@@ -149,76 +152,74 @@ class Vectors(Invariant):
 
     # -- the receiver's side -----------------------------------------------------------------------
 
-    def _takes(self, moment: MachineStep, record: do.Record) -> None:
-        fields = record.fields
-        if "purpose" in fields:
+    def _takes(self, step: MachineStep, record: schema.VectorReceived) -> None:
+        if record.purpose is not None:
             return
-        exchange, life = fields["exchange"], self._lives[moment.node]
+        exchange, life = record.exchange, self._lives[step.node]
         sender, incarnation, number = parsed(exchange)
         met = life.met.get(sender, 0)
-        if sender != fields["peer"] or incarnation != met:
+        if sender != record.peer or incarnation != met:
             self.ground.fail(
-                moment.node,
-                expected=f"vectors of life {met} of `{fields['peer']}`, the latest that it has met",
+                step.node,
+                expected=f"vectors of life {met} of `{record.peer}`, the latest that it has met",
                 got=f"`{exchange}`",
             )
-        key, this = (sender, tuple(fields["nets"])), (incarnation, number)
+        key, this = (sender, tuple(record.nets)), (incarnation, number)
         before = life.latest.get(key, (0, 0))
         if this <= before:
             self.ground.fail(
-                moment.node,
+                step.node,
                 expected=f"a number above {before[1]} in life {before[0]} of `{sender}`",
                 got=f"`{exchange}`, again or too late",
             )
         life.latest[key] = this
         life.held.add(exchange)
-        self._answers(moment, exchange)
+        self._answers(step, exchange)
         theirs = self._lives[sender].sent.get(exchange)
         if theirs is not None:
             theirs.is_taken = True
 
-    def _answers(self, moment: MachineStep, exchange: str) -> None:
-        for one in moment.instructions:
+    def _answers(self, step: MachineStep, exchange: str) -> None:
+        for one in step.instructions:
             ack = one.message if isinstance(one, do.Reply) else None
             if isinstance(ack, VectorAck) and ack.exchange == exchange and ack.accepted:
                 return
         self.ground.fail(
-            moment.node,
+            step.node,
             expected="everything that is taken to be acknowledged at once",
             got=f"no acknowledgment of `{exchange}`",
         )
 
-    def _ends(self, moment: MachineStep, record: do.Record) -> None:
-        if "purpose" in record.fields:
+    def _ends(self, step: MachineStep, record: schema.VectorBody) -> None:
+        if record.purpose is not None:
             return
-        held, exchange = self._lives[moment.node].held, record.fields["exchange"]
+        held, exchange = self._lives[step.node].held, record.exchange
         if exchange not in held:
             self.ground.fail(
-                moment.node,
+                step.node,
                 expected="every vector that was taken to end once",
-                got=f"`{record.kind}` of `{exchange}`, which is not there",
+                got=f"`{schema.kind_of(type(record))}` of `{exchange}`, which is not there",
             )
         held.discard(exchange)
 
     # -- both --------------------------------------------------------------------------------------
 
-    def _drops(self, moment: MachineStep, record: do.Record) -> None:
-        if "purpose" in record.fields:
+    def _drops(self, step: MachineStep, record: schema.VectorDropped) -> None:
+        if record.purpose is not None:
             return
-        life, exchange = self._lives[moment.node], record.fields["exchange"]
+        life, exchange = self._lives[step.node], record.exchange
         if exchange in life.sent:
             del life.sent[exchange]
-        elif record.fields["reason"] not in REJECTIONS:
-            self._ends(moment, record)
+        elif record.reason not in REJECTIONS:
+            self._ends(step, record)
 
-    def _stops(self, moment: MachineStep, record: do.Record) -> None:
-        del record
-        life = self._lives[moment.node]
+    def _stops(self, step: MachineStep, record: schema.NodeStopped) -> None:
+        life = self._lives[step.node]
         left = sorted(life.sent.keys() | life.held)
         if left:
             self.ground.fail(
-                moment.node,
-                expected="whoever leaves to have accounted for every vector",
+                step.node,
+                expected="a node that leaves to have accounted for every vector",
                 got=f"`{left[0]}` and {len(left) - 1} others without an end",
             )
 
@@ -229,8 +230,7 @@ def parsed(exchange: str) -> tuple[str, int, int]:
     return sender, int(boot, 16), int(number)
 
 
-def _welcomes(moment: MachineStep) -> bool:
+def _welcomes(step: MachineStep) -> bool:
     return any(
-        isinstance(one, do.Reply) and isinstance(one.message, Welcome)
-        for one in moment.instructions
+        isinstance(one, do.Reply) and isinstance(one.message, Welcome) for one in step.instructions
     )
