@@ -83,7 +83,7 @@ def test_daemons_do_what_simulated_nodes_do(algorithm: str, tmp_path: Path) -> N
         algorithm=algorithm, nodes=2, iterations=12, exchange_every=4, device="cpu", replay=replay
     )
     experiment = prepare(config, tmp_path)
-    crew = WorkerPool(experiment, experiment.nodes, 2)
+    pool = WorkerPool(experiment, experiment.nodes, 2)
     works = [
         CohortWork(experiment, seat_of(node, tmp_path / node), alone(experiment, node))
         for node in experiment.nodes
@@ -91,8 +91,8 @@ def test_daemons_do_what_simulated_nodes_do(algorithm: str, tmp_path: Path) -> N
     try:
         for round_ in (1, 2, 3):
             if experiment.replays and round_ > 1:
-                crew.replay([0, 1])
-            crew.train(4)
+                pool.replay([0, 1])
+            pool.train(4)
             for work in works:
                 work.train(3)
                 assert not work.images(), "amid a round"
@@ -100,13 +100,13 @@ def test_daemons_do_what_simulated_nodes_do(algorithm: str, tmp_path: Path) -> N
             sent = [work.images() for work in works]
             assert all(sent) == (algorithm == "gossip-samples" and round_ >= 2)
             if all(sent):
-                assert sent == [crew.pack(0, round_), crew.pack(1, round_)]
+                assert sent == [pool.pack(0, round_), pool.pack(1, round_)]
                 for index, data in enumerate(reversed(sent)):
-                    crew.take(index, data)
+                    pool.take(index, data)
                     came = Arrival(peer="x", exchange="x", nets=(), round=1, data=data)
                     assert works[index].mix(do.Mix(arrivals=(came,))) == {"x": 1.0}
         for index, work in enumerate(works):
             for net in NETS:
-                assert work.snapshot()[net] == crew.vectors[net][index].numpy().tobytes()
+                assert work.snapshot()[net] == pool.vectors[net][index].numpy().tobytes()
     finally:
-        crew.close()
+        pool.close()

@@ -41,7 +41,7 @@ def test_the_first_is_noted_and_raised_at_the_next_check(
 
 
 @pytest.mark.parametrize("count", [0, 1])
-def test_who_came_too_late_for_a_check_is_known_afterwards(
+def test_a_signal_that_came_too_late_for_a_check_is_known_afterwards(
     interrupt: Interrupt, count: int
 ) -> None:
     with interrupt:
@@ -66,7 +66,7 @@ def test_afterwards_everything_is_as_before(interrupt: Interrupt, count: int) ->
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
 
-def test_who_ignores_interrupts_goes_on_ignoring_them(interrupt: Interrupt) -> None:
+def test_a_process_that_ignores_interrupts_goes_on_ignoring_them(interrupt: Interrupt) -> None:
     """Shells start background jobs so."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     with interrupt:
@@ -105,7 +105,7 @@ def test_sigterm_is_an_error_of_ours_and_only_once() -> None:
 
 
 @pytest.mark.usefixtures("sigterm")
-def test_who_has_lost_another_is_not_ended_before_it_says_so() -> None:
+def test_a_process_that_has_lost_another_is_not_ended_before_it_says_so() -> None:
     lost = RankLostError(expected="all", got="one", at="rank 0")
     with pytest.raises(RankLostError, match="got one"), terminable(0):
         raise lost

@@ -24,7 +24,7 @@ from p2pgan.mixing.draws import Tours
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.parallel import workers as crew
+from p2pgan.sim.parallel import workers
 from p2pgan.sim.run import Finished
 from p2pgan.types import NETS, Net
 
@@ -155,7 +155,7 @@ def swap(nodes: list[ByHand], net: Net, sources: Sequence[int], moments: str) ->
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gossip-swap", "fl-gan"])
 @pytest.mark.parametrize("moments", ["stay", "reset", "travel"])
-@pytest.mark.parametrize("engine", ["blocks", "crew", "ranks"])
+@pytest.mark.parametrize("engine", ["blocks", "pool", "ranks"])
 def test_the_engine_is_one_node_after_the_other(
     simulated: Simulate,
     room: RoomOf,
@@ -170,7 +170,7 @@ def test_the_engine_is_one_node_after_the_other(
     elif engine == "ranks":
         finished = room(2).run(lambda ranks: simulated(ranks=ranks, **settings))[0]
     elif sys.platform.startswith("linux"):
-        monkeypatch.setattr(crew, "workers", lambda *_: 2)
+        monkeypatch.setattr(workers, "workers", lambda *_: 2)
         finished = simulated(**settings)
     else:
         pytest.skip("no forks here")
@@ -264,7 +264,7 @@ def test_ranks_collect_running_means_too(simulated: Simulate, room: RoomOf) -> N
 
 
 def test_scores_and_consensus_look_at_weights_alone(simulated: Simulate) -> None:
-    """After one round of everybody's mean, weights agree; what is scored is a network."""
+    """After one round of the mean of all, weights agree; what is scored is a network."""
     travel = ExchangeConfig(moments="travel")
     finished = simulated(algorithm="fl-gan", exchange=travel, iterations=10)
     plain = simulated("plain", algorithm="fl-gan", iterations=10)

@@ -201,7 +201,7 @@ def test_a_signal_ends_the_run_after_its_round(tmp_path: Path) -> None:
 def test_a_signal_after_the_last_round_leaves_a_whole_run(
     simulated: Simulate, monkeypatch: pytest.MonkeyPatch, when: str
 ) -> None:
-    """Whoever has more to run is told that somebody wants to stop."""
+    """The caller still learns of the interrupt."""
     usual = getattr(Lockstep, when)
 
     def signalled(simulation: Lockstep, *arguments: str) -> None:
@@ -370,7 +370,7 @@ def test_several_ranks_are_one_run(
 
 @pytest.mark.parametrize("count", [2, 3])
 def test_several_ranks_measure_as_one(simulated: Simulate, room: RoomOf, count: int) -> None:
-    """Also where the middle rank has nobody to measure."""
+    """Also where the middle rank has no node to measure."""
     settings: dict[str, Any] = {
         "nodes": 7,
         "algorithm": "standalone",
@@ -457,7 +457,7 @@ def test_an_interrupt_of_one_rank_ends_all_after_the_same_round(
 def test_a_second_interrupt_amid_a_round_leaves_without_a_word(
     simulated: Simulate, room: RoomOf, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The others are where nobody can tell them to save."""
+    """The other ranks cannot be told to save."""
 
     def interrupted(lockstep: Lockstep) -> None:
         raise KeyboardInterrupt
@@ -509,7 +509,7 @@ def test_no_worker_outlives_its_run(simulated: Simulate, failing: bool) -> None:
     def look(simulation: Lockstep) -> None:
         seen.append(len(multiprocessing.active_children()))
         if failing:
-            raise RuntimeError("somebody who looks on has failed")
+            raise RuntimeError("a callback that looks on has failed")
 
     settings: dict[str, Any] = {"nodes": 10, "engine": EngineConfig(threads=2)}
     if failing:

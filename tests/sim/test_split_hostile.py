@@ -79,7 +79,7 @@ def test_daemons_do_what_lockstep_does(
 
 @pytest.mark.parametrize("nets", ["G", "D"])
 def test_feedback_and_discriminators_are_poisoned_apart(split: Simulate, nets: Any) -> None:
-    """Without moves nobody gets a hostile worker's discriminator."""
+    """Without moves no node gets a hostile worker's discriminator."""
     attack = AttackConfig(kind="sign-flip", members=("1",), nets=nets)
     ends = {}
     for moves in (True, False):

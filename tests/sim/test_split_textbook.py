@@ -193,7 +193,7 @@ def test_a_run_is_that_of_the_textbook(split: Simulate, k: int, steps: int) -> N
 @pytest.mark.parametrize("moments", ["travel", "reset"])
 @pytest.mark.parametrize("workers", [3, 5])
 def test_moves_are_those_of_the_textbook(split: Simulate, workers: int, moments: Any) -> None:
-    """Everybody changes places, or idle workers get their turn; with their moments or without."""
+    """Every node changes places, or idle workers get their turn; with their moments or without."""
     md = Split(discriminators=3, batches=2, moments=moments)
     check_textbook(split, nodes=workers, md=md)
 

@@ -18,7 +18,7 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.parallel import workers as crew
+from p2pgan.sim.parallel import workers
 from p2pgan.sim.run import Finished
 from p2pgan.types import NETS
 
@@ -78,7 +78,7 @@ def saved(finished: Finished, node: int) -> dict[str, Tensor]:
     ("algorithm", "proximal"),
     [("gossip", 0.0), ("gossip-ind", 0.0), ("ad-psgd", 0.0), ("fl-gan", 0.0), ("gossip", 0.2)],
 )
-@pytest.mark.parametrize("engine", ["blocks", "crew", "ranks"])
+@pytest.mark.parametrize("engine", ["blocks", "pool", "ranks"])
 def test_it_is_one_node_after_the_other(
     simulated: Simulate,
     room: Callable[[int], Any],
@@ -94,7 +94,7 @@ def test_it_is_one_node_after_the_other(
     elif engine == "ranks":
         finished = room(2).run(lambda ranks: simulated(ranks=ranks, **settings))[0]
     elif sys.platform.startswith("linux"):
-        monkeypatch.setattr(crew, "workers", lambda *_: 2)
+        monkeypatch.setattr(workers, "workers", lambda *_: 2)
         finished = simulated(**settings)
     else:
         pytest.skip("no forks here")

@@ -77,8 +77,8 @@ def test_the_same_seed_is_the_same_run_and_rules_differ(asking: Simulate) -> Non
     assert not torch.equal(generator(one, "1"), generator(other, "1"))
 
 
-def test_who_has_one_neighbor_asks_it_for_all() -> None:
-    """In a star the leaves have nobody but the centre, which answers one of them at a time."""
+def test_a_node_that_has_one_neighbor_asks_it_for_all() -> None:
+    """In a star the leaves have no node but the centre, which answers one of them at a time."""
     config = RunConfig(algorithm="gossip-feedback", nodes=4, overlay="star", device="cpu")
     experiment = prepare(config, Path())
     turns = Askings(experiment).asking.turns()

@@ -56,7 +56,7 @@ def test_several_arrivals_share_the_weight() -> None:
     assert log.messages == 3
 
 
-def test_nobody_hears_anything() -> None:
+def test_no_node_hears_anything() -> None:
     log = ExchangeLog(NODES, 1, ("G",), 8)
     assert list(log.between_nodes([[], [], []])) == []
     assert log.messages == 0
@@ -72,7 +72,7 @@ def test_the_coordinator_hears_all_and_answers_all() -> None:
     assert log.messages == 6
 
 
-def test_who_takes_part_has_got_the_model_before_and_the_others_get_nothing() -> None:
+def test_a_node_that_takes_part_has_got_the_model_before_and_the_others_get_nothing() -> None:
     log = ExchangeLog(NODES, 1, ("G", "D"), 8)
     entries = list(log.through_coordinator({0: 0.25, 2: 0.75}))
     assert [row for row in rows(entries) if row[1] == "VectorMixed"] == [

@@ -26,7 +26,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.gossip import Lockstep
-from p2pgan.sim.parallel import workers as crew
+from p2pgan.sim.parallel import workers
 from p2pgan.sim.run import Finished
 from p2pgan.types import NETS, Net
 
@@ -124,7 +124,7 @@ def run_with(engine: str, simulated: Simulate, room: RoomOf, **settings: Any) ->
     return simulated(**settings)
 
 
-@pytest.mark.parametrize("engine", ["alone", "crew", "ranks"])
+@pytest.mark.parametrize("engine", ["alone", "pool", "ranks"])
 @pytest.mark.parametrize("case", CASES, ids=str)
 def test_the_engine_is_one_worker_after_the_other(
     simulated: Simulate,
@@ -133,10 +133,10 @@ def test_the_engine_is_one_worker_after_the_other(
     case: Case,
     engine: str,
 ) -> None:
-    if engine == "crew":
+    if engine == "pool":
         if not sys.platform.startswith("linux"):
             pytest.skip("no forks here")
-        monkeypatch.setattr(crew, "workers", lambda *_: 2)
+        monkeypatch.setattr(workers, "workers", lambda *_: 2)
     finished = run_with(engine, simulated, room, **settings_of(case))
     wanted = by_hand(case)
     for node in range(NODES):
@@ -240,7 +240,7 @@ def test_weights_of_the_selected_are_on_record(simulated: Simulate) -> None:
     assert mixed == wanted
 
 
-def test_who_stood_still_finished_no_round(simulated: Simulate) -> None:
+def test_a_node_that_stood_still_finished_no_round(simulated: Simulate) -> None:
     """Iterations are the node's own; scores belong to the networks that all of them hold."""
     case = CASES[0]
     finished, chosen = simulated(**settings_of(case)), chosen_rounds(case[0])
@@ -273,7 +273,7 @@ def test_speed_counts_the_iterations_that_were_made(simulated: Simulate) -> None
     assert speed["node_iterations_per_s"] * busy_s == pytest.approx(3 * ROUNDS * EVERY)
 
 
-def test_who_stands_still_draws_nothing(
+def test_a_node_that_stands_still_draws_nothing(
     simulated: Simulate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Neither images nor latents, so that a worker's streams do not depend on the others."""

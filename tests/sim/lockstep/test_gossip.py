@@ -75,14 +75,14 @@ def test_fl_gan_ends_in_agreement_and_standalone_does_not(simulated: Simulate) -
 
 
 @pytest.mark.parametrize("algorithm", ["standalone", "centralised"])
-def test_who_exchanges_nothing_sends_nothing(simulated: Simulate, algorithm: str) -> None:
+def test_a_node_that_exchanges_nothing_sends_nothing(simulated: Simulate, algorithm: str) -> None:
     finished = simulated(algorithm=algorithm)
     assert bodies(finished, VectorSent) == []
     traffic = finished.summary["traffic"]
     assert (traffic["messages"], traffic["bytes_total"], traffic["bytes_per_node"]) == (0, 0, 0)
 
 
-def test_standalone_nodes_train_as_if_nobody_else_were_there(simulated: Simulate) -> None:
+def test_standalone_nodes_train_as_if_no_other_node_were_there(simulated: Simulate) -> None:
     """Rounds of another length change nothing where nothing is exchanged."""
     short = simulated("short", algorithm="standalone")
     long = simulated("long", algorithm="standalone", exchange_every=40)
@@ -274,7 +274,7 @@ def test_losses_are_on_record(simulated: Simulate) -> None:
     assert all(0 < d < 10 and 0 < g < 10 for d, g in losses)
 
 
-def test_whoever_looks_on_sees_every_round(simulated: Simulate) -> None:
+def test_the_callback_sees_every_round(simulated: Simulate) -> None:
     seen: list[tuple[int, int, bool]] = []
 
     def look(simulation: Lockstep) -> None:
@@ -334,8 +334,8 @@ def test_the_last_step_averages_plainly(simulated: Simulate, algorithm: str) -> 
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gosgd", "push-sum"])
-def test_who_has_hardly_moved_sends_nothing(simulated: Simulate, algorithm: str) -> None:
-    """Until the last step, in which everybody sends."""
+def test_a_node_that_has_hardly_moved_sends_nothing(simulated: Simulate, algorithm: str) -> None:
+    """Until the last step, in which every node sends."""
 
     def sent(threshold: float, **settings: Any) -> list[Any]:
         exchange = ExchangeConfig(threshold=threshold, fixed_points=False)

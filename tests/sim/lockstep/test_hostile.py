@@ -67,7 +67,7 @@ def test_only_the_chosen_network_of_the_hostile_member_is_a_lie() -> None:
         torch.testing.assert_close(vectors[net][3], (x_NE[3] + x_NE[2]) / 2)  # type: ignore[index]
 
 
-def test_who_gives_a_discriminator_away_may_lie_and_who_keeps_it_does_not() -> None:
+def test_a_node_that_gives_a_discriminator_away_may_lie_and_who_keeps_it_does_not() -> None:
     attack = AttackConfig(kind="scaled", strength=3.0, members=("1", "2"))
     liars = Liars(experiment_of(algorithm="gossip-swap", attack=attack))
     x_NE = torch.ones(4, 5)

@@ -83,7 +83,7 @@ def parties_of(**settings: Any) -> Parties:
 # -- the game, again and in other shapes ---------------------------------------------------------
 
 
-def test_who_has_nowhere_to_go_keeps_its_moments(split: Simulate) -> None:
+def test_a_node_that_has_nowhere_to_go_keeps_its_moments(split: Simulate) -> None:
     """`md.moments` is about discriminators that move."""
     runs = [split(moments, nodes=1, md=Split(moments=moments)) for moments in ("travel", "reset")]
     ends = [saved(finished, COORDINATOR).vectors["G"] for finished in runs]
@@ -313,7 +313,7 @@ def test_workers_disappear_one_by_one(split: Simulate) -> None:
     assert stops == [COORDINATOR, left]
 
 
-def test_who_is_lost_is_heard_of_no_more(split: Simulate) -> None:
+def test_a_node_that_is_lost_is_heard_of_no_more(split: Simulate) -> None:
     finished = split(nodes=4, iterations=12, coordinator=CoordinatorConfig(lose_every=3))
     records = list(read(finished.directory.events))
     for place, record in enumerate(records):
@@ -351,7 +351,7 @@ def test_a_discriminator_made_again_is_the_copy_of_a_live_one(split: Simulate) -
     looking = Looking(lambda run: run._panels[0].vectors().clone())
     md = Split(discriminators=3, moves=False)
     lose = CoordinatorConfig(lose_every=3)
-    for seed in range(10):  # until somebody with a discriminator is lost
+    for seed in range(10):  # until a node with a discriminator is lost
         looking.seen.clear()
         finished = split(
             f"run{seed}", nodes=4, md=md, coordinator=lose, seed=seed, on_round=looking
@@ -363,11 +363,11 @@ def test_a_discriminator_made_again_is_the_copy_of_a_live_one(split: Simulate) -
             assert sum(equal) == 1
             assert sum(messages for messages, _ in traffic(finished, "move").values()) >= 1
             return
-    pytest.fail("nobody with a discriminator was lost")
+    pytest.fail("no node with a discriminator was lost")
 
 
 def test_the_only_discriminator_begins_anew(split: Simulate) -> None:
-    """Nobody is left to copy from, and nobody to tell of the losses of the round."""
+    """No node is left to copy from, and no node to tell of the losses of the round."""
 
     def look(run: SplitRun) -> tuple[Tensor, int]:
         return run._panels[0].vectors().clone(), run._panels[0]._parts[0].critics.player.steps

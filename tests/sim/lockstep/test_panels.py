@@ -140,7 +140,7 @@ def moments(panel: Panel) -> Tensor:
     return panel._rows_NE[:, SIZE:].clone()
 
 
-def test_who_forgets_keeps_the_network() -> None:
+def test_a_node_that_forgets_keeps_the_network() -> None:
     side = parties()
     panel = panel_of(side, 0, 1)
     play(panel, slice(0, 2))
@@ -160,7 +160,7 @@ def trained_panel() -> tuple[Parties, Panel]:
     return side, panel
 
 
-def test_who_is_left_goes_on_as_if_nothing_had_happened() -> None:
+def test_a_node_that_is_left_goes_on_as_if_nothing_had_happened() -> None:
     """A discriminator that is lost takes nothing of the others with it."""
     _, panel = trained_panel()
     _, whole = trained_panel()
@@ -193,7 +193,7 @@ def test_a_copy_may_be_all_that_is_left() -> None:
     assert torch.equal(panel.vectors(), before[[3]])
 
 
-def test_who_begins_anew_has_made_no_steps() -> None:
+def test_a_node_that_begins_anew_has_made_no_steps() -> None:
     """Otherwise Adam would take its empty moments for full ones, and make steps many times as
     long."""
     side = parties()
@@ -219,7 +219,7 @@ def test_a_panel_may_become_empty() -> None:
 def test_losses_have_to_be_asked_for_before() -> None:
     panel = panel_of(parties(), 0, 1)
     play(panel, slice(0, 2))
-    with pytest.raises(AssertionError, match="losses that nobody has asked for"):
+    with pytest.raises(AssertionError, match="uncollected losses"):
         panel.arrange({0: 0})
 
 
@@ -247,7 +247,7 @@ def test_there_is_no_panel_without_discriminators(narrow: Model) -> None:
 
 
 def test_data_are_those_of_the_workers_in_turn() -> None:
-    """Whoever is idle draws nothing; a worker goes on where it stopped."""
+    """A node that is idle draws nothing; a worker goes on where it stopped."""
     side = parties()
 
     def data() -> Data:

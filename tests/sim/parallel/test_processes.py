@@ -155,18 +155,13 @@ def test_two_processes_compute_what_one_does(start: Start, tmp_path: Path) -> No
     alone = simulate(settings, Path(), tmp_path / "alone", lambda simulation: None)
     two, one = vectors_of(tmp_path / "run"), vectors_of(alone.directory.path)
     assert (two - one).norm() < 1e-2 * (one[0] - one[1]).norm()  # far nearer than two nodes are
-
-
-def test_two_processes_are_one_run(start: Start, tmp_path: Path) -> None:
-    """Five nodes on two ranks: one log with everybody's records, everybody's checkpoint."""
-    assert [rank.end() for rank in start(iterations=40)] == [(0, "")] * 2
     kinds = [record.kind for record in read(tmp_path / "run/events.jsonl")]
     assert (kinds.count("round_finished"), kinds.count("scores")) == (20, 5)
     assert kinds.count("vector_sent") == kinds.count("vector_mixed") > 0
     assert saved(tmp_path) == [40] * 5
 
 
-def test_who_loses_a_process_says_so_and_checkpoints_are_whole(
+def test_a_process_that_loses_a_process_says_so_and_checkpoints_are_whole(
     start: Start, tmp_path: Path
 ) -> None:
     """A machine that dies at night must not leave the others waiting, or the disk in pieces."""
@@ -209,7 +204,7 @@ def test_an_interrupt_of_one_process_ends_all_in_good_order(
     assert saved(tmp_path) == [summary["iterations"]] * 5
 
 
-def test_who_is_silent_for_too_long_is_lost(start: Start) -> None:
+def test_a_process_that_is_silent_for_too_long_is_lost(start: Start) -> None:
     """A machine that hangs, or a cable that is cut, closes no connection."""
     first, second = start(sleeping=1, iterations=10, engine={"rank_timeout_s": 3})
     second.wait_for("joined")
@@ -218,7 +213,7 @@ def test_who_is_silent_for_too_long_is_lost(start: Start) -> None:
     assert "got nothing for 3 s - at rank 0, after 0 rounds" in error
 
 
-def test_who_waits_for_processes_that_never_come_gives_up(tmp_path: Path) -> None:
+def test_a_process_that_waits_for_processes_that_never_come_gives_up(tmp_path: Path) -> None:
     place = Place(
         rank=0, count=2, local_rank=0, local_count=2, meeting=f"file://{tmp_path}/meeting"
     )

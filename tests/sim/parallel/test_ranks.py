@@ -13,12 +13,12 @@ RoomOf = Callable[[int], Any]
 
 
 @pytest.mark.parametrize("wanting", [set[int](), {0}, {2}, {0, 1, 2}])
-def test_what_one_wants_is_everybodys(room: RoomOf, wanting: set[int]) -> None:
+def test_what_one_wants_reaches_all_ranks(room: RoomOf, wanting: set[int]) -> None:
     """An interrupt that reached one process ends the run of all."""
     assert room(3).run(lambda ranks: ranks.agree(ranks.link.rank in wanting)) == [bool(wanting)] * 3
 
 
-def test_everybody_does_it_and_keeps_the_own_result(room: RoomOf) -> None:
+def test_every_rank_does_it_and_keeps_the_own_result(room: RoomOf) -> None:
     assert room(3).run(lambda ranks: ranks.everywhere(lambda: ranks.link.rank)) == [0, 1, 2]
 
 
@@ -30,7 +30,7 @@ def failing(at: set[int]) -> Callable[[Ranks], Any]:
     return lambda ranks: ranks.everywhere(lambda: act(ranks))
 
 
-def test_a_failure_of_one_is_everybodys_and_says_where(room: RoomOf) -> None:
+def test_a_failure_of_one_reaches_all_ranks_and_says_where(room: RoomOf) -> None:
     """Or the others would wait for it, and the first one could not tell the user."""
     errors = room(3).run(failing({1, 2}))
     assert [str(error) for error in errors] == [
@@ -54,7 +54,7 @@ def test_the_first_ones_text_goes_round(room: RoomOf) -> None:
     assert room(3).run(tell) == ["runs/größe-0"] * 3
 
 
-def test_only_the_first_one_acts_and_its_failure_is_everybodys(room: RoomOf) -> None:
+def test_only_the_first_one_acts_and_its_failure_reaches_all_ranks(room: RoomOf) -> None:
     acted = []
 
     def tell(ranks: Ranks) -> str:
@@ -90,7 +90,7 @@ def test_alone_one_agrees_with_oneself() -> None:
         ranks.everywhere(lambda: (_ for _ in ()).throw(DataError(expected="", got="", at="disk")))
 
 
-def test_the_link_to_nobody_adds_nothing() -> None:
+def test_the_link_of_one_rank_adds_nothing() -> None:
     values = torch.tensor([1.0, float("nan")], dtype=torch.float64)
     assert Alone().add(values) is values
     assert Alone().swap({}, {}) == []

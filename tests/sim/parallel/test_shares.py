@@ -124,7 +124,7 @@ def test_several_arrivals_from_one_rank_travel_as_one(room: RoomOf) -> None:
     assert here.sent == {(1, 0): SIZE}
 
 
-def test_who_hears_nothing_keeps_its_vector_and_nothing_travels(room: RoomOf) -> None:
+def test_a_node_that_hears_nothing_keeps_its_vector_and_nothing_travels(room: RoomOf) -> None:
     here, vectors_NP = room(3), random_vectors(6, SIZE, 6)
     arrivals = push(1)([[] for _ in range(6)], np.random.default_rng(0))
     assert torch.equal(mixed_over(here, rules.mixing_rows(arrivals), vectors_NP), vectors_NP)

@@ -1,8 +1,8 @@
 """Worker processes: the same result as one process, and clear ends of every kind."""
 
+import multiprocessing
 import os
 import signal
-import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS
 
 ENDLESS = 10**9
-"""Iterations that nobody waits for."""
+"""Iterations that no test waits for."""
 
 pytestmark = pytest.mark.skipif(not sys.platform.startswith("linux"), reason="no forks here")
 
@@ -35,11 +35,11 @@ def experiment(**settings: Any) -> Experiment:
 
 
 @pytest.fixture
-def crew() -> Iterator[WorkerPool]:
+def pool() -> Iterator[WorkerPool]:
     prepared = experiment()
-    crew = WorkerPool(prepared, prepared.nodes, 2)
-    yield crew
-    crew.close()
+    pool = WorkerPool(prepared, prepared.nodes, 2)
+    yield pool
+    pool.close()
 
 
 def is_gone(pid: int) -> bool:
@@ -50,85 +50,85 @@ def is_gone(pid: int) -> bool:
     return False
 
 
-def pids(crew: WorkerPool) -> list[int]:
-    return [worker.pid for worker in crew._workers if worker.pid is not None]
+def pids(pool: WorkerPool) -> list[int]:
+    return [worker.pid for worker in pool._workers if worker.pid is not None]
 
 
 @pytest.mark.parametrize("loss", ["nonsaturating", "wgan-gp"])
 @pytest.mark.parametrize("ema", [0.0, 0.9])
-def test_a_crew_equals_a_cohort(loss: str, ema: float) -> None:
+def test_a_pool_equals_a_cohort(loss: str, ema: float) -> None:
     """In its vectors and losses, over several rounds, with mixing in between, up to rounding."""
     prepared = experiment(train=TrainConfig(loss=loss, ema=ema))
-    cohort, crew = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
+    cohort, pool = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
     try:
         for iterations in (3, 1, 2):
-            mine, wanted = crew.train(iterations), cohort.train(iterations)
+            mine, wanted = pool.train(iterations), cohort.train(iterations)
             np.testing.assert_allclose(mine.d, wanted.d, rtol=1e-4)
             np.testing.assert_allclose(mine.g, wanted.g, rtol=1e-4)
             for net in NETS:
                 torch.testing.assert_close(
-                    crew.vectors[net], cohort.vectors[net], rtol=0, atol=1e-4
+                    pool.vectors[net], cohort.vectors[net], rtol=0, atol=1e-4
                 )
-                for vectors in (crew.vectors[net], cohort.vectors[net]):
+                for vectors in (pool.vectors[net], cohort.vectors[net]):
                     vectors[0].copy_(vectors.mean(0))
-            torch.testing.assert_close(crew.scored, cohort.scored, rtol=0, atol=1e-4)
+            torch.testing.assert_close(pool.scored, cohort.scored, rtol=0, atol=1e-4)
     finally:
-        crew.close()
+        pool.close()
 
 
-def test_a_crew_trains_some_of_its_nodes_as_a_cohort_does() -> None:
+def test_a_pool_trains_some_of_its_nodes_as_a_cohort_does() -> None:
     """Also where a worker has none of them."""
     prepared = experiment()
-    cohort, crew = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
+    cohort, pool = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
     try:
         for chosen in ([0, 1], [1, 3, 4], [4]):
-            mine, wanted = crew.train(2, chosen), cohort.train(2, chosen)
+            mine, wanted = pool.train(2, chosen), cohort.train(2, chosen)
             still = [node not in chosen for node in range(5)]
             assert np.isnan(mine.d).tolist() == np.isnan(mine.g).tolist() == still
             np.testing.assert_allclose(mine.d, wanted.d, rtol=1e-4)
             for net in NETS:
                 torch.testing.assert_close(
-                    crew.vectors[net], cohort.vectors[net], rtol=0, atol=1e-4
+                    pool.vectors[net], cohort.vectors[net], rtol=0, atol=1e-4
                 )
     finally:
-        crew.close()
+        pool.close()
 
 
-def test_two_crews_of_one_seed_are_the_same_to_the_bit() -> None:
+def test_two_pools_of_one_seed_are_the_same_to_the_bit() -> None:
     def trained() -> torch.Tensor:
         prepared = experiment()
-        crew = WorkerPool(prepared, prepared.nodes, 2)
-        crew.train(4)
-        crew.close()
-        return crew.vectors["G"].clone()
+        pool = WorkerPool(prepared, prepared.nodes, 2)
+        pool.train(4)
+        pool.close()
+        return pool.vectors["G"].clone()
 
     assert torch.equal(trained(), trained())
 
 
-def test_closing_ends_the_workers_at_once(crew: WorkerPool) -> None:
-    workers = pids(crew)
+def test_closing_ends_the_workers_at_once(pool: WorkerPool) -> None:
+    workers = pids(pool)
     assert len(workers) == 2
-    crew.close()
+    pool.close()
     assert all(map(is_gone, workers))
 
 
-def test_a_worker_that_dies_ends_the_training_with_one_error(crew: WorkerPool) -> None:
-    workers = pids(crew)
+def test_a_worker_that_dies_ends_the_training_with_one_error(pool: WorkerPool) -> None:
+    workers = pids(pool)
     os.kill(workers[1], signal.SIGKILL)
     with pytest.raises(RankLostError, match="worker 1") as caught:
-        crew.train(1)
+        pool.train(1)
     assert "SIGKILL" in caught.value.got
     assert all(map(is_gone, workers))
 
 
 @pytest.mark.parametrize("index", [0, 1])
 def test_a_worker_that_dies_amid_a_long_round_is_noticed_at_once(
-    crew: WorkerPool, index: int
+    pool: WorkerPool, index: int
 ) -> None:
-    """The others would train for hours; nobody waits for them."""
-    workers = pids(crew)
-    with ThreadPoolExecutor(1) as pool:
-        training = pool.submit(crew.train, ENDLESS)
+    """The others would train for hours."""
+    workers = pids(pool)
+    with ThreadPoolExecutor(1) as threads:
+        training = threads.submit(pool.train, ENDLESS)
         os.kill(workers[index], signal.SIGKILL)
         with pytest.raises(RankLostError, match=f"worker {index}"):
             training.result(timeout=60)
@@ -141,54 +141,55 @@ def test_what_goes_wrong_in_a_worker_is_told(monkeypatch: pytest.MonkeyPatch) ->
 
     monkeypatch.setattr(ShardBatches, "__call__", full)
     prepared = experiment()
-    crew = WorkerPool(prepared, prepared.nodes, 2)
+    pool = WorkerPool(prepared, prepared.nodes, 2)
     with pytest.raises(RankLostError, match="MemoryError: no room"):
-        crew.train(1)
+        pool.train(1)
 
 
-def test_workers_leave_ctrl_c_to_their_parent(crew: WorkerPool) -> None:
+def test_workers_leave_ctrl_c_to_their_parent(pool: WorkerPool) -> None:
     """A terminal sends it to all of them; the round goes on to its end."""
-    crew.train(1)  # they are certainly at work by now
-    for pid in pids(crew):
+    pool.train(1)  # they are certainly at work by now
+    for pid in pids(pool):
         os.kill(pid, signal.SIGINT)
-    assert crew.train(1).d.shape == (5,)
+    assert pool.train(1).d.shape == (5,)
 
 
 def test_an_interrupt_of_the_parent_ends_the_workers(
-    crew: WorkerPool, monkeypatch: pytest.MonkeyPatch
+    pool: WorkerPool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    workers = pids(crew)
+    workers = pids(pool)
 
     def interrupted() -> Any:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(crew, "_answers", interrupted)
+    monkeypatch.setattr(pool, "_answers", interrupted)
     with pytest.raises(KeyboardInterrupt):
-        crew.train(ENDLESS)
+        pool.train(ENDLESS)
     assert all(map(is_gone, workers))
 
 
-ORPHANS = """
-import os, sys, threading
-from pathlib import Path
-from p2pgan.config.run import RunConfig
-from p2pgan.run.prepare import prepare
-from p2pgan.sim.parallel.workers import Crew
-experiment = prepare(RunConfig(nodes=5), Path())
-crew = Crew(experiment, experiment.nodes, 2)
-print(*[worker.pid for worker in crew._workers], flush=True)
-threading.Thread(target=crew.train, args=(10**9,), daemon=True).start()
-os.kill(os.getpid(), 9)
-"""
+def train_and_die(pipe) -> None:
+    torch.set_num_threads(1)
+    prepared = experiment()
+    pool = WorkerPool(prepared, prepared.nodes, 2)
+    pipe.send(pids(pool))
+    pool._order(0, ENDLESS, [0])
+    os.kill(os.getpid(), signal.SIGKILL)
 
 
+@pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")
 def test_workers_end_with_a_parent_that_is_killed() -> None:
     """At once, and not after a round that may take hours."""
-    done = subprocess.run([sys.executable, "-c", ORPHANS], capture_output=True, timeout=120)
-    orphans = [int(pid) for pid in done.stdout.split()]
+    context = multiprocessing.get_context("fork")
+    ours, theirs = context.Pipe()
+    parent = context.Process(target=train_and_die, args=(theirs,))
+    parent.start()
+    theirs.close()
+    orphans = ours.recv()
+    parent.join()
     assert len(orphans) == 2
     deadline_s = time.monotonic() + 60
-    while not all(map(is_gone, orphans)):  # nobody tells us when
+    while not all(map(is_gone, orphans)):  # orphans cannot be joined
         assert time.monotonic() < deadline_s, "workers outlive their parent"
         time.sleep(0.01)
 
@@ -202,33 +203,33 @@ def test_small_simulations_train_in_one_process(nodes: int, threads: int, kind: 
         chosen.close()
 
 
-def test_a_crew_remembers_and_recalls_as_a_cohort_does() -> None:
+def test_a_pool_remembers_and_recalls_as_a_cohort_does() -> None:
     prepared = experiment()
-    cohort, crew = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
+    cohort, pool = prepared.cohort(prepared.nodes), WorkerPool(prepared, prepared.nodes, 2)
     try:
         node = len(prepared.nodes) - 1
-        for trained in (cohort, crew):
+        for trained in (cohort, pool):
             trained.train(3)
-        memory = crew.remember(node)
+        memory = pool.remember(node)
         assert memory == cohort.remember(node)
         assert memory.moments.keys() == {"G", "D"}
-        saved = {net: vectors[node].clone() for net, vectors in crew.vectors.items()}
-        crew.train(2)
+        saved = {net: vectors[node].clone() for net, vectors in pool.vectors.items()}
+        pool.train(2)
         for net, vector in saved.items():
-            crew.vectors[net][node].copy_(vector)
-        crew.recall(node, memory)
-        crew.train(2, [node])
+            pool.vectors[net][node].copy_(vector)
+        pool.recall(node, memory)
+        pool.train(2, [node])
         cohort.train(2)
         for net in NETS:
-            torch.testing.assert_close(crew.vectors[net][node], cohort.vectors[net][node])
-        assert crew.remember(node).streams == cohort.remember(node).streams
+            torch.testing.assert_close(pool.vectors[net][node], cohort.vectors[net][node])
+        assert pool.remember(node).streams == cohort.remember(node).streams
     finally:
-        crew.close()
+        pool.close()
 
 
-def test_workers_outlive_a_sigterm_to_all_processes(crew: WorkerPool) -> None:
+def test_workers_outlive_a_sigterm_to_all_processes(pool: WorkerPool) -> None:
     """Their parent needs them to finish the round that it saves."""
-    crew.train(1)
-    for pid in pids(crew):
+    pool.train(1)
+    for pid in pids(pool):
         os.kill(pid, signal.SIGTERM)
-    assert np.isfinite(crew.train(1).d).all()
+    assert np.isfinite(pool.train(1).d).all()

@@ -49,7 +49,7 @@ def replay_taken(patch: pytest.MonkeyPatch) -> None:
 
 
 def forgotten_timer(patch: pytest.MonkeyPatch) -> None:
-    """Whoever waits for its neighbors is never told that the wait is over."""
+    """A node that waits for its neighbors is never told that the wait is over."""
     fire = Timers._fire
 
     def deaf(self: Timers, name: str) -> None:
@@ -76,7 +76,7 @@ def double_merge(patch: pytest.MonkeyPatch) -> None:
 
 
 def unbounded_queue(patch: pytest.MonkeyPatch) -> None:
-    """A new vector takes nobody's place in a queue that nobody empties."""
+    """A new vector does not replace the queued one."""
 
     def patient(self: Outbox, vector: QueuedVector) -> str | None:
         self.items.append(vector)

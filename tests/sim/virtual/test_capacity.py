@@ -85,7 +85,7 @@ def test_alone_a_message_takes_as_long_as_the_slower_line(down: int, up: int) ->
     assert took == pytest.approx(8 / min(down, up) + 0.25)
 
 
-def test_who_waits_at_home_does_not_hold_up_the_others_downlink() -> None:
+def test_a_node_that_waits_at_home_does_not_hold_up_the_others_downlink() -> None:
     """The second megabyte of `a` is not on its way yet when that of `c` arrives."""
     lines = of("home:2,1")
     assert through(lines, ("a", "c", MEGABYTE, 0.0)) == pytest.approx(8)

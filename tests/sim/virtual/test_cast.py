@@ -1,6 +1,5 @@
-"""Who plays: every incarnation has its machine and its work, and goes on where it can."""
+"""Every incarnation has its machine and its work, and goes on where it can."""
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +10,7 @@ import torch
 from p2pgan.config.run import RunConfig
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.node.roles import whole_overlay
-from p2pgan.node.saving import write_checkpoint
+from p2pgan.node.saving import Resumption, write_checkpoint
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
@@ -22,8 +21,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.cast import Everybody, Peers
 from p2pgan.sim.virtual.standin import StandInCohort, stand_in
-
-Cast = Callable[..., tuple[Peers, StandInCohort]]
+from tests.sim.virtual.worlds import Played, outage
 
 
 def boots(number: int) -> str:
@@ -51,8 +49,8 @@ def peers(directory: RunDirectory) -> tuple[Peers, StandInCohort]:
 
 
 def test_a_peer_is_a_row_of_the_cohort(peers: tuple[Peers, StandInCohort]) -> None:
-    cast, cohort = peers
-    role = cast.role("1", boots(1), write_checkpoint)
+    factory, cohort = peers
+    role = factory.role("1", boots(1), write_checkpoint)
     assert isinstance(role.machine, PeerMachine)
     assert role.machine.statistics().node == "1"
     assert isinstance(role.work, CohortWork)
@@ -63,15 +61,15 @@ def test_a_peer_is_a_row_of_the_cohort(peers: tuple[Peers, StandInCohort]) -> No
 def test_a_second_life_goes_on_from_the_checkpoint(
     peers: tuple[Peers, StandInCohort], directory: RunDirectory
 ) -> None:
-    cast, cohort = peers
-    first = cast.role("1", boots(1), write_checkpoint)
+    factory, cohort = peers
+    first = factory.role("1", boots(1), write_checkpoint)
     first.work.train(10)
     cohort.vectors["G"][1] = 5.0
     state = State(round=1, iterations=10, clock=7)
     first.work.save(first.seal(msgspec.msgpack.encode(state)))
     first.work.train(10)
     cohort.vectors["G"].fill_(7.0)
-    second = cast.role("1", boots(2), write_checkpoint)
+    second = factory.role("1", boots(2), write_checkpoint)
     assert cohort.vectors["G"][:, 0].tolist() == [7.0, 5.0, 7.0]
     assert second.machine.statistics().iterations == 10
     assert second.machine.statistics().round == 1
@@ -81,11 +79,11 @@ def test_a_second_life_goes_on_from_the_checkpoint(
 def test_a_second_life_without_a_checkpoint_begins_anew(
     peers: tuple[Peers, StandInCohort],
 ) -> None:
-    cast, cohort = peers
+    factory, cohort = peers
     start = cohort.vectors["G"][1].clone()
-    cast.role("1", boots(1), write_checkpoint)
+    factory.role("1", boots(1), write_checkpoint)
     cohort.vectors["G"].fill_(7.0)
-    second = cast.role("1", boots(2), write_checkpoint)
+    second = factory.role("1", boots(2), write_checkpoint)
     assert torch.equal(cohort.vectors["G"][1], start)
     assert second.machine.statistics().iterations == 0
 
@@ -109,27 +107,56 @@ def test_what_is_saved_goes_to_the_node_s_disk(peers: tuple[Peers, StandInCohort
 def test_with_a_coordinator_all_have_networks_of_their_own(
     directory: RunDirectory, algorithm: str, node: str, work: type
 ) -> None:
-    cast = everybody(directory, algorithm)
-    role = cast.role(node, boots(1), write_checkpoint)
+    factory = coordinated(directory, algorithm)
+    role = factory.role(node, boots(1), write_checkpoint)
     assert type(role.work) is work
     assert role.machine.statistics().node == node
 
 
-def everybody(directory: RunDirectory, algorithm: str) -> Everybody:
+def coordinated(directory: RunDirectory, algorithm: str) -> Everybody:
     settings: dict[str, Any] = {"iterations": 6, "exchange_every": 2, "device": "cpu"}
     experiment = prepare(RunConfig(algorithm=algorithm, nodes=2, **settings), Path("none"))
     return Everybody(experiment, whole_overlay(experiment), directory, "run")
 
 
 def test_a_coordinator_goes_on_from_its_checkpoint(directory: RunDirectory) -> None:
-    cast = everybody(directory, "fl-gan")
-    first = cast.role("coordinator", boots(1), write_checkpoint)
+    factory = coordinated(directory, "fl-gan")
+    first = factory.role("coordinator", boots(1), write_checkpoint)
     assert isinstance(first.work, ModelWork)
     first.work._servers["G"].model_P.fill_(3.0)
     first.work.save(first.seal(b""))
-    second = cast.role("coordinator", boots(2), write_checkpoint)
+    second = factory.role("coordinator", boots(2), write_checkpoint)
     assert isinstance(second.machine, FederatedCoordinator)
     assert isinstance(second.work, ModelWork)
     size = len(second.work._vector("G"))
     assert second.work._servers["G"].model_P[:size].eq(3.0).all()
     assert second.snapshot["G"] == second.work.snapshot()["G"], "it is sent before any work"
+
+
+SLOW = {"1": 1e6, "2": 1e6}
+"""Neighbors that are there, and take what comes, but never end a round of their own."""
+
+
+@pytest.mark.parametrize("algorithm", ["standalone", "gossip", "gosgd", "push-sum", "ad-psgd"])
+def test_a_crash_after_a_checkpoint_changes_nothing(tmp_path: Path, algorithm: str) -> None:
+    """It draws the same neighbors, weighs the same, and makes the same networks; what was on its
+    way is lost, and in push-sum the weight with it."""
+    ends = []
+    for name, planned in (("calm", ()), ("crash", [outage("crash", "0", 4.55, 30.0)])):
+        played = Played(tmp_path / name, planned, iteration_s=SLOW, nodes=3, algorithm=algorithm)
+        played.world.run(until_s=100.0)
+        path = played.directory.checkpoint("0")
+        found = Resumption.read(path, played.design.model)
+        machine = played.world.members["0"].machine
+        assert isinstance(machine, PeerMachine)
+        ends.append(
+            (
+                found.checkpoint.iterations,
+                found.checkpoint.vectors["G"].tolist(),
+                found.checkpoint.vectors["D"].tolist(),
+                found.sealed.draws,
+                machine.weight if algorithm != "push-sum" else None,
+            )
+        )
+    assert ends[0] == ends[1]
+    assert ends[0][0] == 200

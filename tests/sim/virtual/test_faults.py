@@ -145,7 +145,7 @@ def test_crashes_are_geometric_per_iteration() -> None:
         assert np.median(iterations) == pytest.approx(2500 * math.log(2), rel=0.15)
 
 
-def test_who_starts_again_crashes_again() -> None:
+def test_a_node_that_starts_again_crashes_again() -> None:
     found = planned(200, crash=0.01, restart_s=5.0, iteration_s=0.1, horizon_s=3000.0)
     down_s = [to_s - from_s for from_s, to_s in spans(found, "crash")]
     cycles = 200 * 3000 / (10 + 5)

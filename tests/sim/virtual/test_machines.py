@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.errors import ConfigError
-from p2pgan.sim.virtual.machines import iterations_s, speeds
+from p2pgan.errors import CheckpointError, ConfigError
+from p2pgan.sim.virtual.machines import Disk, iterations_s, speeds
 
 THESIS = "classes:0.3x100,0.4x10,0.3x1"
 
@@ -94,3 +94,33 @@ def test_a_wrong_file_is_refused(tmp_path: Path, lines: str, message: str) -> No
 def test_a_fast_machine_takes_less_time() -> None:
     config = VirtualConfig(iteration_s=0.5)
     assert iterations_s(config, {"a": 1, "b": 100, "c": 0.25}) == {"a": 0.5, "b": 0.005, "c": 2}
+
+
+PATH = Path("nodes/a/checkpoint")
+
+
+def test_a_full_disk_keeps_what_it_has() -> None:
+    files: dict[Path, bytes] = {}
+    disk = Disk(files.__setitem__)
+    disk.write("a", PATH, b"old")
+    disk.fill("a")
+    with pytest.raises(CheckpointError) as caught:
+        disk.write("a", PATH, b"newer")
+    assert (caught.value.expected, caught.value.got) == ("room for 5 bytes", "a full disk")
+    assert caught.value.at == str(PATH)
+    assert files == {PATH: b"old"}
+    disk.write("b", Path("b"), b"others have room")
+    disk.free("a")
+    disk.write("a", PATH, b"newer")
+    assert files[PATH] == b"newer"
+
+
+def test_a_node_that_is_filled_twice_is_freed_twice() -> None:
+    disk = Disk(lambda path, data: None)
+    disk.fill("a")
+    disk.fill("a")
+    disk.free("a")
+    with pytest.raises(CheckpointError):
+        disk.write("a", PATH, b"")
+    disk.free("a")
+    disk.write("a", PATH, b"")

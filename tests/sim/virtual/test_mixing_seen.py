@@ -1,6 +1,6 @@
 """What the log says about mixing is what became of the nodes' numbers, whatever happened to them.
 
-Nobody trains, so that what a node holds in the end is its row of the effective mixing matrix times
+No node trains, so that what a node holds in the end is its row of the effective mixing matrix times
 what all held at the start. The simulator knows nothing of that matrix.
 """
 
@@ -33,7 +33,7 @@ FAULTS: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd"])
-def test_numbers_that_nobody_trains_are_mixed_by_the_matrix_of_the_log(
+def test_numbers_that_no_node_trains_are_mixed_by_the_matrix_of_the_log(
     virtual: Virtual, algorithm: str
 ) -> None:
     settings: dict[str, Any] = {

@@ -228,7 +228,7 @@ def test_a_changed_bit_may_lie_in_any_frame() -> None:
     assert len(party.of("b", ev.Malformed)) == 200 - len(found) > 0
 
 
-def test_who_is_not_heard_when_it_calls_calls_again() -> None:
+def test_a_node_that_is_not_heard_when_it_calls_calls_again() -> None:
     party = Party(late="b")
     party.script.hellos += [LOST, LOST, LOST]
     party.start("b")
@@ -236,7 +236,7 @@ def test_who_is_not_heard_when_it_calls_calls_again() -> None:
     assert len(party.of("a", ev.LinkUp)) == len(party.of("b", ev.LinkUp)) == 1
 
 
-def test_who_comes_late_is_found_soon() -> None:
+def test_a_node_that_comes_late_is_found_soon() -> None:
     party = Party(late="b")
     party.say(1)
     party.run(50.0)
@@ -251,7 +251,7 @@ def test_who_comes_late_is_found_soon() -> None:
 
 
 def test_a_vector_that_is_sent_again_has_another_fate() -> None:
-    """Under its own id, as mass is until somebody has taken it; else what was lost once would be
+    """Under its own id, as mass is until a node has taken it; else what was lost once would be
     lost for ever."""
     party = Party()
     party.script.vectors.clear()

@@ -42,7 +42,7 @@ def speak_again(party: Party, how: str) -> None:
     lasts_s=st.integers(1, int(SILENCE_S) - 1),
 )
 def test_a_short_silence_only_delays(how: str, times: list[int], from_s: int, lasts_s: int) -> None:
-    """In order. At whole seconds, so that much is due when the silence ends. What somebody has sent
+    """In order. At whole seconds, so that much is due when the silence ends. What a node has sent
     who sleeps now arrives all the same."""
     party = Party(latency_s=1.0)
     party.say(0)
@@ -189,8 +189,8 @@ def test_answers_to_the_dead_are_lost_and_counted() -> None:
 
 @pytest.mark.parametrize("dead", ["a", "b"])
 @pytest.mark.parametrize("after_s", [0.0, 0.5, 20.0])
-def test_who_comes_back_has_a_new_connection(dead: str, after_s: float) -> None:
-    """What it had queued is gone with it, and nobody answers its former life."""
+def test_a_node_that_comes_back_has_a_new_connection(dead: str, after_s: float) -> None:
+    """What it had queued is gone with it, and no node answers its former life."""
     party = Party(latency_s=1.0)
     party.say(0)
     party.run(1.0)
@@ -217,7 +217,7 @@ def test_who_comes_back_has_a_new_connection(dead: str, after_s: float) -> None:
     assert party.clocks("a", ev.Answered) == [2]
 
 
-def test_nobody_answers_for_another() -> None:
+def test_no_node_answers_for_another() -> None:
     """A route belongs to who was called."""
     party = Party("abc")
     party.say(1)
@@ -229,7 +229,7 @@ def test_nobody_answers_for_another() -> None:
 
 
 @pytest.mark.parametrize("how", ["the callee", "the network"])
-def test_who_dies_unheard_takes_along_what_nobody_took(how: str) -> None:
+def test_a_node_that_dies_unheard_takes_along_what_no_node_took(how: str) -> None:
     """Everything that was sent has arrived or is counted."""
     party = Party(latency_s=1.0)
     fall_silent(party, how)
@@ -255,7 +255,7 @@ def test_what_waits_for_a_lost_peer_can_be_forgotten() -> None:
 
 
 @pytest.mark.parametrize("heals", [True, False])
-def test_a_crash_where_nobody_hears_of_it_is_silence(heals: bool) -> None:
+def test_a_crash_where_no_node_hears_of_it_is_silence(heals: bool) -> None:
     """Its caller is told when the network is whole again, or when the silence lasts too long."""
     party = Party()
     party.run(1.0)

@@ -40,4 +40,4 @@ def test_a_planted_mistake_is_found(
     record_property("seeds", seed + 1)
     assert f"--seed {seed} " in error.hint
     assert error.story
-    trial(seed, NODES, watched=watched)  # without it nobody complains
+    trial(seed, NODES, watched=watched)  # without it no check fails

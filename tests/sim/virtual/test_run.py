@@ -132,7 +132,7 @@ def networks(finished: Finished) -> dict[str, torch.Tensor]:
 def test_alone_all_learn_what_they_learn_in_lockstep(
     virtual: Virtual, tmp_path: Path, speeds: str
 ) -> None:
-    """Nobody's pace matters to who exchanges nothing."""
+    """Without exchanges the pace does not matter."""
     finished = virtual(algorithm="standalone", made_up={"speeds": speeds})
     config = RunConfig(
         algorithm="standalone",
@@ -216,7 +216,7 @@ def test_a_run_that_waits_for_long_is_looked_at_until_its_end(virtual: Virtual) 
 
 
 def test_a_look_saves_images_and_measures_distances(virtual: Virtual) -> None:
-    """Of all nodes that may save some, whoever of them is scored, and once more by the nodes
+    """Of all nodes that may save some, whichever is scored, and once more by the nodes
     themselves at their end."""
     finished = virtual(samples=SamplesConfig(nodes=2), made_up={"score_nodes": 1})
     assert {record.node for record in of(finished, SamplesSaved)} == {"0", "2"}
@@ -238,7 +238,7 @@ def test_the_end_comes_when_it_was_asked_for(virtual: Virtual) -> None:
 
 
 @pytest.mark.parametrize("pauses", [0.0, 36000.0])
-def test_nobody_makes_more_than_it_has_time_for(
+def test_no_node_makes_more_than_it_has_time_for(
     virtual: Virtual, tmp_path: Path, pauses: float
 ) -> None:
     """Though others are done sooner, and what has begun is computed with them."""
@@ -258,7 +258,7 @@ def test_nobody_makes_more_than_it_has_time_for(
 
 
 def test_with_equal_machines_all_are_stopped_at_the_end_of_a_round(virtual: Virtual) -> None:
-    """Whoever begins the next one has made nothing of it."""
+    """A node that begins the next one has made nothing of it."""
     finished = virtual(iterations=10**6, made_up={"duration_s": 0.2, "score_every_s": 0.0})
     assert summarise(finished.directory).iterations == 20
 
@@ -353,11 +353,13 @@ def test_a_run_ends_though_a_node_sleeps_for_ever(
     assert finished.summary["virtual"]["faults"] == {"absence": 1}
 
 
-def test_who_is_forgotten_is_found(virtual: Virtual, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_node_that_is_forgotten_is_found(
+    virtual: Virtual, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Nothing is due any more, and a node is left: a run does not go on for ever."""
     monkeypatch.setattr(VirtualWorker, "_trained", lambda worker: None)
     monkeypatch.setattr(Waiting, "sweep", lambda invariant: None)
-    with pytest.raises(CheckFailed, match="expected everybody to leave, got 3 nodes left"):
+    with pytest.raises(CheckFailed, match="expected every node to leave, got 3 nodes left"):
         virtual(made_up=MADE_UP)
 
 
@@ -424,7 +426,7 @@ def test_a_preset_is_resolved_before_anything_is_made_of_it() -> None:
 
 
 def test_images_reach_all_nodes_of_a_ring_at_their_own_pace(virtual: Virtual) -> None:
-    """The one on the other side has them of a neighbor: nobody sends networks."""
+    """The one on the other side has them of a neighbor: no node sends networks."""
     replay = ReplayConfig(images=5, alone=0.1)
     settings: dict[str, Any] = {"algorithm": "gossip-samples", "replay": replay, "nodes": 4}
     finished = virtual("ring", overlay="ring", exchange_every=1, **settings)

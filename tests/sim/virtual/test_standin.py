@@ -46,7 +46,7 @@ def test_an_iteration_pulls_each_node_towards_its_own_optimum() -> None:
         torch.testing.assert_close(cohort.vectors[net], expected[net])
     assert len(losses.g) == 5
     cohort.train(1)
-    assert (cohort.vectors["G"] != expected["G"]).any(1).all(), "all, if nobody is named"
+    assert (cohort.vectors["G"] != expected["G"]).any(1).all(), "all, if no node is named"
 
 
 def test_what_is_not_trained_does_not_move() -> None:

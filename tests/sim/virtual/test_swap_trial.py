@@ -20,17 +20,17 @@ def test_one_discriminator_dies_with_its_node() -> None:
     for seed in range(QUICK):
         result = swap_trial(seed)
         assert result.killed != result.partner
-        assert result.moves, "nobody has swapped"
+        assert result.moves, "no node has swapped"
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(QUICK, SEEDS, BATCH))
 def test_one_discriminator_dies_with_its_node_in_all_seeds(first: int) -> None:
     for seed in range(first, min(first + BATCH, SEEDS)):
-        assert swap_trial(seed).moves, "nobody has swapped"
+        assert swap_trial(seed).moves, "no node has swapped"
 
 
-def test_who_gives_away_what_it_may_have_to_return_is_found_out(
+def test_a_node_that_gives_away_what_it_may_have_to_return_is_found_out(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A node that takes a discriminator thinks the swap over before the other has got its own."""

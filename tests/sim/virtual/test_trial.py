@@ -41,21 +41,21 @@ TRACED_S = 120.0
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, SEEDS, BATCH))
-def test_nobody_complains(first: int) -> None:
+def test_no_check_fails(first: int) -> None:
     for seed in range(first, first + BATCH):
         assert trial(seed, NODES_FEW).events > 0
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(0, SEEDS_OF_MANY, BATCH // 2))
-def test_nobody_complains_among_many(first: int) -> None:
+def test_no_check_fails_among_many(first: int) -> None:
     """Hubs have more connections here, and queues more to hold."""
     for seed in range(first, first + BATCH // 2):
         assert trial(seed).events > 0
 
 
 @pytest.mark.parametrize("first", range(0, WATCHED_SEEDS, BATCH))
-def test_nobody_complains_of_members_that_watch_each_other(first: int) -> None:
+def test_no_check_fails_among_members_that_watch_each_other(first: int) -> None:
     for seed in range(first, first + BATCH):
         trial(seed, WATCHED_NODES, watched=True)
 
@@ -93,10 +93,10 @@ def trace_of(seed: int, folder: Path, threads: int) -> str:
     torch.set_num_threads(threads)
     config = drawn(seed, TRACED_NODES)
     virtual = msgspec.structs.replace(config.virtual, duration_s=TRACED_S, calm_s=0.0)
-    stage = stage_of(msgspec.structs.replace(config, virtual=virtual), folder)
-    stage.world.run(TRACED_S + END_S)
-    assert stage.trace.events > TRACED_NODES
-    return stage.trace.digest()
+    run = stage_of(msgspec.structs.replace(config, virtual=virtual), folder)
+    run.world.run(TRACED_S + END_S)
+    assert run.trace.events > TRACED_NODES
+    return run.trace.digest()
 
 
 @pytest.mark.slow

@@ -149,7 +149,7 @@ def test_pauses_shift_the_end_by_their_length(
     assert shop.ends() == [(end_s, iterations)]
 
 
-def test_who_begins_while_it_stands_still_begins_when_it_goes_on() -> None:
+def test_a_node_that_begins_while_it_stands_still_begins_when_it_goes_on() -> None:
     shop = Shop(a=1.0)
     shop.at(1.0, "hold")
     shop.timeline.at(3.0, lambda: shop.train(2))
@@ -197,7 +197,7 @@ def test_a_stop_without_training_is_no_fault() -> None:
     assert shop.ends() == []
 
 
-def test_who_will_be_stopped_is_computed_then_as_far_as_it_came() -> None:
+def test_a_node_that_will_be_stopped_is_computed_then_as_far_as_it_came() -> None:
     shop = Shop(until_s=5.0, a=1.0, b=2.0, c=1.25)
     shop.train(4)
     for node in "bc":
@@ -246,7 +246,7 @@ def test_a_planned_stop_is_exact_whatever_holds_a_node_up(
 
 
 def test_what_is_computed_already_counts() -> None:
-    """Nobody can take an iteration back where the stop was not planned."""
+    """No iteration can be taken back where the stop was not planned."""
     shop = Shop(a=1.0, b=2.0)
     shop.train(4)
     shop.at(5.0, "stop_training", "b")
@@ -266,7 +266,7 @@ def test_time_that_it_stood_still_is_no_time_to_train() -> None:
     assert shop.ends() == [(8.0, 3)]
 
 
-def test_who_is_stopped_in_the_instant_in_which_it_goes_on_ends_once() -> None:
+def test_a_node_that_is_stopped_in_the_instant_in_which_it_goes_on_ends_once() -> None:
     shop = Shop(a=1.0)
     shop.train(9)
     shop.at(2.0, "hold")
@@ -276,7 +276,7 @@ def test_who_is_stopped_in_the_instant_in_which_it_goes_on_ends_once() -> None:
     assert shop.ends() == [(5.0, 2)]
 
 
-def test_who_has_made_nothing_is_not_computed_with_the_others() -> None:
+def test_a_node_that_has_made_nothing_is_not_computed_with_the_others() -> None:
     """As at the end of `duration_s`, when all are stopped and some had only just begun."""
     shop = Shop(a=1.0, b=1.0)
     shop.train(2, "a")
@@ -288,7 +288,7 @@ def test_who_has_made_nothing_is_not_computed_with_the_others() -> None:
     assert (shop.ends("a"), shop.ends("b")) == ([(1.5, 1)], [(1.5, 0)])
 
 
-def test_who_vanishes_leaves_nothing() -> None:
+def test_a_node_that_vanishes_leaves_nothing() -> None:
     shop = Shop(a=1.0, b=1.0)
     shop.train(3)
     shop.timeline.at(2.0, lambda: shop.workers["a"].vanish())

@@ -67,7 +67,7 @@ def test_all_make_their_iterations_and_end_in_good_order(played: Play) -> None:
     assert one.world.network.messages_lost == 0
 
 
-def test_everybody_goes_at_its_own_pace(played: Play) -> None:
+def test_every_node_goes_at_its_own_pace(played: Play) -> None:
     one = played(iteration_s={"2": 0.05, "3": 1.0})
     times = {node: one.told(node, "round_finished")[-1][0] for node in NODES}
     assert times == pytest.approx({"0": 20.0, "1": 20.0, "2": 10.0, "3": 200.0})
@@ -103,7 +103,7 @@ def test_the_same_seed_is_the_same_world(played: Play) -> None:
 # -- lives -----------------------------------------------------------------------------------------
 
 
-def test_who_crashes_comes_back_as_another_incarnation(played: Play) -> None:
+def test_a_node_that_crashes_comes_back_as_another_incarnation(played: Play) -> None:
     """From its checkpoint: it makes no iteration of a finished round twice."""
     one = played(outage("crash", "1", 5.05, 8.0))
     starts = [(m.now, m.incarnation) for m in one.of("1", ev.Started)]
@@ -124,7 +124,7 @@ def test_who_crashes_comes_back_as_another_incarnation(played: Play) -> None:
     assert one.injected == [(5.05, "crash", "begins"), (8.0, "crash", "ends")]
 
 
-def test_who_has_saved_nothing_begins_where_it_began(played: Play) -> None:
+def test_a_node_that_has_saved_nothing_begins_where_it_began(played: Play) -> None:
     one = played(outage("crash", "1", 5.05, 8.0), algorithm="standalone", daemon=NEVER_SAVES)
     assert one.told("1", "node_stopped")[-1][0] == pytest.approx(8.0 + RUN_S)
     whole = played(algorithm="standalone", daemon=NEVER_SAVES)
@@ -132,7 +132,7 @@ def test_who_has_saved_nothing_begins_where_it_began(played: Play) -> None:
         torch.testing.assert_close(one.cohort.vectors[net][1], rows[1])
 
 
-def test_who_crashes_for_good_is_waited_for_by_nobody(played: Play) -> None:
+def test_a_node_that_crashes_for_good_is_waited_for_by_no_node(played: Play) -> None:
     one = played(outage("crash", "13", 5.0))
     assert one.world.is_over
     assert one.reasons() == {"0": "finished", "1": None, "2": "finished", "3": None}
@@ -145,7 +145,7 @@ def test_a_crash_of_who_has_ended_is_none(played: Play) -> None:
     assert one.world.members["1"].incarnation == 1
 
 
-def test_who_comes_late_starts_then(played: Play) -> None:
+def test_a_node_that_comes_late_starts_then(played: Play) -> None:
     one = played(outage("late", "2", 0.0, 6.0))
     assert one.of("2")[0] == one.of("2", ev.Started)[0]
     assert one.of("2")[0].now == 6.0
@@ -159,7 +159,9 @@ def test_who_comes_late_starts_then(played: Play) -> None:
 
 
 @pytest.mark.parametrize("kind", ["freeze", "absence"])
-def test_who_is_suspended_hears_everything_once_it_is_awake(played: Play, kind: Any) -> None:
+def test_a_node_that_is_suspended_hears_everything_once_it_is_awake(
+    played: Play, kind: Any
+) -> None:
     """In the order in which it happened; a training ends that much later."""
     latency = {"latency_s": "0.01"}
     one = played(outage(kind, "2", 5.05, 9.05), virtual=latency)
@@ -176,7 +178,7 @@ def test_who_is_suspended_hears_everything_once_it_is_awake(played: Play, kind: 
     assert one.reasons() == dict.fromkeys(NODES, "finished")
 
 
-def test_who_is_suspended_for_too_long_is_given_up_and_found_again(played: Play) -> None:
+def test_a_node_that_is_suspended_for_too_long_is_given_up_and_found_again(played: Play) -> None:
     end_s = 3.0 + SILENCE_S + 10.0
     one = played(outage("freeze", "2", 3.0, end_s), iterations=500)
     for node in "013":
@@ -188,13 +190,13 @@ def test_who_is_suspended_for_too_long_is_given_up_and_found_again(played: Play)
     assert one.reasons() == dict.fromkeys(NODES, "finished")
 
 
-def test_who_sleeps_twice_at_once_wakes_up_after_both(played: Play) -> None:
+def test_a_node_that_sleeps_twice_at_once_wakes_up_after_both(played: Play) -> None:
     one = played(outage("freeze", "2", 3.0, 8.0), outage("absence", "2", 5.0, 12.0))
     assert [m for m in one.of("2") if 3.0 < m.now < 12.0] == []
     assert one.told("2", "node_stopped")[-1][0] == pytest.approx(RUN_S + 9.0)
 
 
-def test_who_crashes_in_its_sleep_is_suspended_still_when_it_starts(played: Play) -> None:
+def test_a_node_that_crashes_in_its_sleep_is_suspended_still_when_it_starts(played: Play) -> None:
     one = played(outage("freeze", "2", 3.0, 9.0), outage("crash", "2", 5.0, 7.0))
     assert [(m.now, m.incarnation) for m in one.of("2", ev.Started)] == [(0.0, 1), (9.0, 2)]
     assert one.reasons() == dict.fromkeys(NODES, "finished")
@@ -210,7 +212,7 @@ def test_a_pause_keeps_from_training_alone(played: Play) -> None:
 
 
 def test_wishes_are_granted_in_virtual_time(prepared: Play) -> None:
-    """A pause that somebody wants: the round stops where it is, 5 iterations in, and goes on."""
+    """A pause that the user asks for: the round stops where it is, 5 iterations in, and goes on."""
     one = prepared(virtual={"latency_s": "0.01"})
     at = one.world.timeline.at
     at(5.6, lambda: one.world.tell("2", ev.PauseRequested()))
@@ -237,7 +239,7 @@ def test_sides_of_a_partition_hear_nothing_of_each_other(played: Play) -> None:
 
 
 def sender(moment: MachineStep) -> str:
-    """Who called, by the route that the network has made up; empty if nobody has."""
+    """Who called, by the route that the network has made up; empty if no node has."""
     event = moment.event
     return event.route.decode().split(">")[0] if isinstance(event, ev.Received) else ""
 
@@ -253,7 +255,7 @@ def test_a_full_disk_is_for_its_node_and_its_time(played: Play) -> None:
 # -- the end ---------------------------------------------------------------------------------------
 
 
-def test_a_stop_reaches_all_and_nobody_comes_any_more(prepared: Play) -> None:
+def test_a_stop_reaches_all_and_no_node_comes_any_more(prepared: Play) -> None:
     one = prepared(
         outage("late", "0", 0.0, 15.0),
         outage("crash", "1", 5.0, 15.0),
@@ -271,12 +273,12 @@ def test_a_stop_reaches_all_and_nobody_comes_any_more(prepared: Play) -> None:
     stopped = {node: one.told(node, "node_stopped")[0][0] for node in "23"}
     assert stopped["2"] >= 15.0 > stopped["3"], "who sleeps hears of it once it is awake"
     begun = [(at_s, kind) for at_s, kind, what in one.injected if what != "ends"]
-    assert begun == [(5.0, "crash"), (9.0, "freeze")], "nothing befalls anybody after a stop"
+    assert begun == [(5.0, "crash"), (9.0, "freeze")], "nothing befalls a node after a stop"
 
 
 @pytest.mark.parametrize("kind", ["absence", "freeze"])
 @pytest.mark.parametrize("stops", [True, False])
-def test_nobody_waits_for_who_sleeps_for_ever(prepared: Play, kind: Any, stops: bool) -> None:
+def test_no_node_waits_for_one_that_sleeps_for_ever(prepared: Play, kind: Any, stops: bool) -> None:
     """Whether it runs, has crashed or has not come yet, and whatever comes then."""
     one = prepared(
         outage(kind, "0", 5.0),

@@ -41,11 +41,11 @@ class Recorded:
 
     def __init__(self, folder: Path, **changes: Any) -> None:
         self.moments: list[MachineStep] = []
-        self.stage = stage_of(config_of(**changes), folder)
-        self.stage.watchers.insert(0, self.moments.append)
-        self.world, self.design, self.trace = self.stage.world, self.stage.design, self.stage.trace
-        assert self.stage.checkers is not None
-        self.checkers = self.stage.checkers
+        self.run = stage_of(config_of(**changes), folder)
+        self.run.watchers.insert(0, self.moments.append)
+        self.world, self.design, self.trace = self.run.world, self.run.design, self.run.trace
+        assert self.run.checkers is not None
+        self.checkers = self.run.checkers
 
     def play(self) -> None:
         """Plays to the end."""
@@ -63,7 +63,7 @@ class Recorded:
             for one in moment.instructions:
                 if isinstance(one, do.Record) and one.kind == kind and node in ("", moment.node):
                     return moment, one
-        raise AssertionError(f"nobody has recorded {kind}")
+        raise AssertionError(f"no node has recorded {kind}")
 
 
 def without(moment: MachineStep, kind: type[do.Instruction]) -> MachineStep:

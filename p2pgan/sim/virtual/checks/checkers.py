@@ -153,4 +153,6 @@ class Checkers:
         assert self._ground is not None
         left = self._ground.world.living
         if left:
-            self._ground.fail(left[0], expected="everybody to leave", got=f"{len(left)} nodes left")
+            self._ground.fail(
+                left[0], expected="every node to leave", got=f"{len(left)} nodes left"
+            )

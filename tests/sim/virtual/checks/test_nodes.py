@@ -1,13 +1,19 @@
-"""Nobody waits for ever: a timer that is forgotten is found out, and patience is not."""
+"""Endless waits, growing queues, torn checkpoints and doubled discriminators are found."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from p2pgan.errors import CheckFailed
+from p2pgan.node.sending import Tallies, queued
 from p2pgan.protocol import events as ev
+from p2pgan.protocol.gossip.swaps import Swaps
+from p2pgan.protocol.instructions import SendVector
+from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.timeline import Timers
 from tests.sim.virtual.trials import Recorded
@@ -33,7 +39,7 @@ def phase_of(recorded: Recorded, node: str) -> str:
     return machine.phase.value
 
 
-def test_who_waits_for_others_in_vain_goes_on(tmp_path: Path) -> None:
+def test_a_node_that_waits_for_others_in_vain_goes_on(tmp_path: Path) -> None:
     recorded = Recorded(tmp_path)
     recorded.world.network.part(frozenset("0"))
     recorded.until(30.0)
@@ -80,10 +86,71 @@ def test_a_pause_is_no_fault_of_the_node(tmp_path: Path) -> None:
     recorded.until(119.0)
 
 
-def test_the_last_step_begins_though_somebody_is_gone(tmp_path: Path) -> None:
-    """Whoever waits for the dead waits for `final_wait_s`, and the check bears with that."""
+def test_the_last_step_begins_though_a_node_is_gone(tmp_path: Path) -> None:
+    """A node that waits for the dead waits for `final_wait_s`, and the check bears with that."""
     recorded = Recorded(tmp_path, iterations=20, final="average", virtual={"duration_s": 300.0})
     recorded.until(5.0)
     recorded.world.crash("2", returns=False)
     recorded.play()
     assert all(recorded.world.members[node].ended is not None for node in "01")
+
+
+def test_memory_of_vectors_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    recorded = Recorded(tmp_path).until(15.0)
+    monkeypatch.setattr(Exchanges, "held_bytes", lambda self: 10_000)
+    with pytest.raises(CheckFailed, match="bytes of vectors of 2 neighbors"):
+        recorded.until(40.0)
+
+
+@pytest.mark.parametrize("what", ["messages", "vectors", "messages on their way"])
+def test_queues_are_bounded(tmp_path: Path, what: str) -> None:
+    recorded = Recorded(tmp_path).until(15.0)
+    connection = recorded.world.network._connections["1", "2"]
+    frames: list[bytes | memoryview] = [b"x"]
+    if what == "messages on their way":
+        assert connection.session is not None
+        connection.session.back.in_flight = 66
+    elif what == "messages":
+        connection.outbox.items.extend([frames] * 1089)
+    else:
+        order = SendVector(peer="2", exchange="1.00000001.9", nets=("G",), round=1, clock=1)
+        vector = queued(order, bytes(4), 1024, Tallies())
+        connection.outbox.items.extend([vector] * 7)
+    with pytest.raises(CheckFailed, match=f"at most [0-9]+ {what} to `2`"):
+        recorded.checkers._look()
+
+
+def test_a_checkpoint_can_be_loaded(tmp_path: Path) -> None:
+    recorded = Recorded(tmp_path).until(45.0)
+    saved = next(m for m in recorded.moments if isinstance(m.event, ev.SavingDone))
+    assert isinstance(saved.event, ev.SavingDone)
+    path = Path(saved.event.path)
+    recorded.checkers.watch(replace(saved, instructions=()))
+    path.write_bytes(path.read_bytes()[:-1])
+    for event in (saved.event, ev.SavingFailed(text="full"), ev.Started()):
+        with pytest.raises(CheckFailed, match="a checkpoint that can be loaded"):
+            recorded.checkers.watch(replace(saved, event=event, instructions=()))
+
+
+def test_discriminators_go_round(tmp_path: Path) -> None:
+    """Three nodes: two swap in every round, and the third with the next that is free."""
+    run = Recorded(tmp_path, algorithm="gossip-swap")
+    run.play()
+    run.find("vector_mixed")
+
+
+def test_one_that_stays_though_it_was_taken_is_found_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The node that gives first goes on with what it has given."""
+    keep = Swaps.keep
+
+    def greedy(self: Swaps, arrival: Any) -> None:
+        held = self._held
+        keep(self, arrival)
+        if arrival.answers:
+            self._held = held
+
+    monkeypatch.setattr(Swaps, "keep", greedy)
+    with pytest.raises(CheckFailed, match="every discriminator to be at one node"):
+        Recorded(tmp_path, algorithm="gossip-swap").play()

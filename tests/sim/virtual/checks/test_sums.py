@@ -1,18 +1,26 @@
-"""Mass: what is lost, comes twice or is kept back is found out."""
+"""Lost or doubled mass, wrong mixtures and wrong sums of statistics are found."""
 
+import itertools
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
+from torch import Tensor
 
+import p2pgan.mixing.mixers
 from p2pgan.errors import CheckFailed
+from p2pgan.mixing.rules import Incoming, merge
 from p2pgan.mixing.weights import SumWeights
 from p2pgan.node.work.gossip import CohortWork
+from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.gossip.push_sum import Mass
 from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.protocol.vectors.repeats import Doubts
+from p2pgan.sim.virtual.standin import StandIn
+from p2pgan.sim.virtual.trial import trial
 from tests.sim.virtual.trials import Recorded
 
 Break = Callable[[pytest.MonkeyPatch], None]
@@ -31,7 +39,7 @@ def test_mass_goes_round(tmp_path: Path) -> None:
 
 
 def too_heavy(patch: pytest.MonkeyPatch) -> None:
-    """Whoever merges counts a little more than it should."""
+    """A node that merges counts a little more than it should."""
     take = SumWeights.take
     patch.setattr(SumWeights, "take", lambda self, weight: take(self, weight + 1e-6))
 
@@ -110,7 +118,7 @@ def test_the_weighted_numbers_are_summed_too(
 ) -> None:
     drifting(monkeypatch)
     run = recorded(tmp_path)
-    # The mixture itself is somebody else's to check.
+    # The mixture itself would be caught by another invariant.
     monkeypatch.setattr("p2pgan.sim.virtual.checks.sums.TOLERANCE", 1.0)
     with pytest.raises(CheckFailed, match="at all nodes") as caught:
         run.until(60.0)
@@ -128,3 +136,58 @@ def test_what_ends_with_a_life_is_not_missed(tmp_path: Path, restart_s: float) -
     run = recorded(tmp_path, virtual={"crash": 0.01, "restart_s": restart_s, "duration_s": 300.0})
     run.play()
     assert any(moment.incarnation > 1 for moment in run.moments) == (restart_s > 0)
+
+
+def test_a_mixture_is_the_stated_one(tmp_path: Path) -> None:
+    recorded = Recorded(tmp_path).until(25.0)
+    moment = next(m for m in recorded.moments if isinstance(m.event, ev.MixingDone))
+    assert isinstance(moment.event, ev.MixingDone)
+    begun = recorded.moments[recorded.moments.index(moment) - 1]
+    recorded.checkers.watch(replace(begun, instructions=begun.instructions[-1:]))
+    with pytest.raises(CheckFailed, match="vectors of G with weights"):
+        recorded.checkers.watch(moment)
+
+
+def unweighted(own_P: Tensor, incoming: list[Incoming], own_weight: float) -> list[float]:
+    """Everything counts the same."""
+    del own_weight
+    return merge(own_P, [came._replace(weight=1.0) for came in incoming])
+
+
+def without_bases(own_P: Tensor, incoming: list[Incoming], own_weight: float) -> list[float]:
+    """Half of what came is added, not of the difference."""
+    for came in incoming:
+        assert came.base_P is not None
+        own_P.add_(came.vector_P, alpha=0.5)
+    del own_weight
+    return [0.5] * len(incoming)
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "wrong", "complaint"),
+    [
+        ("gosgd", unweighted, "a share of"),
+        ("push-sum", unweighted, "a share of"),
+        ("ad-psgd", without_bases, "the mean of 1 vectors of G"),
+    ],
+)
+def test_mixtures_by_weight_and_by_difference(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    algorithm: str,
+    wrong: Callable[..., list[float]],
+    complaint: str,
+) -> None:
+    Recorded(tmp_path, algorithm=algorithm).until(60.0)
+    monkeypatch.setattr(p2pgan.mixing.mixers, "merge", wrong)
+    with pytest.raises(CheckFailed, match=complaint):
+        Recorded(tmp_path, algorithm=algorithm).until(60.0)
+
+
+def test_sums_of_statistics_are_checked(monkeypatch):
+    assert trial(0, 9, statistics=True).totals > 0
+    counter = itertools.count()
+    monkeypatch.setattr(StandIn, "sums", lambda plan, _: next(counter).to_bytes(plan.sums_bytes))
+    with pytest.raises(CheckFailed, match="the sum of what its nodes have") as caught:
+        trial(0, 9, statistics=True)
+    assert "--statistics" in caught.value.hint

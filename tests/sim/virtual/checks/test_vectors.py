@@ -73,7 +73,7 @@ def test_nothing_of_an_earlier_life_is_taken(recorded: Recorded) -> None:
     assert "life 1" in complaint(recorded, met).got
 
 
-def test_whoever_answers_is_met_as_well(recorded: Recorded) -> None:
+def test_a_node_that_answers_is_met_as_well(recorded: Recorded) -> None:
     met = next(
         one
         for one in recorded.moments
@@ -116,7 +116,7 @@ def test_an_id_is_ones_own_and_used_once(recorded: Recorded) -> None:
     complaint(recorded, said(moment, record, exchange="x.00000001.100"))
 
 
-def test_nobody_acknowledges_what_it_has_not_recorded(recorded: Recorded) -> None:
+def test_no_node_acknowledges_what_it_has_not_recorded(recorded: Recorded) -> None:
     moment, record = recorded.find("vector_sent")
     exchange = f"{moment.node}.00000001.99"
     recorded.checkers.watch(said(moment, record, exchange=exchange))
@@ -126,7 +126,7 @@ def test_nobody_acknowledges_what_it_has_not_recorded(recorded: Recorded) -> Non
     assert exchange in error.got
 
 
-def test_whoever_leaves_has_accounted_for_all(recorded: Recorded) -> None:
+def test_a_node_that_leaves_has_accounted_for_all(recorded: Recorded) -> None:
     moment, record = recorded.find("vector_sent")
     stopped = do.Record(kind="node_stopped", fields={}, clock=record.clock)
     sent = said(moment, record, exchange=f"{moment.node}.00000001.99")
@@ -156,7 +156,7 @@ def test_vectors_of_runs_with_a_coordinator_are_left_alone(recorded: Recorded) -
         recorded.checkers.watch(said(moment, replace(record, kind=kind), purpose="model"))
 
 
-def test_long_delays_are_nobodys_fault(tmp_path: Path) -> None:
+def test_long_delays_are_no_violation(tmp_path: Path) -> None:
     """As in the preset `extreme`: most vectors are overtaken on their way."""
     virtual = {"delay_rounds": 10.0, "duration_s": 3000.0}
     run = Recorded(tmp_path, exchange=ExchangeConfig(fanout=2), virtual=virtual)

@@ -33,14 +33,14 @@ def networks(experiment: Experiment) -> Tensor:
     return torch.from_numpy(values_NE)
 
 
-def telling(experiment: Experiment) -> LossyExchange:
+def lossy(experiment: Experiment) -> LossyExchange:
     return LossyExchange(experiment, Shares(Ranks(Alone()), 4))
 
 
 @pytest.mark.parametrize("format_", ["bfloat16", "int8"])
 @pytest.mark.parametrize("moments", ["stay", "travel"])
-def test_everybody_has_its_own_networks_as_they_are(format_: Any, moments: Any) -> None:
-    """Against a loop over the nodes: who hears nobody keeps its networks to the last digit."""
+def test_every_node_has_its_own_networks_as_they_are(format_: Any, moments: Any) -> None:
+    """Against a loop over the nodes: who hears no node keeps its networks to the last digit."""
     experiment = experiment_of(
         codec=CodecConfig(format=format_), exchange=ExchangeConfig(moments=moments)
     )
@@ -50,7 +50,7 @@ def test_everybody_has_its_own_networks_as_they_are(format_: Any, moments: Any) 
         torch.stack([own_E, *(told_NE[source] for source in sources)]).mean(0)
         for own_E, sources in zip(vectors_NE, ARRIVALS, strict=True)
     ]
-    telling(experiment).mix("D", mixing_rows(ARRIVALS), vectors_NE, ARRIVALS)
+    lossy(experiment).mix("D", mixing_rows(ARRIVALS), vectors_NE, ARRIVALS)
     torch.testing.assert_close(vectors_NE, torch.stack(wanted), rtol=1e-5, atol=1e-7)
 
 
@@ -64,7 +64,7 @@ def test_swapped_networks_are_rounded_once() -> None:
     )
     codec, vectors_NE = experiment.codecs["D"], networks(experiment)
     told_NE = codec.decode(codec.encode(vectors_NE))
-    before_NE, mixed = vectors_NE.clone(), telling(experiment)
+    before_NE, mixed = vectors_NE.clone(), lossy(experiment)
     mixed.mix("D", copying_rows([1, 0, 2, 3]), vectors_NE)
     assert torch.equal(vectors_NE[:2], told_NE[[1, 0]])
     torch.testing.assert_close(vectors_NE[2:], before_NE[2:], rtol=1e-6, atol=1e-9)
@@ -76,7 +76,7 @@ def test_a_network_that_has_diverged_is_at_one_node_after_a_swap() -> None:
     experiment = experiment_of(algorithm="gossip-swap", codec=CodecConfig(format="int8"))
     vectors_NE = networks(experiment)
     vectors_NE[0] = torch.nan
-    telling(experiment).mix("D", copying_rows([1, 0, 2, 3]), vectors_NE)
+    lossy(experiment).mix("D", copying_rows([1, 0, 2, 3]), vectors_NE)
     assert vectors_NE.isfinite().all(1).tolist() == [True, False, True, True]
 
 
@@ -85,7 +85,7 @@ def test_what_is_exact_is_mixed_as_it_is() -> None:
     vectors_NE = networks(experiment)
     wanted_NE = vectors_NE.clone()
     Shares(Ranks(Alone()), 4).mix(mixing_rows(ARRIVALS), wanted_NE)
-    telling(experiment).mix("D", mixing_rows(ARRIVALS), vectors_NE, ARRIVALS)
+    lossy(experiment).mix("D", mixing_rows(ARRIVALS), vectors_NE, ARRIVALS)
     assert torch.equal(vectors_NE, wanted_NE)
 
 
@@ -96,7 +96,7 @@ def test_two_nodes_that_keep_exchanging_meet_with_feedback() -> None:
         experiment = experiment_of(codec=CodecConfig(format="int8", feedback=feedback))
         vectors_NE = networks(experiment)
         mean_E = vectors_NE[:2].mean(0)
-        mixed, total_E, pair = telling(experiment), torch.zeros_like(mean_E), [[1], [0], [], []]
+        mixed, total_E, pair = lossy(experiment), torch.zeros_like(mean_E), [[1], [0], [], []]
         for _ in range(200):
             mixed.mix("D", mixing_rows(pair), vectors_NE, pair)
             total_E += vectors_NE[0]
@@ -108,7 +108,7 @@ def test_two_nodes_that_keep_exchanging_meet_with_feedback() -> None:
 def test_two_ranks_tell_each_other_what_one_process_does(room: Callable[[int], Any]) -> None:
     """With feedback, of which each rank keeps that of its own nodes."""
     experiment = experiment_of(codec=CodecConfig(format="int8", feedback=True))
-    vectors_NE, alone = networks(experiment), telling(experiment)
+    vectors_NE, alone = networks(experiment), lossy(experiment)
     wanted_NE = vectors_NE.clone()
     for _ in range(3):
         alone.mix("D", mixing_rows(ARRIVALS), wanted_NE, ARRIVALS)
