@@ -25,6 +25,15 @@ Simulate = Callable[..., Finished]
 T = TypeVar("T")
 
 
+@pytest.fixture(autouse=True)
+def one_thread():
+    """A second thread nearly doubles the processor time of runs this small."""
+    before = torch.get_num_threads()
+    torch.set_num_threads(1)
+    yield
+    torch.set_num_threads(before)
+
+
 @pytest.fixture
 def simulated(tmp_path: Path) -> Simulate:
     """Runs three nodes for 40 iterations in 4 rounds, unless told otherwise."""

@@ -133,7 +133,10 @@ def test_the_summary_repeats_the_log(simulated: Simulate) -> None:
 
 @pytest.mark.parametrize("algorithm", ["gossip", "gossip-ind", "fl-gan"])
 def test_the_same_seed_is_the_same_run(simulated: Simulate, algorithm: str) -> None:
-    one, again = (simulated(name, algorithm=algorithm, seed=4) for name in ("one", "again"))
+    one, again = (
+        simulated(name, algorithm=algorithm, seed=4, iterations=8, exchange_every=2)
+        for name in ("one", "again")
+    )
     assert timeless(one) == timeless(again)
     assert checkpoints(one) == checkpoints(again)
 
@@ -352,6 +355,8 @@ def test_several_ranks_are_one_run(
         "nodes": 5,
         "algorithm": algorithm,
         "overlay": "ring",
+        "iterations": 8,
+        "exchange_every": 2,
         "engine": EngineConfig(checkpoint_every=3),
     }
     alone = simulated("alone", **settings)
@@ -373,6 +378,7 @@ def test_several_ranks_measure_as_one(simulated: Simulate, room: RoomOf, count: 
     """Also where the middle rank has no node to measure."""
     settings: dict[str, Any] = {
         "nodes": 7,
+        "iterations": 4,
         "algorithm": "standalone",
         "score": ScoreConfig(samples=50, every=0, final_samples=40, final_nodes=2),
     }

@@ -39,13 +39,7 @@ def lost_acknowledgment(patch: pytest.MonkeyPatch) -> None:
 
 def replay_taken(patch: pytest.MonkeyPatch) -> None:
     """A vector that comes twice is taken twice."""
-    check = Exchanges._check_new
-
-    def trusting(self: Exchanges, link: Link, chunk: Any) -> int:
-        self._windows.pop(link.peer, None)
-        return check(self, link, chunk)
-
-    patch.setattr(Exchanges, "_check_new", trusting)
+    patch.setattr("p2pgan.protocol.vectors.gate.check_new", lambda peer, chunk, window: None)
 
 
 def forgotten_timer(patch: pytest.MonkeyPatch) -> None:

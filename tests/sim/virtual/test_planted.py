@@ -7,22 +7,29 @@ import pytest
 from p2pgan.errors import CheckFailed
 from p2pgan.sim.virtual.trial import trial
 from tests.sim.virtual.planted import PLANTS, WATCHED_PLANTS, Plant
+from tests.sim.virtual.trials import TRIAL_NODES, clean_trial
 
 SEEDS_MAX = 200
-NODES = 12
-"""Fewer than in other trials: most mistakes show in any company."""
 
 
-FIRST = {"unbounded_queue": 100}
-"""Where to begin with what is rare: a queue needs a connection that is full for long. Counted from
-0 it is found within `SEEDS_MAX` as well."""
+FIRST = {
+    "forgotten_timer": 2,
+    "unbounded_queue": 110,
+    "torn_checkpoint": 2,
+    "mass_lost": 4,
+    "former_life_heard": 61,
+    "suspects_for_ever": 5,
+    "tables_never_compared": 1,
+    "never_mended": 1,
+}
+"""A seed that is known to find the mistake, where 0 does not; the search starts there."""
 
 
 def seeds_needed(seeds: range, *, watched: bool) -> tuple[int, CheckFailed]:
     """The first seed in which a check complains, and what it says."""
     for seed in seeds:
         try:
-            trial(seed, NODES, watched=watched)
+            trial(seed, TRIAL_NODES, watched=watched)
         except CheckFailed as error:
             return seed, error
     raise AssertionError(f"{len(seeds)} seeds have not found it")
@@ -40,4 +47,4 @@ def test_a_planted_mistake_is_found(
     record_property("seeds", seed + 1)
     assert f"--seed {seed} " in error.hint
     assert error.story
-    trial(seed, NODES, watched=watched)  # without it no check fails
+    clean_trial(seed, watched=watched)  # without it no check fails

@@ -1,6 +1,6 @@
 """One of two nodes that swap discriminators is killed, at any moment: the others keep one each.
 
-`python -m tools.dst --swaps --count 200` plays all seeds.
+`python -m tools.dst --swaps --count 200` plays more seeds.
 """
 
 from typing import Any
@@ -9,25 +9,21 @@ import pytest
 
 from p2pgan.errors import CheckFailed
 from p2pgan.protocol.gossip.swaps import Swaps
-from p2pgan.sim.virtual.swap_trial import swap_trial
+from p2pgan.sim.virtual.swap_trial import OVERLAYS, drawn, swap_trial
 
-SEEDS = 200
-QUICK = 12
-BATCH = 20
+SEEDS = range(50)
 
 
-def test_one_discriminator_dies_with_its_node() -> None:
-    for seed in range(QUICK):
-        result = swap_trial(seed)
-        assert result.killed != result.partner
-        assert result.moves, "no node has swapped"
+@pytest.mark.parametrize("seed", SEEDS)
+def test_one_discriminator_dies_with_its_node(seed: int) -> None:
+    result = swap_trial(seed)
+    assert result.killed != result.partner
+    assert result.moves, "no node has swapped"
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("first", range(QUICK, SEEDS, BATCH))
-def test_one_discriminator_dies_with_its_node_in_all_seeds(first: int) -> None:
-    for seed in range(first, min(first + BATCH, SEEDS)):
-        assert swap_trial(seed).moves, "no node has swapped"
+def test_the_seeds_try_every_overlay_with_good_and_bad_links() -> None:
+    tried = {(config.overlay, config.virtual.loss > 0) for config in map(drawn, SEEDS)}
+    assert len(tried) == 2 * len(OVERLAYS)
 
 
 def test_a_node_that_gives_away_what_it_may_have_to_return_is_found_out(

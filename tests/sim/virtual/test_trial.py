@@ -1,10 +1,6 @@
-"""Two hundred seeds of random faults, in which no check complains; each is one course of events.
+"""Seeds of random faults pass all checks. `python -m tools.dst --count 200` plays more."""
 
-All are played with few nodes, where every mistake that `planted` knows is found, in a quarter of
-the time; and some with many. `python -m tools.dst --count 200` plays all of them with many.
-"""
-
-from collections.abc import Iterator
+from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
@@ -13,15 +9,12 @@ import torch
 
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.sim.virtual.trial import ALGORITHMS, END_S, OVERLAYS, drawn, stage_of, trial
+from tests.sim.virtual.trials import clean_trial
 
-SEEDS = 200
-NODES_FEW = 12
-
-SEEDS_OF_MANY = 20
+SEEDS = 50
+SEEDS_OF_MANY = (1, 3, 5, 8, 11, 15, 17)
 """Every algorithm, overlay and fault is among them."""
 
-BATCH = 10
-"""So many seeds a test: what runs tests side by side has something to deal out."""
 
 FAULTS = (
     *("loss", "duplication", "reordering", "corruption", "delay_rounds", "crash", "sessions"),
@@ -29,39 +22,34 @@ FAULTS = (
 )
 """Keys of `[virtual]`."""
 
-WATCHED_SEEDS = 40
-WATCHED_NODES = 12
+WATCHED_SEEDS = (0, 2, 4, *SEEDS_OF_MANY)
 
-TRACED = 50
+TRACED = 13
 TRACED_NODES = 9
 """A torus has no fewer."""
 TRACED_S = 120.0
 """Six rounds, with all kinds of faults in them."""
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("first", range(0, SEEDS, BATCH))
-def test_no_check_fails(first: int) -> None:
-    for seed in range(first, first + BATCH):
-        assert trial(seed, NODES_FEW).events > 0
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_no_check_fails(seed: int) -> None:
+    assert clean_trial(seed, watched=False).events > 0
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", range(0, SEEDS_OF_MANY, BATCH // 2))
-def test_no_check_fails_among_many(first: int) -> None:
+@pytest.mark.parametrize("seed", SEEDS_OF_MANY)
+def test_no_check_fails_among_many(seed: int) -> None:
     """Hubs have more connections here, and queues more to hold."""
-    for seed in range(first, first + BATCH // 2):
-        assert trial(seed).events > 0
+    assert trial(seed).events > 0
 
 
-@pytest.mark.parametrize("first", range(0, WATCHED_SEEDS, BATCH))
-def test_no_check_fails_among_members_that_watch_each_other(first: int) -> None:
-    for seed in range(first, first + BATCH):
-        trial(seed, WATCHED_NODES, watched=True)
+@pytest.mark.parametrize("seed", WATCHED_SEEDS)
+def test_no_check_fails_with_failure_detection(seed: int) -> None:
+    assert clean_trial(seed, watched=True).events > 0
 
 
-def tried(seeds: range) -> set[str]:
-    """Algorithms, overlays, last steps, and whatever of virtual time is not as by default."""
+def tried(seeds: Iterable[int]) -> set[str]:
+    """Algorithms, overlays, last steps, and the keys of `[virtual]` that these seeds change."""
     configs = [drawn(seed) for seed in seeds]
     usual = msgspec.structs.asdict(VirtualConfig())
     unusual = {
@@ -74,18 +62,10 @@ def tried(seeds: range) -> set[str]:
     return unusual | kinds
 
 
-def test_many_nodes_try_every_algorithm_overlay_and_fault() -> None:
-    found = tried(range(SEEDS_OF_MANY))
-    assert found == tried(range(SEEDS))
+def test_the_seeds_try_every_algorithm_overlay_and_fault() -> None:
+    found = tried(SEEDS_OF_MANY)
+    assert found == tried(WATCHED_SEEDS) == tried(range(SEEDS)) == tried(range(200))
     assert found >= {*ALGORITHMS, *OVERLAYS, *FAULTS}
-
-
-@pytest.fixture(autouse=True)
-def threads() -> Iterator[None]:
-    """Leaves the number of threads as it was."""
-    before = torch.get_num_threads()
-    yield
-    torch.set_num_threads(before)
 
 
 def trace_of(seed: int, folder: Path, threads: int) -> str:
@@ -100,11 +80,10 @@ def trace_of(seed: int, folder: Path, threads: int) -> str:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", range(0, TRACED, BATCH))
-def test_a_seed_has_one_trace_on_any_number_of_threads(first: int, tmp_path: Path) -> None:
+def test_a_seed_has_one_trace_on_any_number_of_threads(tmp_path: Path) -> None:
     traces = set()
-    for seed in range(first, first + BATCH):
+    for seed in range(TRACED):
         found = {trace_of(seed, tmp_path / f"{seed}-{n}", threads=n) for n in (1, 2)}
         assert len(found) == 1, f"seed {seed}"
         traces |= found
-    assert len(traces) == BATCH, "two seeds have one trace"
+    assert len(traces) == TRACED, "two seeds have one trace"

@@ -1,6 +1,7 @@
 """Small trials for tests: a few nodes in perfect health, and what they said."""
 
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -12,10 +13,18 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.sim.virtual.trial import END_S, stage_of
+from p2pgan.sim.virtual.trial import END_S, TrialResult, stage_of, trial
 from p2pgan.sim.virtual.world import MachineStep
 
 NODES = 3
+TRIAL_NODES = 12
+"""Enough to find every planted mistake."""
+
+
+@cache
+def clean_trial(seed: int, *, watched: bool) -> TrialResult:
+    """A trial of the unpatched code, played once for all tests."""
+    return trial(seed, TRIAL_NODES, watched=watched)
 
 
 def config_of(**changes: Any) -> RunConfig:
