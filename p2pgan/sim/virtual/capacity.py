@@ -5,7 +5,7 @@ from bisect import bisect_right
 from collections.abc import Mapping
 
 from p2pgan.config.distributions import UNLIMITED, Distribution, Home, PerEdge
-from p2pgan.config.distributions import bandwidth as parsed
+from p2pgan.config.distributions import bandwidth as parse_bandwidth
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import OverlayError
 from p2pgan.overlay.graph import Overlay
@@ -135,7 +135,7 @@ def capacity(config: VirtualConfig, overlay: Overlay, seed: int) -> Capacity:
     Raises:
         OverlayError: as `Bandwidths`.
     """
-    found = parsed(config.bandwidth_mbps, "virtual.bandwidth_mbps")
+    found = parse_bandwidth(config.bandwidth_mbps, "virtual.bandwidth_mbps")
     if isinstance(found, Home):
         return PerMachine(found)
     if found == UNLIMITED:

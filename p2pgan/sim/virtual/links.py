@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from p2pgan.config.distributions import Constant, PerEdge
-from p2pgan.config.distributions import latency as parsed
+from p2pgan.config.distributions import latency as parse_latency
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.overlay.graph import Overlay
 from p2pgan.seeds import EVERYONE, stream
@@ -149,7 +149,7 @@ def _latency(
     config: VirtualConfig, overlay: Overlay, rng: np.random.Generator
 ) -> Callable[[Ends], float]:
     """Draws the seconds of one message between two nodes."""
-    found = parsed(config.latency_s, "virtual.latency_s")
+    found = parse_latency(config.latency_s, "virtual.latency_s")
     if isinstance(found, PerEdge):
         numbers = edge_numbers(overlay, "latency_s", above_0=False)
         return lambda ends: of_edge(numbers, ends, "latency_s")
