@@ -1,6 +1,7 @@
 """The last step in lockstep: what the nodes hold after it, and what the log says of it."""
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +34,12 @@ Simulate = Callable[..., Finished]
 
 PAIR = model("mlp-digits")
 EMA = TrainConfig(ema=0.9)
+
+
+@pytest.fixture
+def simulated(simulated: Simulate) -> Simulate:
+    """Four short rounds: a last step only needs nodes that differ."""
+    return partial(simulated, iterations=8, exchange_every=2)
 
 
 def bodies(finished: Finished, kind: type[Any]) -> list[tuple[str, Any]]:
@@ -246,7 +253,7 @@ def test_several_ranks_take_the_same_step(
     assert shared.summary["final"]["rounds"] == alone.summary["final"]["rounds"]
     assert shared.summary["final"]["origin"] == alone.summary["final"]["origin"]
     assert shared.summary["traffic"] == alone.summary["traffic"]
-    for node in range(5):  # 40 iterations in other blocks, which differ by 1e-6 or so each
+    for node in range(5):  # iterations in other blocks, which differ by 1e-6 or so each
         for net in NETS:
             torch.testing.assert_close(
                 vectors(shared, node)[net], vectors(alone, node)[net], rtol=0, atol=1e-4

@@ -11,10 +11,10 @@ from p2pgan.errors import CheckFailed
 from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.sim.virtual.swap_trial import OVERLAYS, drawn, swap_trial
 
-SEEDS = range(50)
+SWAP_SEEDS = range(50)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", SWAP_SEEDS)
 def test_one_discriminator_dies_with_its_node(seed: int) -> None:
     result = swap_trial(seed)
     assert result.killed != result.partner
@@ -22,7 +22,7 @@ def test_one_discriminator_dies_with_its_node(seed: int) -> None:
 
 
 def test_the_seeds_try_every_overlay_with_good_and_bad_links() -> None:
-    tried = {(config.overlay, config.virtual.loss > 0) for config in map(drawn, SEEDS)}
+    tried = {(config.overlay, config.virtual.loss > 0) for config in map(drawn, SWAP_SEEDS)}
     assert len(tried) == 2 * len(OVERLAYS)
 
 
