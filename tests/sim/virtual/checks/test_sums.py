@@ -20,8 +20,8 @@ from p2pgan.protocol.gossip.push_sum import Mass
 from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.protocol.vectors.repeats import Doubts
 from p2pgan.sim.virtual.standin import StandIn
-from p2pgan.sim.virtual.trial import trial
-from tests.sim.virtual.trials import Recorded
+from p2pgan.sim.virtual.trial import stage_of
+from tests.sim.virtual.trials import Recorded, config_of
 
 Break = Callable[[pytest.MonkeyPatch], None]
 
@@ -184,10 +184,15 @@ def test_mixtures_by_weight_and_by_difference(
         Recorded(tmp_path, algorithm=algorithm).until(60.0)
 
 
-def test_sums_of_statistics_are_checked(monkeypatch):
-    assert trial(0, 9, statistics=True).totals > 0
+def test_sums_of_statistics_are_checked(tmp_path, monkeypatch):
+    def play(name):
+        world = stage_of(config_of(nodes=6), tmp_path / name, statistics=True).world
+        world.run(120.0)
+        return [member.machine.totals() for member in world.members.values()]
+
+    assert all(play("right"))
     counter = itertools.count()
     monkeypatch.setattr(StandIn, "sums", lambda plan, _: next(counter).to_bytes(plan.sums_bytes))
     with pytest.raises(CheckFailed, match="the sum of what its nodes have") as caught:
-        trial(0, 9, statistics=True)
+        play("wrong")
     assert "--statistics" in caught.value.hint

@@ -10,6 +10,7 @@ from p2pgan.errors import CheckFailed
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Hello, VectorAck, Welcome
+from p2pgan.record.schema import NodeStopped
 from p2pgan.sim.virtual.checks.vectors import parsed
 from p2pgan.sim.virtual.world import MachineStep
 from tests.sim.virtual.trials import Recorded, said, without
@@ -97,7 +98,9 @@ def test_what_is_taken_is_acknowledged_at_once(recorded: Recorded) -> None:
 @pytest.mark.parametrize("kind", ["vector_mixed", "vector_judged", "vector_dropped"])
 def test_a_vector_ends_once(recorded: Recorded, kind: str) -> None:
     moment, record = recorded.find("vector_mixed")
-    again = replace(record, kind=kind, fields={**record.fields, "reason": "superseded"})
+    again = replace(
+        record, kind=kind, fields={**record.fields, "reason": "superseded", "score": 1.0}
+    )
     assert "is not there" in complaint(recorded, said(moment, again)).got
 
 
@@ -128,7 +131,7 @@ def test_no_node_acknowledges_what_it_has_not_recorded(recorded: Recorded) -> No
 
 def test_a_node_that_leaves_has_accounted_for_all(recorded: Recorded) -> None:
     moment, record = recorded.find("vector_sent")
-    stopped = do.Record(kind="node_stopped", fields={}, clock=record.clock)
+    stopped = do.Record.of(NodeStopped(reason="stopped", iterations=30, rounds=3), record.clock)
     sent = said(moment, record, exchange=f"{moment.node}.00000001.99")
     both = replace(sent, instructions=[*sent.instructions, stopped])
     assert "without an end" in complaint(recorded, both).got
@@ -153,7 +156,17 @@ def test_what_was_lost_on_the_way_is_not_missed(recorded: Recorded) -> None:
 def test_vectors_of_runs_with_a_coordinator_are_left_alone(recorded: Recorded) -> None:
     moment, record = recorded.find("vector_received")
     for kind in ("vector_sent", "vector_received", "vector_mixed", "vector_dropped"):
-        recorded.checkers.watch(said(moment, replace(record, kind=kind), purpose="model"))
+        recorded.checkers.watch(
+            said(
+                moment,
+                replace(record, kind=kind),
+                reason="late",
+                staleness_rounds=0,
+                weight=1.0,
+                score=1.0,
+                purpose="model",
+            )
+        )
 
 
 def test_long_delays_are_no_violation(tmp_path: Path) -> None:
