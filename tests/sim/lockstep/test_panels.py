@@ -140,7 +140,7 @@ def moments(panel: Panel) -> Tensor:
     return panel._rows_NE[:, SIZE:].clone()
 
 
-def test_a_node_that_forgets_keeps_the_network() -> None:
+def test_a_discriminator_that_forgets_keeps_the_network() -> None:
     side = parties()
     panel = panel_of(side, 0, 1)
     play(panel, slice(0, 2))
@@ -149,7 +149,7 @@ def test_a_node_that_forgets_keeps_the_network() -> None:
     panel.forget()
     assert torch.equal(panel.vectors(), before)
     assert not moments(panel).any()
-    assert panel._parts[0].critics.player.steps == 0
+    assert panel._blocks[0].critics.player.steps == 0
 
 
 def trained_panel() -> tuple[Parties, Panel]:
@@ -160,7 +160,7 @@ def trained_panel() -> tuple[Parties, Panel]:
     return side, panel
 
 
-def test_a_node_that_is_left_goes_on_as_if_nothing_had_happened() -> None:
+def test_a_discriminator_that_is_left_goes_on_as_if_nothing_had_happened() -> None:
     """A discriminator that is lost takes nothing of the others with it."""
     _, panel = trained_panel()
     _, whole = trained_panel()
@@ -175,12 +175,12 @@ def test_a_node_that_is_left_goes_on_as_if_nothing_had_happened() -> None:
 def test_a_copy_has_network_moments_and_steps_of_the_other() -> None:
     _, panel = trained_panel()
     before, carried = panel.vectors().clone(), moments(panel)
-    steps = panel._parts[0].critics.player.steps
+    steps = panel._blocks[0].critics.player.steps
     panel.arrange({0: 0, 1: 3, 2: 2, 3: 3})
     order = [0, 3, 2, 3]
     assert torch.equal(panel.vectors(), before[order])
     assert torch.equal(moments(panel), carried[order])
-    assert panel._parts[0].critics.player.steps == steps == 6
+    assert panel._blocks[0].critics.player.steps == steps == 6
     play(panel, slice(0, 4), 1)  # and they share no memory
     assert not torch.equal(panel.vectors()[1], panel.vectors()[3])
 
@@ -193,7 +193,7 @@ def test_a_copy_may_be_all_that_is_left() -> None:
     assert torch.equal(panel.vectors(), before[[3]])
 
 
-def test_a_node_that_begins_anew_has_made_no_steps() -> None:
+def test_a_discriminator_that_begins_anew_has_made_no_steps() -> None:
     """Otherwise Adam would take its empty moments for full ones, and make steps many times as
     long."""
     side = parties()
@@ -203,7 +203,7 @@ def test_a_node_that_begins_anew_has_made_no_steps() -> None:
     panel.arrange({2: None})
     assert torch.equal(panel.vectors(), side.discriminator_row(2)[:, :SIZE])
     assert not moments(panel).any()
-    assert panel._parts[0].critics.player.steps == 0
+    assert panel._blocks[0].critics.player.steps == 0
     fresh = panel_of(side, 2)
     for one in (panel, fresh):
         play(one, slice(2, 3))
