@@ -197,6 +197,8 @@ def serve(name: str, place: str, has_samples: bool) -> None:
     """The process of one tracker. Each line of stdin names the next run and ends the one before;
     an empty line, or the death of the parent, ends the last."""
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # a scheduler's, to all: the run saves first
+    if name == "tensorboard":  # its writer would import torch, which takes seconds
+        sys.modules.setdefault("torch", None)  # type: ignore[arg-type]
     runs: queue.Queue[tuple[Source, threading.Event] | None] = queue.Queue()
 
     def listen() -> None:
