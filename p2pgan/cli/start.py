@@ -9,8 +9,10 @@ import typer
 from p2pgan.cli.interrupts import ended_by_interrupt
 from p2pgan.cli.options import Sources, TrackOption, with_sources
 from p2pgan.cli.terminal import say
+from p2pgan.library.wish import NodeOptions
 from p2pgan.library.wish import Role as Role
-from p2pgan.library.wish import Wish as Wish
+
+Wish = NodeOptions  # its released name
 
 HttpOption = Annotated[
     str | None,
@@ -88,7 +90,7 @@ def start(
 
     Example: p2pgan node start --join tcp://10.0.0.3:5550 --keys keys --data ./scans
     """
-    options = Wish(id, role, address, advertise, run, out, resume, http, insecure, data)
+    options = NodeOptions(id, role, address, advertise, run, out, resume, http, insecure, data)
     with ended_by_interrupt():  # until the node's loop takes over
         options.check_places(join)
         from p2pgan.daemon import process

@@ -18,7 +18,7 @@ from p2pgan.library.planning import plan_node
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
 from p2pgan.library.tracking import Track, Tracking
-from p2pgan.library.wish import Role, Wish
+from p2pgan.library.wish import NodeOptions, Role
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import saved
 from p2pgan.user_code import is_own
@@ -78,7 +78,7 @@ class Node:
     ) -> None:
         self.id = "" if id is None else str(id)
         """If none was given, it is known after the start."""
-        self._options = Wish(
+        self._options = NodeOptions(
             id=self.id or None,
             role=Role.auto,
             address=address,

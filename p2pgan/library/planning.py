@@ -24,7 +24,7 @@ from p2pgan.gan.models import model
 from p2pgan.library.fresh import open_settings
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
-from p2pgan.library.wish import Role, Wish
+from p2pgan.library.wish import NodeOptions, Role
 from p2pgan.node import roles
 from p2pgan.overlay.parts import composed
 from p2pgan.record.rundir import RunDirectory
@@ -38,7 +38,7 @@ from p2pgan.user_code import identity, is_own, one_line
 
 
 def plan_node(
-    sources: Sources, options: Wish, member: str | None, say: Say
+    sources: Sources, options: NodeOptions, member: str | None, say: Say
 ) -> tuple[NodePlan, Experiment]:
     """What a node is to run. Its run directory is there afterwards; nothing listens yet.
 
@@ -55,7 +55,7 @@ def plan_node(
     )
 
 
-def _plan(sources: Sources, options: Wish, say: Say) -> tuple[NodePlan, Experiment]:
+def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, Experiment]:
     """Plans a node that the overlay lists."""
     config = options.local(sources.config())
     options = options.named(config)
@@ -118,7 +118,7 @@ def _usual_name(experiment: Experiment, plain: RunConfig, best: Collection[str])
     return directories.run_name(dataclasses.replace(experiment, config=config))
 
 
-def _run_there(sources: Sources, options: Wish) -> RunDirectory | None:
+def _run_there(sources: Sources, options: NodeOptions) -> RunDirectory | None:
     """The run that a node goes on with; `None`: only a name made of its settings can tell.
 
     Raises:
@@ -147,7 +147,7 @@ def _with_known_data(config: RunConfig, directory: RunDirectory, node: str | Non
     return config
 
 
-def _with_agreed_classes(config: RunConfig, options: Wish) -> RunConfig:
+def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
     """The configuration with a running neighbor's classes, if it names none."""
     if config.data is None or config.classes or options.id is None:
         return config
@@ -168,7 +168,7 @@ def _tell_left_out(experiment: Experiment, node: str, say: Say) -> None:
         )
 
 
-def _check_came_early(options: Wish) -> None:
+def _check_came_early(options: NodeOptions) -> None:
     """Refuses to resume a late joiner without `--join`.
 
     Raises:
@@ -185,7 +185,9 @@ def _check_came_early(options: Wish) -> None:
         )
 
 
-def _joining(sources: Sources, member: str, options: Wish, say: Say) -> tuple[NodePlan, Experiment]:
+def _joining(
+    sources: Sources, member: str, options: NodeOptions, say: Say
+) -> tuple[NodePlan, Experiment]:
     """Plans a node that joins a run under way."""
     if options.role is not Role.auto or options.run is not None:
         raise ConfigError(
@@ -243,7 +245,7 @@ def _joining(sources: Sources, member: str, options: Wish, say: Say) -> tuple[No
     return plan, experiment
 
 
-def _keys_to_join(config: RunConfig, options: Wish) -> Keyring | None:
+def _keys_to_join(config: RunConfig, options: NodeOptions) -> Keyring | None:
     """What a newcomer shows to a member, if it has keys; its run directory may not be there yet.
 
     Raises:

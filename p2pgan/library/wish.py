@@ -17,7 +17,7 @@ class Role(StrEnum):
     worker = "worker"
 
 
-class Wish(NamedTuple):
+class NodeOptions(NamedTuple):
     """The options of `node start`, or the arguments of `Node`."""
 
     id: str | None
@@ -31,7 +31,7 @@ class Wish(NamedTuple):
     insecure: bool
     data: str | None = None
 
-    def named(self, config: "RunConfig") -> "Wish":
+    def named(self, config: "RunConfig") -> "NodeOptions":
         """A copy whose id, if unset, is the owner of the only key pair."""
         from p2pgan.daemon.network.keys import only_owner
 
@@ -39,7 +39,7 @@ class Wish(NamedTuple):
             return self
         return self._replace(id=only_owner(Path(config.keys)))
 
-    def resumed(self, directory: "RunDirectory") -> "Wish":
+    def resumed(self, directory: "RunDirectory") -> "NodeOptions":
         """A copy whose id, if unset, is the only node with a log in the directory."""
         logs = [log for log in directory.event_files() if log != directory.events]
         if self.id is not None or len(logs) != 1:

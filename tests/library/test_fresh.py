@@ -10,7 +10,7 @@ from p2pgan.config.toml import to_toml
 from p2pgan.library.fresh import fresh, fresh_base
 from p2pgan.library.planning import _plan
 from p2pgan.library.sources import Sources
-from p2pgan.library.wish import Role, Wish
+from p2pgan.library.wish import NodeOptions, Role
 
 NOTHING = Sources({})
 
@@ -50,7 +50,9 @@ def test_a_node_with_plain_defaults_is_of_the_same_run(tmp_path):
     overlay.write_text(json.dumps({"nodes": nodes, "edges": [{"source": "a", "target": "b"}]}))
     found = []
     for defaults in ("best", "plain"):
-        wish = Wish("a", Role.auto, None, None, None, tmp_path / defaults, False, None, False, None)
+        wish = NodeOptions(
+            "a", Role.auto, None, None, None, tmp_path / defaults, False, None, False, None
+        )
         sources = Sources({"overlay": str(overlay), "defaults": defaults})
         plan, experiment = _plan(sources, wish, lambda line: None)
         found.append((plan.run, experiment.architecture, plan.config.train))

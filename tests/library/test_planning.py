@@ -29,7 +29,7 @@ from tests.sites import write_sites
 PLACES = {"0": "tcp://127.0.0.1:1", "1": "tcp://127.0.0.1:2"}
 """Nobody is called there."""
 
-WISH = start.Wish(
+WISH = start.NodeOptions(
     None, start.Role.auto, "tcp://127.0.0.1:*", None, None, Path("run"), False, None, False
 )
 
