@@ -196,8 +196,9 @@ def _line(parameter: Any) -> str:
     label, text = parameter.get_help_record(typer.Context(typer.core.TyperCommand("")))
     name = _name(parameter)
     if parameter.param_type_name == "option" and not parameter.is_flag:
-        value = re.sub(r"^(-[\w-]+[, ]*)+|[<>]| range", "", label)
-        name = f"{name[:-1]} {value if '|' in value or parameter.metavar else value.upper()}`"
+        kind = re.sub(r"^(-[\w-]+[, ]*)+|[][<>]| range", "", label.lower())
+        kind = {"str": "text", "integer": "int"}.get(kind, kind)  # alike in all versions of typer
+        name = f"{name[:-1]} {parameter.metavar or (kind if '|' in kind else kind.upper())}`"
     return f"- {name}: {' '.join(text.split())}"
 
 
