@@ -288,11 +288,11 @@ def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.M
     there: Any = module_from_spec(spec)
     spec.loader.exec_module(there)
     monkeypatch.setattr(there, "sys", types.SimpleNamespace(platform="win32"))
-    with there._alone(ComparisonDirectory(out)):
+    with there._locked(ComparisonDirectory(out)):
         assert locked == [1]
         with (
             pytest.raises(RecordError, match="one that is in use"),
-            there._alone(ComparisonDirectory(out)),
+            there._locked(ComparisonDirectory(out)),
         ):
             raise AssertionError("two at a time")
 

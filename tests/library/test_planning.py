@@ -7,8 +7,8 @@ import msgspec
 import numpy as np
 import pytest
 
-from p2pgan.cli import start
 from p2pgan.cli.options import Sources
+from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.training import ScoreConfig
@@ -49,7 +49,7 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def planned(*settings: str, joins: bool = True, **wishes: Any) -> NodePlan:
     """The plan of a node, which leaves a log."""
     sources, wish = Sources({}, None, list(settings), {}), WISH._replace(**wishes)
-    plan, _ = plan_node(sources, wish, PLACES["0"] if joins else None, start._say)
+    plan, _ = plan_node(sources, wish, PLACES["0"] if joins else None, say)
     log = RunDirectory(plan.directory).node_events(plan.node)
     log.parent.mkdir(parents=True, exist_ok=True)
     log.write_text("{}\n")
