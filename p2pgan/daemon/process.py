@@ -114,16 +114,16 @@ def _run_locked(
     overlay = overlay_files.read(plan.overlay_file)
     directory = RunDirectory(plan.directory)
     keys = keyring_of(plan, overlay, say)
-    seat = place_of(plan, experiment, keys, reached, say)
-    company = known_members(plan, experiment, overlay)
+    place = place_of(plan, experiment, keys, reached, say)
+    known = known_members(plan, experiment, overlay)
     tape = Tape(
         directory.checkpoint(plan.node).parent,
-        lambda: Birth.of(experiment, overlay, seat, company),
+        lambda: Birth.of(experiment, overlay, place, known),
         int(plan.config.daemon.tape_mb * MEGABYTE),
     )
-    part = part_of(experiment, overlay, seat, company, tape.settings)
-    transport = open_transport(plan, overlay, part.neighbors, keys, say)
-    trainer = Trainer(part.make_work, transport.wake, plan.config.daemon.stalled_s)
+    parts = part_of(experiment, overlay, place, known, tape.settings)
+    transport = open_transport(plan, overlay, parts.neighbors, keys, say)
+    trainer = Trainer(parts.make_work, transport.wake, plan.config.daemon.stalled_s)
     start_s = time.monotonic()
     ended: Ended | None = None
     try:
@@ -142,11 +142,11 @@ def _run_locked(
         ):
             writer.part_at(plan.config.log.part_bytes)
             log = Log(writer, directory, say)
-            log.begin(plan, experiment, seat.resumption)
+            log.begin(plan, experiment, place.resumption)
             chunk_bytes = plan.config.daemon.chunk_bytes
-            loop = NodeLoop(part.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
+            loop = NodeLoop(parts.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
             loop.settle_by(log.settle)
-            loop.provide(part.snapshot, part.seal, part.attacker, part.write)
+            loop.provide(parts.snapshot, parts.seal, parts.attacker, parts.write)
             loop.overhear(tape.through)
             loop.lend(log_server)
             loop.count_lost(lambda: writer.lost)
@@ -161,7 +161,7 @@ def _run_locked(
         _close(trainer, transport, ended)
     if tape.problem:
         say(f"warning: the tape for `p2pgan logs replay` ends before the node: {tape.problem}")
-    if part.neighbors and ended.reason == "finished" and not (log.has_met or had_met(plan)):
+    if parts.neighbors and ended.reason == "finished" and not (log.has_met or had_met(plan)):
         say("warning: no neighbor was ever there: the generator knows this node's images alone")
         return EXIT_ALONE
     return _status(ended, plan, say)

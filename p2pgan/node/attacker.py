@@ -21,7 +21,7 @@ class Speaker:
     """
 
     def __init__(self, design: RunPlan, node: str) -> None:
-        self._design, self._attack = design, design.config.attack
+        self._plan, self._attack = design, design.config.attack
         self._rng = stream(design.config.seed, node, "attack")
         self._known: dict[Net, dict[str, torch.Tensor]] = {net: {} for net in self._attack.poisoned}
         """The last vector of each peer."""
@@ -31,7 +31,7 @@ class Speaker:
         if self._attack.kind in AIMED:
             for arrival in arrivals:
                 for net in self._known.keys() & set(arrival.nets):
-                    self._known[net][arrival.peer] = part(self._design, arrival, net)
+                    self._known[net][arrival.peer] = part(self._plan, arrival, net)
 
     def tell(self, order: do.SendVector, data: bytes) -> bytes:
         """A forgery of the same length as the honest vector."""
@@ -39,7 +39,7 @@ class Speaker:
             return data
         told, begin = [], 0
         for net in order.nets:
-            codec = self._design.codecs[net]
+            codec = self._plan.codecs[net]
             end = begin + codec.bytes
             own = data[begin:end]
             if net in self._known:

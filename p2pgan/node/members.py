@@ -142,38 +142,39 @@ def arrivals_of(design: RunPlan, seat: NodePlace, company: KnownMembers | None) 
     )
 
 
-def links_workers(design: RunPlan) -> bool:
+def links_workers(plan: RunPlan) -> bool:
     """Whether workers connect to each other: MD-GAN's pass discriminators on, or copies of them."""
-    return design.algorithm.system == "split"
+    return plan.algorithm.system == "split"
 
 
-def _charter_of(seat: NodePlace, company: KnownMembers) -> Callable[[Sequence[Member]], bytes]:
+def _charter_of(place: NodePlace, known: KnownMembers) -> Callable[[Sequence[Member]], bytes]:
     """A function that encodes the run's charter for a list of members."""
 
     @lru_cache(maxsize=1)  # it is asked for in many parts
     def charter_of(members: tuple[Member, ...]) -> bytes:
-        overlay = nodelink.render(company.base).decode()
+        overlay = nodelink.render(known.base).decode()
         return Charter(
-            run=seat.run, config=company.config, overlay=overlay, members=members
+            run=place.run, config=known.config, overlay=overlay, members=members
         ).encode()
 
     return lambda members: charter_of(tuple(members))
 
 
-def _known_to(seat: NodePlace) -> Callable[[str], bool]:
+def _known_to(place: NodePlace) -> Callable[[str], bool]:
     """A test of whether a node's key is known; always true without keys."""
-    return lambda node: seat.keys is None or seat.keys.public_of(node) is not None
+    return lambda node: place.keys is None or place.keys.public_of(node) is not None
 
 
-def _rows(seat: NodePlace, company: KnownMembers) -> tuple[Member, ...]:
+def _rows(place: NodePlace, known: KnownMembers) -> tuple[Member, ...]:
     """All known members, this node included."""
     rows = {
-        node: Member(node=node, address=company.base.address(node) or "")
-        for node in company.base.nodes
+        node: Member(node=node, address=known.base.address(node) or "") for node in known.base.nodes
     }
-    rows |= {row.node: row for row in company.members}
-    ours = rows.get(seat.node, Member(node=seat.node, since=company.since))
+    rows |= {row.node: row for row in known.members}
+    ours = rows.get(place.node, Member(node=place.node, since=known.since))
     # A newcomer that comes back may listen elsewhere than the members remember.
-    address = company.address or ("" if company.since else ours.address)
-    rows[seat.node] = msgspec.structs.replace(ours, boot=seat.boot, address=address, state="alive")
+    address = known.address or ("" if known.since else ours.address)
+    rows[place.node] = msgspec.structs.replace(
+        ours, boot=place.boot, address=address, state="alive"
+    )
     return tuple(rows[node] for node in sorted(rows))

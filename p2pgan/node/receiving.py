@@ -119,28 +119,28 @@ def inspection(
 
 
 def _gate(
-    design: RunPlan,
+    plan: RunPlan,
     pieces_of: Callable[[Arrival], Sequence[Piece]],
     read: Callable[[Arrival], np.ndarray] | None = None,
 ) -> Inspection:
     """The inspection of a run. Revision 1 has one factor for networks and moments, at any age."""
-    if design.config.revision > 1:
-        return inspection(design.config.gate.norm, pieces_of, read, design.rounds)
+    if plan.config.revision > 1:
+        return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds)
 
     def alike(arrival: Arrival) -> Sequence[Piece]:
         pieces = pieces_of(arrival)
         return [(name, [part._replace(varies=False) for part in parts]) for name, parts in pieces]
 
-    return inspection(design.config.gate.norm, alike, read)
+    return inspection(plan.config.gate.norm, alike, read)
 
 
-def _stride(design: RunPlan, net: Net) -> float:
+def _stride(plan: RunPlan, net: Net) -> float:
     """How far a round moves a value of a network: a random walk of Adam's steps, which are about
     as long as the learning rate, and further where FL-GAN's coordinator goes beyond the mean."""
-    train = design.config.train
-    steps = design.exchange_every * (train.discriminator_steps if net == "D" else 1)
-    gain = design.system.step_gain
-    return gain * adam_of(train, design.model, net).learning_rate * math.sqrt(steps)
+    train = plan.config.train
+    steps = plan.exchange_every * (train.discriminator_steps if net == "D" else 1)
+    gain = plan.system.step_gain
+    return gain * adam_of(train, plan.model, net).learning_rate * math.sqrt(steps)
 
 
 def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
@@ -163,22 +163,22 @@ def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
     return _of_written(experiment, lambda arrival: pieces)
 
 
-def _change_parts(design: RunPlan, net: Net) -> list[Segment]:
+def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
     """The segments of a delta of a network and its moments."""
-    size, values = design.model.networks[net].size, design.exchanged_size(net)
-    if design.config.revision == 1:
+    size, values = plan.model.networks[net].size, plan.exchanged_size(net)
+    if plan.config.revision == 1:
         return [Segment(values)]
     behind = [Segment(values - size, varies=True, trained=MOMENTS_NORM)] if values > size else []
-    return [Segment(size, trained=_stride(design, net) * math.sqrt(size)), *behind]
+    return [Segment(size, trained=_stride(plan, net) * math.sqrt(size)), *behind]
 
 
-def _of_written(design: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
+def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
     """A check of networks in the run's encoding."""
 
     def read(arrival: Arrival) -> np.ndarray:
-        return torch.cat([part(design, arrival, net) for net in arrival.nets]).numpy()
+        return torch.cat([part(plan, arrival, net) for net in arrival.nets]).numpy()
 
-    return _gate(design, pieces_of, None if design.is_plain else read)
+    return _gate(plan, pieces_of, None if plan.is_plain else read)
 
 
 def of_feedback(parties: Parties) -> Inspection:

@@ -144,18 +144,18 @@ def told(
 
 
 def _work_of(
-    design: RunPlan, seat: NodePlace, row: Row | None
+    plan: RunPlan, place: NodePlace, row: Row | None
 ) -> tuple[Callable[[], NodeWork], Snapshot]:
-    system = _system_of(design)
+    system = _system_of(plan)
     if system is None:
-        return lambda: CohortWork(design, seat, row or alone(_with_data(design), seat.node)), {}
-    sides = system(_with_data(design), seat)
-    return sides.coordinator_work() if seat.node == COORDINATOR else (sides.worker_work, {})
+        return lambda: CohortWork(plan, place, row or alone(_with_data(plan), place.node)), {}
+    sides = system(_with_data(plan), place)
+    return sides.coordinator_work() if place.node == COORDINATOR else (sides.worker_work, {})
 
 
-def _with_data(design: RunPlan) -> Experiment:
-    assert isinstance(design, Experiment), "only peers in a shared cohort run without data"
-    return design
+def _with_data(plan: RunPlan) -> Experiment:
+    assert isinstance(plan, Experiment), "only peers in a shared cohort run without data"
+    return plan
 
 
 def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...]:
@@ -204,16 +204,16 @@ def _seal(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
     return Sealed(machine=state, draws=positions(streams)).encode()
 
 
-def _identity(design: RunPlan, seat: NodePlace) -> Identity:
+def _identity(plan: RunPlan, place: NodePlace) -> Identity:
     return Identity(
-        node=seat.node,
-        run=seat.run,
-        architecture=design.architecture,
-        boot=seat.boot,
-        images=design.images_told,
-        classes=design.classes_told,
-        outline=design.model.outline,
-        scorer=design.scorer_name if design.sums_bytes else "",
+        node=place.node,
+        run=place.run,
+        architecture=plan.architecture,
+        boot=place.boot,
+        images=plan.images_told,
+        classes=plan.classes_told,
+        outline=plan.model.outline,
+        scorer=plan.scorer_name if plan.sums_bytes else "",
     )
 
 
@@ -221,15 +221,15 @@ def _identity(design: RunPlan, seat: NodePlace) -> Identity:
 
 
 def _peer(
-    experiment: RunPlan, overlay: Overlay, seat: NodePlace, company: KnownMembers | None
+    experiment: RunPlan, overlay: Overlay, place: NodePlace, known: KnownMembers | None
 ) -> MachineInputs:
-    draws = peer_draws(experiment, seat)
-    settings = peer_settings(experiment, overlay, seat, draws)
+    draws = peer_draws(experiment, place)
+    settings = peer_settings(experiment, overlay, place, draws)
     timing = timing_of(experiment.config.membership, "lan")
-    if company is not None and timing is not None and settings.neighbors:
-        views = company.views or Views(company.base, mend=experiment.config.membership.mend)
-        around = around_of(experiment, seat, company, timing, views)
-        now = views.of(around.membership.members).neighbors[seat.node]
+    if known is not None and timing is not None and settings.neighbors:
+        views = known.views or Views(known.base, mend=experiment.config.membership.mend)
+        around = around_of(experiment, place, known, timing, views)
+        now = views.of(around.membership.members).neighbors[place.node]
         neighbors = tuple(node for node in overlay.nodes if node in now)
         settings = replace(settings, around=around, neighbors=neighbors)
     return MachineInputs(settings, draws.seal)
@@ -297,35 +297,35 @@ def peer_settings(design: RunPlan, overlay: Overlay, seat: NodePlace, draws: Pee
     )
 
 
-def _own(design: RunPlan, node: str) -> OwnSettings | None:
+def _own(plan: RunPlan, node: str) -> OwnSettings | None:
     """The settings of a user's algorithm."""
-    chosen = design.algorithm
+    chosen = plan.algorithm
     if chosen.own is None:
         return None
-    draw = partial(design.own_exchange.targets, node) if chosen.has_own_draw else None
-    return OwnSettings(overlay=design.own_exchange.first, draw=draw, mixes=chosen.has_own_mixer)
+    draw = partial(plan.own_exchange.targets, node) if chosen.has_own_draw else None
+    return OwnSettings(overlay=plan.own_exchange.first, draw=draw, mixes=chosen.has_own_mixer)
 
 
-def _common(design: RunPlan, seat: NodePlace, *, ways: int) -> SumSettings | None:
+def _common(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings | None:
     """The settings for summing statistics of test images, if nodes share them."""
-    if not design.sums_bytes:
+    if not plan.sums_bytes:
         return None
-    is_hub = seat.node == COORDINATOR
+    is_hub = place.node == COORDINATOR
     return SumSettings(
-        masks=Masks(seat.node, seat.boot, seat.keys.secret if seat.keys else seat.random(32)),
-        bytes=design.sums_bytes,
-        most=most_nodes(design.sums_bytes),
-        gives=not is_hub and design.gives_sums(seat.node),
+        masks=Masks(place.node, place.boot, place.keys.secret if place.keys else place.random(32)),
+        bytes=plan.sums_bytes,
+        most=most_nodes(plan.sums_bytes),
+        gives=not is_hub and plan.gives_sums(place.node),
         ways=ways,
         is_hub=is_hub,
     )
 
 
-def _swap(design: RunPlan, rng: np.random.Generator) -> SwapSettings:
-    swap = design.config.swap
+def _swap(plan: RunPlan, rng: np.random.Generator) -> SwapSettings:
+    swap = plan.config.swap
     is_random = swap.draw == "random"
     return SwapSettings(
-        nets=design.algorithm.swapped,
+        nets=plan.algorithm.swapped,
         every=swap.every,
         average_every=swap.average_every,
         wait_s=swap.wait_s,
@@ -334,10 +334,10 @@ def _swap(design: RunPlan, rng: np.random.Generator) -> SwapSettings:
 
 
 def _last_step(
-    design: RunPlan, overlay: Overlay, node: str, rng: np.random.Generator
+    plan: RunPlan, overlay: Overlay, node: str, rng: np.random.Generator
 ) -> LastStepSettings | None:
     """The settings of the last step; a single node has none."""
-    config = design.config
+    config = plan.config
     if config.final == "none" or len(overlay.nodes) == 1:
         return None
     around = {name: frozenset(overlay.neighbors(name)) for name in overlay.nodes}
@@ -345,13 +345,13 @@ def _last_step(
     if config.final == "average":
         return LastStepSettings(
             name="average",
-            groups=design.algorithm.last_step_groups,
+            groups=plan.algorithm.last_step_groups,
             around=around,
-            rounds=design.rehearsed_rounds,
+            rounds=plan.rehearsed_rounds,
             wait_s=daemon.final_wait_s,
             round_s=daemon.final_round_s,
         )
-    schedule = Schedule(design.rehearsed_rounds)
+    schedule = Schedule(plan.rehearsed_rounds)
     return LastStepSettings(
         name="agree",
         groups=(NETS,),
@@ -371,8 +371,8 @@ def _last_step(
 class _FlGan:
     """The parts that set FL-GAN's coordinator and workers apart."""
 
-    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        self.experiment, self.seat = experiment, seat
+    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
+        self.experiment, self.place = experiment, place
         self._config = experiment.config.fl
 
     def sizes(self) -> Federated:
@@ -396,25 +396,27 @@ class _FlGan:
         return Selection(select=draw), rng
 
     def coordinator_gate(self) -> Inspection:
-        return of_updates(self.experiment, self.seat)
+        return of_updates(self.experiment, self.place)
 
     def worker_gate(self) -> Inspection:
-        return of_networks(self.experiment, self.seat)
+        return of_networks(self.experiment, self.place)
 
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
         """Built at once, because workers get the model before the first job."""
-        work = (MaskedModelWork if self._config.secure else ModelWork)(self.experiment, self.seat)
+        work = (MaskedModelWork if self._config.secure else ModelWork)(self.experiment, self.place)
         return work.in_this_thread, work.snapshot()
 
     def worker_work(self) -> NodeWork:
-        return (MaskedUpdateWork if self._config.secure else UpdateWork)(self.experiment, self.seat)
+        return (MaskedUpdateWork if self._config.secure else UpdateWork)(
+            self.experiment, self.place
+        )
 
 
 class _MdGan:
     """The parts that set MD-GAN's coordinator and workers apart."""
 
-    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        self.experiment, self.seat = experiment, seat
+    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
+        self.experiment, self.place = experiment, place
         self._parties = Parties(experiment)
 
     def sizes(self) -> Split:
@@ -455,32 +457,32 @@ class _MdGan:
         return of_discriminators(self._parties)
 
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
-        return partial(GeneratorWork, self._parties, self.seat), {}
+        return partial(GeneratorWork, self._parties, self.place), {}
 
     def worker_work(self) -> NodeWork:
-        return CriticWork(self._parties, self.seat)
+        return CriticWork(self._parties, self.place)
 
 
 _System = _FlGan | _MdGan
 _SYSTEMS: Final[Mapping[str, type[_System]]] = {"federated": _FlGan, "split": _MdGan}
 
 
-def _system_of(design: RunPlan) -> type[_System] | None:
+def _system_of(plan: RunPlan) -> type[_System] | None:
     """`None`: the run has peers and no coordinator."""
-    return _SYSTEMS.get(design.algorithm.system)
+    return _SYSTEMS.get(plan.algorithm.system)
 
 
-def _worker(system: _System, company: KnownMembers | None) -> MachineInputs:
-    experiment, seat = system.experiment, system.seat
+def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
+    experiment, place = system.experiment, system.place
     config = experiment.config
-    neighbors = neighbors_of(experiment, experiment.overlay, seat.node)
-    since = company.since if company is not None else 0
+    neighbors = neighbors_of(experiment, experiment.overlay, place.node)
+    since = known.since if known is not None else 0
     settings = WorkerSettings(
-        identity=_identity(experiment, seat),
+        identity=_identity(experiment, place),
         neighbors=(COORDINATOR,) if since else neighbors,  # which tells a newcomer of the others
-        address=company.address if company is not None else "",
+        address=known.address if known is not None else "",
         since=since,
-        is_again=company is not None and since > 0 and not company.is_new,
+        is_again=known is not None and since > 0 and not known.is_new,
         coordinator=COORDINATOR,
         system=system.sizes(),
         iterations=config.iterations,
@@ -488,23 +490,23 @@ def _worker(system: _System, company: KnownMembers | None) -> MachineInputs:
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
         alone_s=config.coordinator.wait_s,
-        common=_common(experiment, seat, ways=1),
+        common=_common(experiment, place, ways=1),
         is_plain=experiment.is_plain,
         inspect=system.worker_gate(),
     )
     return MachineInputs(settings)
 
 
-def _coordinator(system: _System, company: KnownMembers | None) -> MachineInputs:
-    experiment, seat = system.experiment, system.seat
+def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
+    experiment, place = system.experiment, system.place
     config = experiment.config
     rule, rng = system.draws()
-    sealed = seat.resumption.sealed if seat.resumption is not None else None
+    sealed = place.resumption.sealed if place.resumption is not None else None
     if sealed is not None:
         set_positions([rng], sealed.draws)
     limits = config.coordinator
     settings = CoordinatorSettings(
-        identity=_identity(experiment, seat),
+        identity=_identity(experiment, place),
         neighbors=experiment.nodes,
         system=system.sizes(),
         rule=rule,
@@ -520,8 +522,8 @@ def _coordinator(system: _System, company: KnownMembers | None) -> MachineInputs
         lost_after_s=limits.lost_after_s,
         alone_s=limits.wait_s,
         checkpoint_every=limits.checkpoint_every,
-        arrivals=arrivals_of(experiment, seat, company),
-        common=_common(experiment, seat, ways=1),
+        arrivals=arrivals_of(experiment, place, known),
+        common=_common(experiment, place, ways=1),
         state=sealed.machine if sealed is not None else b"",
         is_again=sealed is not None,
         wait_s=config.daemon.wait_s,

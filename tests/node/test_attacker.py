@@ -16,7 +16,7 @@ from p2pgan.run.prepare import prepare
 from p2pgan.types import NETS, Net
 
 
-def experiment_of(attack: AttackConfig, algorithm: str = "gossip") -> Experiment:
+def attacked(attack: AttackConfig, algorithm: str = "gossip") -> Experiment:
     config = RunConfig(algorithm=algorithm, nodes=4, device="cpu", attack=attack)
     return prepare(config, Path("no-data-needed"))
 
@@ -30,16 +30,16 @@ def numbers(experiment: Experiment, value: float, nets: tuple[Net, ...] = NETS) 
 
 
 def test_only_hostile_members_have_somebody_speak_for_them() -> None:
-    experiment = experiment_of(AttackConfig(kind="noise", members=("2",)))
+    experiment = attacked(AttackConfig(kind="noise", members=("2",)))
     assert [speaker(experiment, node) is not None for node in "0123"] == [False, False, True, False]
-    workers = experiment_of(AttackConfig(kind="noise", members=("2",)), "fl-gan")
+    workers = attacked(AttackConfig(kind="noise", members=("2",)), "fl-gan")
     assert speaker(workers, "2") is None
 
 
 @pytest.mark.parametrize("nets", ["both", "G", "D"])
 def test_the_chosen_networks_are_replaced(nets: str) -> None:
     attack = AttackConfig(kind="sign-flip", members=("2",), nets=nets)  # type: ignore[arg-type]
-    experiment = experiment_of(attack)
+    experiment = attacked(attack)
     voice = speaker(experiment, "2")
     assert voice is not None
     said = voice.tell(order(), numbers(experiment, 1.0))
@@ -54,7 +54,7 @@ def test_the_chosen_networks_are_replaced(nets: str) -> None:
 
 
 def test_it_aims_with_what_it_has_received() -> None:
-    experiment = experiment_of(AttackConfig(kind="dissensus", strength=2.0, members=("2",)))
+    experiment = attacked(AttackConfig(kind="dissensus", strength=2.0, members=("2",)))
     voice = speaker(experiment, "2")
     assert voice is not None
     own = numbers(experiment, 9.0)

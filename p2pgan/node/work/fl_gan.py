@@ -137,13 +137,13 @@ class ModelWork(CoordinatorWork):
             kept[f"{net}.velocity"] = server.velocity_T
         checkpoint = Checkpoint(
             vectors={net: self._vector(net) for net in NETS},
-            run=self._seat.run,
+            run=self._place.run,
             node=COORDINATOR,
             iterations=self._iterations,
             kept=kept,
             state=Kept(sealed=state, rounds=self._rounds).encode(),
         )
-        return self._seat.save(checkpoint, self._experiment.model)
+        return self._place.save(checkpoint, self._experiment.model)
 
     @property
     def _iterations(self) -> int:
@@ -237,8 +237,8 @@ class MaskedUpdateWork(UpdateWork):
         """The worker's introduction and shard size; size 0 marks diverged networks."""
         data, images = super().pack()
         self._update_P = np.frombuffer(data, dtype="<f4")
-        place = self._circle.places[self._seat.node]
-        masker = Masker(place, self._terms, self._seat.random, self._identity)
+        place = self._circle.places[self._place.node]
+        masker = Masker(place, self._terms, self._place.random, self._identity)
         introduction = masker.introduce()
         is_finite = bool(np.isfinite(self._update_P).all())
         self._masker = masker if is_finite else None
@@ -256,7 +256,7 @@ class MaskedUpdateWork(UpdateWork):
                 return masker.share(relayed.data), 0
             case 2:
                 weights = self._circle.weights(masker.meet(relayed.data))
-                weight, limit = weights[self._circle.places[self._seat.node]], self._circle.limit
+                weight, limit = weights[self._circle.places[self._place.node]], self._circle.limit
                 words_P = encode(self._update_P, weight, limit)
                 masker.mask(words_P)
                 return words_P.tobytes(), clipped(self._update_P, limit)

@@ -110,11 +110,11 @@ class CohortWork(ScoredWork):
 
     def images(self) -> bytes:
         """Images are due at the end of a round, once the initial rounds alone are over."""
-        design, made = self._experiment, self._iterations
-        alone = min(design.rounds_alone * design.exchange_every, design.config.iterations)
-        is_over = not made % design.exchange_every or made >= design.config.iterations
-        is_due = design.images_bytes and is_over and made >= max(1, alone)
-        return self._cohort.pack(self._index, -(-made // design.exchange_every)) if is_due else b""
+        plan, made = self._experiment, self._iterations
+        alone = min(plan.rounds_alone * plan.exchange_every, plan.config.iterations)
+        is_over = not made % plan.exchange_every or made >= plan.config.iterations
+        is_due = plan.images_bytes and is_over and made >= max(1, alone)
+        return self._cohort.pack(self._index, -(-made // plan.exchange_every)) if is_due else b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
         """Merges, swaps or stores the arrivals. If an arrival's networks get different weights, the
@@ -209,7 +209,7 @@ class CohortWork(ScoredWork):
             self._scored.copy_(self._cohort.vectors["G"][self._index])
 
     def save(self, state: bytes = b"") -> Path:
-        path = self._seat.save(self.checkpoint(state), self._experiment.model)
+        path = self._place.save(self.checkpoint(state), self._experiment.model)
         if self._ledger is not None:
             self._ledger.settle()
         return path
@@ -231,7 +231,7 @@ class CohortWork(ScoredWork):
         return Checkpoint(
             vectors={net: vectors[net][self._index].detach().clone() for net in NETS},
             ema=self.ema(),
-            run=self._seat.run,
+            run=self._place.run,
             node=self._node,
             iterations=self._iterations,
             kept=tensors,

@@ -115,13 +115,13 @@ class GeneratorWork(CoordinatorWork):
         checkpoint = Checkpoint(
             vectors={"G": row_E[:size]},
             ema=self._scored if config.train.ema else None,
-            run=self._seat.run,
+            run=self._place.run,
             node=COORDINATOR,
             iterations=self._iterations,
             kept={"G.moments": row_E[size : 3 * size]},
             state=kept.encode(),
         )
-        return self._seat.save(checkpoint, self._parties.experiment.model)
+        return self._place.save(checkpoint, self._parties.experiment.model)
 
     @property
     def _iterations(self) -> int:
@@ -141,7 +141,7 @@ class CriticWork(NodeWork):
 
     def __init__(self, parties: Parties, seat: NodePlace) -> None:
         torch.set_num_threads(parties.config.daemon.threads)
-        self._parties, self._seat, self._node = parties, seat, seat.node
+        self._parties, self._place, self._node = parties, seat, seat.node
         self._payloads = Payloads.of(parties)
         self._device = parties.experiment.device
         self._travels = parties.config.md.moments == "travel"
@@ -209,17 +209,17 @@ class CriticWork(NodeWork):
         if self._ledger is not None:
             self._ledger.settle()
         if not state:
-            for path in (self._seat.checkpoint, previous_of(self._seat.checkpoint)):
+            for path in (self._place.checkpoint, previous_of(self._place.checkpoint)):
                 path.unlink(missing_ok=True)
             return None
         size = self._parties.network(self._slot).size
         checkpoint = Checkpoint(
             vectors={"D": self._row_1E[0, :size]},
-            run=self._seat.run,
+            run=self._place.run,
             node=self._node,
             iterations=self._iterations,
         )
-        return self._seat.save(checkpoint, self._parties.model(self._slot))
+        return self._place.save(checkpoint, self._parties.model(self._slot))
 
     def _hold(self, slot: int, row_1E: torch.Tensor, steps: int) -> None:
         self._slot, self._row_1E = slot, row_1E

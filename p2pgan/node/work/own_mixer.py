@@ -16,8 +16,8 @@ from p2pgan.types import NETS, Net
 class OwnMixer:
     """Runs a user's mixer for one node, and keeps its memory."""
 
-    def __init__(self, design: RunPlan, node: str) -> None:
-        self._design, self._node = design, node
+    def __init__(self, plan: RunPlan, node: str) -> None:
+        self._plan, self._node = plan, node
         self._overlay: Adjacency | None = None
         self._memory: dict[Net, dict[str, Tensor]] = {net: {} for net in NETS}
 
@@ -25,7 +25,7 @@ class OwnMixer:
         self, order: OwnMix, net: Net, own_E: Tensor, incoming: Mapping[str, Incoming]
     ) -> list[float]:
         """As `OwnExchange.mix`, of one network's arrivals by exchange id."""
-        exchange = self._design.own_exchange
+        exchange = self._plan.own_exchange
         self._overlay = order.overlay or self._overlay or exchange.first
         came = {arrival.exchange: arrival for arrival in order.arrivals}
         weights = shares(order.own, [part.weight for part in incoming.values()])[1:].tolist()

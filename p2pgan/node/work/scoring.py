@@ -19,8 +19,8 @@ from p2pgan.types import Net
 class ScoredWork(NodeWork):
     """Work that owns a generator."""
 
-    def __init__(self, experiment: RunPlan, seat: NodePlace) -> None:
-        self._experiment, self._seat = experiment, seat
+    def __init__(self, experiment: RunPlan, place: NodePlace) -> None:
+        self._experiment, self._place = experiment, place
         self._reference: SharedReference | None = None
         """Statistics of all nodes' test images, once they are known."""
 
@@ -34,14 +34,14 @@ class ScoredWork(NodeWork):
 
         A node without test images of its own is scored against the shared statistics alone.
         """
-        plan, seat, shared = self._experiment, self._seat, self._reference
-        saved = seat.save_samples(plan, networks.generator, networks.iterations)
+        plan, place, shared = self._experiment, self._place, self._reference
+        saved = place.save_samples(plan, networks.generator, networks.iterations)
         if not has_tests and shared is None:
             return NodeScores(samples=0, saved=saved)
-        measured = plan.score(networks.generator, seat.node, shared.real if shared else None)
+        measured = plan.score(networks.generator, place.node, shared.real if shared else None)
         scores = scores_record(measured, shared, iterations=networks.iterations, epsilon=epsilon)
         fid = scores.fid if has_tests else scores.fid_all
-        keep_if_best(plan, seat.checkpoint, networks, fid)
+        keep_if_best(plan, place.checkpoint, networks, fid)
         return NodeScores(
             fid=fid,
             ms=scores.ms,
@@ -59,7 +59,9 @@ class CoordinatorWork(ScoredWork):
     _experiment: Experiment
 
     def _score_model(self, vectors: Mapping[Net, Tensor], iterations: int) -> NodeScores:
-        experiment, seat = self._experiment, self._seat
-        networks = Checkpoint(vectors=vectors, run=seat.run, node=seat.node, iterations=iterations)
+        experiment, place = self._experiment, self._place
+        networks = Checkpoint(
+            vectors=vectors, run=place.run, node=place.node, iterations=iterations
+        )
         epsilon = experiment.epsilon(iterations)
         return self._score(networks, epsilon, has_tests=experiment.scoring.can_score)
