@@ -72,7 +72,7 @@ def check_alive(address: str) -> None:
             expected=f"a control address of this machine, such as `{SCHEME}/run/user/1000/…`",
             got=f"`{address}`",
             at="--control",
-            hint="a node takes commands on its own machine only, with or without keys"
+            hint="control from elsewhere needs keys, and this socket has none: use `ssh`"
             if address.startswith("tcp://")
             else "as the node has printed it, or `--run DIR` for all nodes of a run",
         )

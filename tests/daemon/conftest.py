@@ -70,11 +70,11 @@ def tiny_work() -> Callable[..., Any]:
 def until() -> Callable[[Callable[[], Any]], Any]:
     """Polls a condition until it is true; its value. Fails after a generous deadline."""
 
-    def wait(condition: Callable[[], Any]) -> Any:
+    def wait(condition: Callable[[], Any], pause_s: float = 0.005) -> Any:
         deadline_s = time.monotonic() + DEADLINE_S
         while not (value := condition()):
             assert time.monotonic() < deadline_s, "the condition never came true"
-            time.sleep(0.005)  # between two looks, not for something to happen
+            time.sleep(pause_s)  # between two looks, not for something to happen
         return value
 
     return wait

@@ -2,15 +2,13 @@
 
 import os
 import signal
-import subprocess
-import sys
-from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from p2pgan.daemon.sole import sole
+from p2pgan.daemon.up.forks import warm_up
 from p2pgan.errors import RecordError
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted
@@ -18,16 +16,11 @@ from p2pgan.record.writer import RecordWriter
 
 pytest.importorskip("fcntl")
 
-OTHER = """
-import sys, time
-from pathlib import Path
-from p2pgan.daemon.sole import sole
-from p2pgan.record.rundir import RunDirectory
 
-with sole(RunDirectory(Path(sys.argv[1])), "0"):
-    print("held", flush=True)
-    time.sleep(10**6)
-"""
+def hold_lock(directory, pipe):
+    with sole(directory, "0"):
+        pipe.send("held")
+        pipe.recv()
 
 
 @pytest.fixture
@@ -36,14 +29,18 @@ def directory(tmp_path: Path) -> RunDirectory:
 
 
 @pytest.fixture
-def other(directory: RunDirectory) -> Iterator[subprocess.Popen[str]]:
+def other(directory: RunDirectory):
     """A process that holds node `0`."""
-    order = [sys.executable, "-c", OTHER, str(directory.path)]
-    with subprocess.Popen(order, stdout=subprocess.PIPE, text=True) as started:
-        assert started.stdout is not None
-        assert started.stdout.readline() == "held\n"
+    context = warm_up()
+    ours, theirs = context.Pipe()
+    started = context.Process(target=hold_lock, args=(directory, theirs))
+    with ours:
+        with theirs:
+            started.start()
+        assert ours.recv() == "held"
         yield started
         started.kill()
+        started.join()
 
 
 def log_start(directory: RunDirectory, pid: int) -> None:
@@ -53,9 +50,7 @@ def log_start(directory: RunDirectory, pid: int) -> None:
         writer.write(NodeStarted(pid=pid, address="tcp://a:1", control="ipc://c"))
 
 
-def test_a_frozen_process_is_named_and_a_killed_one_is_gone(
-    directory: RunDirectory, other: subprocess.Popen[str]
-) -> None:
+def test_a_frozen_process_is_named_and_a_killed_one_is_gone(directory: RunDirectory, other) -> None:
     log_start(directory, 1)
     log_start(directory, other.pid)
     os.kill(other.pid, signal.SIGSTOP)
@@ -63,14 +58,12 @@ def test_a_frozen_process_is_named_and_a_killed_one_is_gone(
     with pytest.raises(RecordError, match=told), sole(directory, "0"):
         pytest.fail("two are one node")
     other.kill()
-    other.wait()
+    other.join()
     with sole(directory, "0"):
         pass
 
 
-def test_other_nodes_of_the_run_do_not_matter(
-    directory: RunDirectory, other: subprocess.Popen[str]
-) -> None:
+def test_other_nodes_of_the_run_do_not_matter(directory: RunDirectory, other) -> None:
     with sole(directory, "1"):
         pass
     with pytest.raises(RecordError, match="got one - at"), sole(directory, "0"):

@@ -143,13 +143,6 @@ class Machines:
         return told
 
 
-def typed(page: str) -> list[list[tuple[str, str]]]:
-    """The console blocks of a page: machine and command of each line that begins with a prompt."""
-    blocks = re.findall(r"^```console\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    lines = [re.findall(r"^([a-z])\$ (.+)$", block, re.MULTILINE) for block in blocks]
-    return [block for block in lines if block]
-
-
 def settings(page: str) -> str:
     """The TOML file of a page."""
     found = re.search(r"^```toml\n(.*?)^```", page, re.MULTILINE | re.DOTALL)

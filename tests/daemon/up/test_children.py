@@ -9,6 +9,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -51,17 +52,11 @@ sys.exit(1 if ended.failed else 0)
 """A supervisor that gives its nodes a second to stop; the nodes give themselves ten more."""
 
 
-def is_running(pid: int) -> bool:
-    with suppress(OSError):
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    return False
-
-
 class Session:
     """A supervisor, and all processes that descend from it."""
 
     def __init__(self, out: Path, *more: str) -> None:
-        self.out, self._nodes = out, ()
+        self.out = out
         self.supervisor = Forked("-c", IMPATIENT, out, *more, cwd=Path(__file__).parents[3])
 
     def pids(self) -> set[int]:
@@ -75,8 +70,7 @@ class Session:
         return found
 
     def is_over(self) -> bool:
-        """Asks for all processes only once the nodes are gone, since that takes a while."""
-        return not any(map(is_running, self._nodes)) and not self.pids()
+        return not self.pids()
 
     def started(self) -> dict[str, int]:
         """Process id of each node that is up."""
@@ -89,8 +83,7 @@ class Session:
         }
 
     def is_training(self) -> bool:
-        self._nodes = self.started().values()
-        if len(self._nodes) < 3:
+        if len(self.started()) < 3:
             return False
         records = records_of(RunDirectory(self.out))
         return len({r.node for r in records if isinstance(r.body, RoundFinished)}) == 3
@@ -113,6 +106,12 @@ class Session:
             for pid in self.pids():
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
+
+
+@pytest.fixture
+def until(until):
+    """Polls less often: each look reads all logs, or all of /proc."""
+    return partial(until, pause_s=0.1)
 
 
 @pytest.fixture

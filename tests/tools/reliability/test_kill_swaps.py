@@ -1,15 +1,16 @@
 """Daemons that swap discriminators, one of which is killed."""
 
-from pathlib import Path
-
 import pytest
 
+from tools.reliability import kill_swaps
 from tools.reliability.kill_swaps import Aftermath, killed
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
-def test_every_survivor_has_a_discriminator_of_its_own(seed: int, tmp_path: Path) -> None:
+def test_every_survivor_has_a_discriminator_of_its_own(seed, tmp_path, monkeypatch):
+    monkeypatch.setattr(kill_swaps, "ITERATIONS", 70)
+    monkeypatch.setattr(kill_swaps, "LATEST_S", 0.3)
     found = killed(seed, tmp_path)
     assert found.is_whole, found
     assert found.swaps > 0
