@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from p2pgan.protocol import events as ev
@@ -76,6 +76,11 @@ class Weather(Party):
         end_s = self.now + seconds
         self.settle(until=lambda: self.now >= end_s)
 
+    def is_instant_over(self) -> bool:
+        """Whether nothing more happens unless time passes."""
+        timers = (at_s for member in self.members.values() for at_s in member.timers.values())
+        return not self.steps() and all(at_s > self.now for at_s in timers)
+
     def states(self) -> set[tuple[str, bool]]:
         """Whether vectors can go there, and come from there, for every link."""
         found = [member.machine.statistics() for member in self.members.values()]
@@ -100,6 +105,7 @@ weathers = st.fixed_dictionaries(
 
 @QUICK
 @given(rates=weathers, edges=st.sampled_from([PAIR, RING]), seed=st.integers(0, 2**32 - 1))
+@example(rates={"loss": 0.1, "corruption": 0.3}, edges=RING, seed=28945713)  # exactly at the bound
 def test_an_honest_peer_is_never_refused_for_long(
     rates: dict[str, float], edges: Any, seed: int
 ) -> None:
@@ -110,6 +116,7 @@ def test_an_honest_peer_is_never_refused_for_long(
     party.run_for(100.0)
     party.rates = {}
     party.run_for(REFUSED_S + GREET_AGAIN_MAX_S)
+    party.settle(until=party.is_instant_over)
     assert party.states() == {("ready", True)}
     before = len(party.logged("vector_received"))
     party.run_for(10 * ROUND_S)

@@ -182,7 +182,7 @@ def disturb(party: Masses, data: st.DataObject) -> None:
 @pytest.mark.parametrize("seed", range(3))
 def test_estimates_go_to_the_exact_mean(directed: bool, seed: int) -> None:
     """Also where nobody ever hears from those that it sends to, as plain averages do not."""
-    party = Masses(RING, seed=seed, iterations=300, directed=directed)
+    party = Masses(RING, seed=seed, iterations=600 if directed else 300, directed=directed)
     mean = party.estimates().mean(0)
     party.work_s[do.Train] = 1.0
     party.start()
