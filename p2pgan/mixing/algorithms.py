@@ -98,6 +98,11 @@ class Algorithm:
         return self.own is not None and self.own.algorithm.mix is not None
 
     @property
+    def own_drawn(self) -> tuple[tuple[Net, ...], ...]:
+        """The groups whose receivers `own` draws."""
+        return self.groups if self.has_own_draw else ()
+
+    @property
     def mixed(self) -> tuple[Net, ...]:
         """The networks that go into a mean."""
         return tuple(net for nets in self.groups for net in nets)

@@ -296,10 +296,8 @@ def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> No
 
 def check_own_draw(plan: RunPlan) -> None:
     """Tries a user's draw on the first rounds of all nodes; an error names file and line."""
-    if not plan.algorithm.has_own_draw:
-        return
     rounds = range(1, min(plan.rounds, TRIED_ROUNDS) + 1)
-    for nets in plan.algorithm.groups:
+    for nets in plan.algorithm.own_drawn:
         most = max(len(heard) for i in rounds for heard in plan.own_exchange.arrivals(i, nets))
         for net in nets if most else ():
             _check_arrivals(plan.config, net, most, "draw {} neighbors, or take `clipped-gossip`")

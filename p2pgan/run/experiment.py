@@ -378,7 +378,3 @@ class Experiment(RunPlan):
     measured_nodes = property(attrgetter("scoring.measured_nodes"))
     quality = property(attrgetter("scoring.quality"))
     quality_real = property(attrgetter("scoring.quality_real"))
-    can_score = property(attrgetter("scoring.can_score"))
-    real_images = property(attrgetter("scoring.real_images"))
-    reference_of = property(attrgetter("scoring.reference_of"))
-    simulated_everybody = property(attrgetter("scoring.shared_reference"))

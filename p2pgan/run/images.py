@@ -198,19 +198,18 @@ _TRAINING = ("images", "labels")
 _TESTS = ("test_images", "test_labels")
 
 
-def by_node(images: RunImages, nodes: tuple[str, ...], *, is_pooled: bool, at: str) -> RunImages:
+def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
     """Assigns the sites to the overlay's nodes.
 
     Args:
         images: of a run whose nodes bring them.
         nodes: of the overlay.
-        is_pooled: whether the one node gets all images.
         at: where the sites lie.
     Raises:
         DataError: if there are not as many.
     """
     data, sites = images.dataset, images.sites
-    if is_pooled or not sites:  # this process is one node; it has no other node's images
+    if not sites:  # this process is one node; it has no other node's images
         whole = np.arange(len(data.images)), np.arange(len(data.test_images))
         return replace(images, sites=dict.fromkeys(nodes, whole))
     if len(sites) != len(nodes):

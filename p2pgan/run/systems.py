@@ -5,7 +5,7 @@ What differs between these systems is a method here, so callers need not ask whi
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import ClassVar, Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple, TypeVar
 
 from p2pgan.compression import codec
 from p2pgan.config.run import RunConfig
@@ -22,6 +22,8 @@ from p2pgan.user_code import is_own
 OWN_WITH_COORDINATOR = ("coordinator", "dataset", "allow_disconnected")
 """Keys beside `LOCAL_KEYS` in which a coordinator and its workers may differ: timeouts, the path
 of the data set (its name counts), and a demand on the overlay that a star always meets."""
+
+Site = TypeVar("Site")
 
 Nodes = tuple[str, ...]
 
@@ -67,6 +69,10 @@ class System:
     def partition(self) -> str:
         """How the data set is cut."""
         return self.config.partition
+
+    def separate_sites(self, sites: Mapping[str, Site]) -> Mapping[str, Site]:
+        """The sites whose images stay apart, each at a node of its own."""
+        return sites
 
     def round_nodes(self, nodes: int) -> int:
         """How many of the nodes train in a round."""
@@ -139,6 +145,10 @@ class Centralised(System):
 
     shards = 1
     partition = "iid"
+
+    def separate_sites(self, sites: Mapping[str, Site]) -> Mapping[str, Site]:
+        del sites
+        return {}
 
     def overlay(self) -> Overlay:
         rng = stream(self.config.seed, EVERYONE, "overlay")
