@@ -98,13 +98,13 @@ def start(
         from p2pgan.library.tracking import Tracking
 
         tracking = Tracking(track, "--track")
-        plan, experiment = plan_node(sources, options, join, _report_start)
+        plan, experiment = plan_node(sources, options, join, _say)
         with tracking.of_node(plan.directory, plan.node):
             status = process.run_node(plan, say, experiment)
     process.leave_process(status)
 
 
-def _report_start(line: str) -> None:
+def _say(line: str) -> None:
     """Prints a line, and tells systemd that the start is progressing."""
     from p2pgan.daemon.watchers import Notifier
 

@@ -18,6 +18,7 @@ from p2pgan.data.published import MissingDataError
 from p2pgan.errors import ConfigError
 from p2pgan.library import planning
 from p2pgan.library.planning import plan_node
+from p2pgan.library.wish import NodeOptions, Role
 from p2pgan.overlay import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.protocol.links.charter import Charter
@@ -29,8 +30,8 @@ from tests.sites import write_sites
 PLACES = {"0": "tcp://127.0.0.1:1", "1": "tcp://127.0.0.1:2"}
 """Nobody is called there."""
 
-WISH = start.NodeOptions(
-    None, start.Role.auto, "tcp://127.0.0.1:*", None, None, Path("run"), False, None, False
+OPTIONS = NodeOptions(
+    None, Role.auto, "tcp://127.0.0.1:*", None, None, Path("run"), False, None, False
 )
 
 
@@ -48,8 +49,8 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def planned(*settings: str, joins: bool = True, **wishes: Any) -> NodePlan:
     """The plan of a node, which leaves a log."""
-    sources, wish = Sources({}, None, list(settings), {}), WISH._replace(**wishes)
-    plan, _ = plan_node(sources, wish, PLACES["0"] if joins else None, say)
+    sources, options = Sources({}, None, list(settings), {}), OPTIONS._replace(**wishes)
+    plan, _ = plan_node(sources, options, PLACES["0"] if joins else None, say)
     log = RunDirectory(plan.directory).node_events(plan.node)
     log.parent.mkdir(parents=True, exist_ok=True)
     log.write_text("{}\n")
