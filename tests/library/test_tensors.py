@@ -1,5 +1,7 @@
 """Data sets as they are written in practice."""
 
+from pathlib import Path
+
 import numpy as np
 import pytest
 import torch
@@ -47,7 +49,7 @@ def test_random_transforms_repeat():
     ("make", "said"),
     [
         (lambda i: np.zeros((5, 5 + i)), "item 1"),
-        (lambda i: 1 / i, r"test_tensors.py:\d+"),
+        (lambda i: 1 / i, rf"{Path(__file__).name}:\d+"),
         (lambda i: {"scan": i}, "`scan`"),
     ],
 )
