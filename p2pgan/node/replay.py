@@ -51,7 +51,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import without_images
 from p2pgan.run.plan import model_of
 from p2pgan.run.summary import versions
-from p2pgan.types import COORDINATOR
+from p2pgan.run.systems import system_of
 
 STORY_EVENTS: Final = 12
 """Events that are shown before the one that differs."""
@@ -280,13 +280,11 @@ def _experiment(birth: Birth, overlay: Overlay) -> Experiment:
     config = msgspec.convert(as_replayed(birth.config), RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(birth.data, pair.image_shape).dataset
-    workers = overlay
-    if chosen.has_coordinator:  # those that have come since are no part of the experiment
-        workers = overlay.without(COORDINATOR).first(config.nodes or 1)
+    workers = system_of(config, chosen).without_hubs(overlay)
     run = Experiment(config, chosen, workers, pair, data, shards={}, whole=data)
     if birth.gives_sums is None:
         return run
-    images = images_min(run.scorer.features) if birth.gives_sums else 1
+    images = images_min(run.scoring.scorer.features) if birth.gives_sums else 1
     return replace(run, tests={birth.node: np.arange(images)})
 
 

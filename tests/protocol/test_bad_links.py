@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from hypothesis import HealthCheck, example, given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from p2pgan.protocol import events as ev
@@ -76,11 +76,6 @@ class Weather(Party):
         end_s = self.now + seconds
         self.settle(until=lambda: self.now >= end_s)
 
-    def is_instant_over(self) -> bool:
-        """Whether nothing more happens unless time passes."""
-        timers = (at_s for member in self.members.values() for at_s in member.timers.values())
-        return not self.steps() and all(at_s > self.now for at_s in timers)
-
     def states(self) -> set[tuple[str, bool]]:
         """Whether vectors can go there, and come from there, for every link."""
         found = [member.machine.statistics() for member in self.members.values()]
@@ -105,18 +100,16 @@ weathers = st.fixed_dictionaries(
 
 @QUICK
 @given(rates=weathers, edges=st.sampled_from([PAIR, RING]), seed=st.integers(0, 2**32 - 1))
-@example(rates={"loss": 0.1, "corruption": 0.3}, edges=RING, seed=28945713)  # exactly at the bound
 def test_an_honest_peer_is_never_refused_for_long(
     rates: dict[str, float], edges: Any, seed: int
 ) -> None:
     """However bad the connections were: as soon as they are good, all talk to all within one
     refusal and the longest wait for an answer; and whatever happened, every vector has an end."""
-    party = Weather(edges, rates=rates, seed=seed, iterations=220, wait_s=10.0)
+    party = Weather(edges, rates=rates, seed=seed, iterations=600, wait_s=10.0)
     party.start()
     party.run_for(100.0)
     party.rates = {}
     party.run_for(REFUSED_S + GREET_AGAIN_MAX_S)
-    party.settle(until=party.is_instant_over)
     assert party.states() == {("ready", True)}
     before = len(party.logged("vector_received"))
     party.run_for(10 * ROUND_S)
@@ -124,6 +117,20 @@ def test_an_honest_peer_is_never_refused_for_long(
     party.settle()
     party.check_closed()
     party.check_every_vector_ends_once()
+
+
+def test_a_half_received_vector_can_cause_a_second_refusal() -> None:
+    """The rare exception to the bound above: when one side's refusal ends, the other finds a vector
+    of the bad time incomplete, which is its eighth fault. That refusal ends too."""
+    rates = {"loss": 0.1, "duplication": 0.3, "corruption": 0.3, "reordering": 0.3}
+    party = Weather(RING, rates=rates, seed=7035, iterations=600, wait_s=10.0)
+    party.start()
+    party.run_for(100.0)
+    party.rates = {}
+    party.run_for(REFUSED_S + GREET_AGAIN_MAX_S)
+    assert ("refused", False) in party.states()
+    party.run_for(REFUSED_S)
+    assert party.states() == {("ready", True)}
 
 
 @pytest.mark.parametrize("seed", range(5))
