@@ -16,7 +16,6 @@ from p2pgan.gan.scoring.quality import Quality
 from p2pgan.inspect.recognition import recognition_statistics
 from p2pgan.inspect.scores import OfAll
 from p2pgan.inspect.summary import quality_statistics, score_statistics, traffic
-from p2pgan.inspect.traffic import vectors_of
 from p2pgan.mixing.rules import consensus_of
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
@@ -230,11 +229,8 @@ def _privacy(plan: RunPlan, outcome: Outcome) -> dict[str, float] | None:
 
 
 def _traffic(plan: RunPlan, outcome: Outcome) -> dict[str, Any]:
-    messages, bytes_total = outcome.messages, outcome.bytes_total
-    if plan.algorithm.is_split:
-        sent = vectors_of(outcome.kinds)
-        messages, bytes_total = sent.messages, sent.payload_bytes
-    return traffic(messages, bytes_total, len(plan.nodes), outcome.kinds)
+    sent = plan.system.traffic((outcome.messages, outcome.bytes_total), outcome.kinds)
+    return traffic(*sent, len(plan.nodes), outcome.kinds)
 
 
 def consensus_record(

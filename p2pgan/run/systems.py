@@ -10,11 +10,13 @@ from typing import ClassVar, Final, NamedTuple, TypeVar
 from p2pgan.compression import codec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
+from p2pgan.inspect.traffic import vectors_of
 from p2pgan.mixing import fl_gan, md_gan
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.mixing.families import Family
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
+from p2pgan.record.schema import Tally
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, NETS, Net
 from p2pgan.user_code import is_own
@@ -99,6 +101,11 @@ class System:
         """What a robust rule gets to choose from; `None`: the draw decides."""
         del nodes
         return None
+
+    def traffic(self, networks: tuple[int, int], kinds: Mapping[str, Tally]) -> tuple[int, int]:
+        """Messages and bytes of the training, given those of networks and of each kind."""
+        del kinds
+        return networks
 
     def can_extend(self, iterations: int) -> bool:
         """Whether daemons that have finished after so many iterations can train on."""
@@ -237,6 +244,12 @@ class MdGan(Star):
         md, discriminators = self.config.md, self.round_nodes(nodes)
         batches = md_gan.batch_count(md.batches, discriminators, md.logarithm)
         return Quorum(discriminators // batches, "discriminators that judge the same batch")
+
+    def traffic(self, networks: tuple[int, int], kinds: Mapping[str, Tally]) -> tuple[int, int]:
+        """Batches and feedback count as well."""
+        del networks
+        sent = vectors_of(kinds)
+        return sent.messages, sent.payload_bytes
 
     @property
     def steps_per_batch(self) -> int:
