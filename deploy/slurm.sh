@@ -53,7 +53,7 @@ all_are_there() { [ "$(find "$shared/addresses" -type f -name '[0-9]*' ! -name '
 
 if [ "$node" = 0 ] && [ ! -e "$shared/overlay.json" ]; then
     wait_for all_are_there
-    p2pgan topology new "${OVERLAY:-complete}" --nodes "$count" --force --out "$shared/family.json"
+    p2pgan overlay new "${OVERLAY:-complete}" --nodes "$count" --force --out "$shared/family.json"
     python3 - "$shared" <<'PYTHON'
 import json, pathlib, sys
 shared = pathlib.Path(sys.argv[1])

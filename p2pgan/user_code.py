@@ -1,7 +1,7 @@
 """Networks, algorithms, rules and losses that a user brings as Python.
 
 A *source* says where code lies: `FILE.py:NAME` or `package.module:NAME`. It is loaded only where
-the user of this process has named it (`p2pgan.run.admission`), and is then kept in a `Registry`
+the user of this process has named it (`run.own_code.loading`), and is then kept in a `Registry`
 under an *own name*, `own-LABEL-DIGEST`. Configurations, logs and messages hold own names, which
 have no path. Looking a name up never loads anything, so neither a member nor a stored run can make
 a node run code.

@@ -53,8 +53,8 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
     "rich": ("cli/", "dashboard/", "library/progress.py", "library/grid_progress.py"),
     "networkx": ("overlay/",),
     "safetensors": ("gan/",),
-    "huggingface_hub": ("gan/scoring/hub.py",),
-    "pydicom": ("data/dicom.py",),
+    "huggingface_hub": ("gan/scoring/resnet.py",),
+    "pydicom": ("data/images/dicom.py",),
     "PIL": ("data/",),
     "prometheus_client": ("daemon/http.py",),
     "xxhash": ("protocol/frames.py",),
@@ -306,13 +306,13 @@ DOCUMENTED = "def f():\n" + '    """A line.' + "\n    Another." * 90 + '\n    ""
 
 RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
     arrows_point_down: [
-        ("mixing/rules.py", "from p2pgan.gan.models import model"),
-        ("mixing/rules.py", "def f():\n    import p2pgan.overlay"),
+        ("mixing/averaging.py", "from p2pgan.gan.models import model"),
+        ("mixing/averaging.py", "def f():\n    import p2pgan.overlay"),
         ("record/reader.py", "from p2pgan import inspect"),
-        ("inspect/tables.py", "from p2pgan.run import experiment"),
-        ("sim/run.py", "from p2pgan.daemon import node"),
+        ("inspect/terminal/tables.py", "from p2pgan.run import experiment"),
+        ("sim/lockstep/run.py", "from p2pgan.daemon import node"),
         ("config/run.py", "from p2pgan.overlay.graph import Overlay"),
-        ("run/summary.py", "import p2pgan.sim.run"),
+        ("run/results/summary.py", "import p2pgan.sim.lockstep.run"),
         ("library/node.py", "from p2pgan.cli import start"),
         ("__init__.py", "from p2pgan.library.node import Node"),
         ("novelty/new.py", "from p2pgan.errors import ConfigError"),
@@ -324,7 +324,7 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
     ],
     packages_are_in_their_places: [
         ("daemon/loop.py", "import zmq.asyncio"),
-        ("sim/run.py", "from rich.progress import Progress"),
+        ("sim/lockstep/run.py", "from rich.progress import Progress"),
         ("gan/models.py", "def f():\n    import networkx as nx"),
     ],
     nothing_is_unpickled_or_evaluated: [
@@ -334,7 +334,7 @@ RULES: dict[Callable[[Source], Breaches], list[tuple[str, str]]] = {
     ],
     environment_is_for_the_command_line: [
         ("data/datasets.py", "import os\nx = os.environ['HOME']"),
-        ("sim/run.py", "import os\nx = os.getenv('HOME')"),
+        ("sim/lockstep/run.py", "import os\nx = os.getenv('HOME')"),
         ("daemon/loop.py", "from os import environ\nx = environ.get('HOME')"),
     ],
     randomness_is_handed_in: [

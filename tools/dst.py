@@ -14,8 +14,7 @@ from typing import NamedTuple
 import torch
 
 from p2pgan.errors import CheckFailed
-from p2pgan.sim.virtual.swap_trial import SwapTrialResult, swap_trial
-from p2pgan.sim.virtual.trial import NODES, TrialResult, command, trial
+from p2pgan.sim.virtual.trial import NODES, SwapTrialResult, TrialResult, command, swap_trial, trial
 
 
 class Outcome(NamedTuple):

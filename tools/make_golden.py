@@ -20,11 +20,11 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.blocks import Batch
 from p2pgan.gan.cohort import Cohort, Inputs, Losses
+from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
-from p2pgan.gan.machine import Machine
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import algorithm
-from p2pgan.mixing.rules import consensus_distance, mix, mixing_rows
+from p2pgan.mixing.averaging import consensus_distance, mix, mixing_rows
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS
 
@@ -85,7 +85,7 @@ def curve(setting: Setting, *, disturbance: float = 0.0) -> Curve:
     streams = [LatentStreams(*[stream(0, str(i), "latents")] * 3) for i in range(NODES)]
     images = stripes(ROUNDS * ITERATIONS * setting.train.discriminator_steps)
     inputs = Inputs(lambda *_: images, LatentSource(streams, pair.latent), BATCH)
-    cohort = Cohort(pair, setting.train, vectors, inputs, Machine(block_nodes=NODES))
+    cohort = Cohort(pair, setting.train, vectors, inputs, Hardware(block_nodes=NODES))
     chosen = algorithm(setting.algorithm)
     draw = chosen.draw(ExchangeConfig(), lockstep=True)
     draws, neighbors = stream(0, EVERYONE, "draws"), [[1, 2], [0, 2], [0, 1]]

@@ -31,13 +31,12 @@ from p2pgan.data.partition import SCHEMES
 from p2pgan.gan.losses import LOSSES
 from p2pgan.gan.models import MODELS
 from p2pgan.inspect.exports.trackers import TRACKERS
-from p2pgan.library.recipes import described
+from p2pgan.library.grids import described
 from p2pgan.mixing import own
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.overlay import files, generate
-from p2pgan.run.compatibility import TABLE
-from p2pgan.run.refusals import Refusal
+from p2pgan.run.compatibility import TABLE, Refusal
 
 FOLDER = Path(__file__).parents[1] / "docs" / "reference"
 

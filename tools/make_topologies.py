@@ -106,7 +106,7 @@ def table(ready: list[Overlay]) -> str:
     lines = [
         "# Ready overlays",
         "",
-        "Any of these names can follow `--overlay` and `p2pgan topology show | stats | draw`. The",
+        "Any of these names can follow `--overlay` and `p2pgan overlay show | stats | draw`. The",
         "files are node-link JSON; `tools/make_topologies.py` writes them and this table.",
         "",
         "| name | nodes | edges | diameter | spectral gap | push rounds | for |",

@@ -17,18 +17,18 @@ from p2pgan.cli import (
     config,
     dashboard,
     data,
-    export,
+    doctor,
     keys,
     logs,
-    machine,
     node,
+    overlay,
     recipes,
     results,
     runs,
     simulate,
-    topology,
     up,
 )
+from p2pgan.cli import results as export
 from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
 from p2pgan.cli.terminal import say
@@ -63,10 +63,10 @@ app.add_typer(logs.app, name="logs", rich_help_panel=RESULTS)
 app.command(rich_help_panel=PREPARE)(recipes.recipes)
 app.command(rich_help_panel=PREPARE)(config.config)
 app.add_typer(data.app, name="data", rich_help_panel=PREPARE)
-app.add_typer(topology.app, name="overlay", rich_help_panel=PREPARE)
-app.add_typer(topology.app, name="topology", hidden=True)
+app.add_typer(overlay.app, name="overlay", rich_help_panel=PREPARE)
+app.add_typer(overlay.app, name="topology", hidden=True)
 
-app.command(rich_help_panel=DEPLOY)(machine.doctor)
+app.command(rich_help_panel=DEPLOY)(doctor.doctor)
 app.add_typer(keys.app, name="keys", rich_help_panel=DEPLOY)
 app.add_typer(node.app, name="node", rich_help_panel=DEPLOY)
 

@@ -80,7 +80,7 @@ def compare(
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import without_a_run
     from p2pgan.comparison.results import write_results
-    from p2pgan.library.fresh import fresh_base
+    from p2pgan.library.defaults import fresh_base
 
     named = recipe_named(recipe)
     place = out or Path("runs") / "-".join(["compare", *([named.name] if named else [])])

@@ -14,7 +14,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
-    from p2pgan.daemon.mirror import Mirror
+    from p2pgan.daemon.remote_logs import Mirror
 
 KeysOption = Annotated[
     Path | None,
@@ -28,8 +28,8 @@ def mirror_of(members: Sequence[str], keys: Path | None) -> "Mirror":
     Raises:
         ConfigError: if the folder has not exactly one key pair.
     """
-    from p2pgan.daemon.mirror import Mirror
     from p2pgan.daemon.network.keys import Keyring, only_owner
+    from p2pgan.daemon.remote_logs import Mirror
 
     ring = None
     if keys is not None:

@@ -17,9 +17,10 @@ from p2pgan.errors import DataError
 if TYPE_CHECKING:
     from rich.progress import TaskID
 
+    from p2pgan.data.benchmarks.download import DatasetState, Progress
     from p2pgan.data.datasets import Dataset
-    from p2pgan.data.download import Progress, State
-    from p2pgan.data.partition import Indices, Shard
+    from p2pgan.data.partition import Shard
+    from p2pgan.data.types import Indices
 
 app = group("List, download and partition data sets.")
 
@@ -32,8 +33,8 @@ def list_datasets(as_json: Json = False) -> None:
 
     Example: p2pgan data list
     """
+    from p2pgan.data.benchmarks.download import verify
     from p2pgan.data.datasets import DATASETS
-    from p2pgan.data.download import verify
 
     folder = data_dir()
     states = [verify(name, folder) for name in DATASETS]
@@ -60,7 +61,7 @@ def download(
 
     Example: p2pgan data download mnist
     """
-    from p2pgan.data.download import download
+    from p2pgan.data.benchmarks.download import download
 
     with _progress() as progress:
         paths = download(name, data_dir(), progress=progress)
@@ -100,7 +101,7 @@ def partition(
     """
     from p2pgan.data import partition as cuts
     from p2pgan.data.datasets import SITES, kind_of, load
-    from p2pgan.data.folder import Reading
+    from p2pgan.data.folder import ReadOptions
     from p2pgan.data.picture import check_suffix, draw_shards
     from p2pgan.seeds import EVERYONE, stream
 
@@ -110,7 +111,7 @@ def partition(
     if kind_of(dataset) == SITES:
         names, data, shards = _of_sites(dataset)
     else:
-        reading = Reading(say=say)
+        reading = ReadOptions(say=say)
         data = load(dataset, data_dir(), image_shape=(1, 32, 32), seed=seed, reading=reading)
         shards = cuts.partition(spec, data.labels, nodes, stream(seed, EVERYONE, "partition"))
         names = [str(node) for node in range(nodes)]
@@ -145,7 +146,7 @@ def _of_sites(dataset: str) -> "tuple[list[str], Dataset, list[Indices]]":
     return list(images.sites), images.dataset, shards
 
 
-def _state_line(state: "State") -> str:
+def _state_line(state: "DatasetState") -> str:
     shape = " x ".join(str(size) for size in state.image_shape)
     images = f"{state.train_images:,} + {state.test_images:,} of {shape}" if shape else ""
     return f"{state.name:<8}  {state.state:<8}  {images:<28}  {state.note}".rstrip()

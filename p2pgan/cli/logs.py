@@ -38,9 +38,9 @@ def summary(
 
     Example: p2pgan logs summary runs/demo
     """
-    from p2pgan.inspect.overview import summary_text
     from p2pgan.inspect.summary import summarise
-    from p2pgan.protocol.statistics import MEANINGS
+    from p2pgan.inspect.terminal.overview import summary_text
+    from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record.rundir import open_log
 
     result = summarise(open_log(run))
@@ -96,9 +96,9 @@ def tail(
 
     Example: p2pgan logs tail runs/demo --kind vector_dropped --last 50
     """
-    from p2pgan.inspect.tail import Filter, Since, last_records
-    from p2pgan.inspect.tail import follow as following
-    from p2pgan.inspect.words import Narrator
+    from p2pgan.inspect.terminal.sentences import Narrator
+    from p2pgan.inspect.terminal.tail import Filter, Since, last_records
+    from p2pgan.inspect.terminal.tail import follow as following
     from p2pgan.record.rundir import open_log
 
     wanted = Filter(
@@ -155,8 +155,8 @@ def exchanges(
     """
     import msgspec
 
-    from p2pgan.inspect.exchanges import matrix_of, rounds_of, tally
-    from p2pgan.inspect.tables import exchanges_text
+    from p2pgan.inspect.terminal.tables import exchanges_text
+    from p2pgan.inspect.vectors.exchanges import matrix_of, rounds_of, tally
     from p2pgan.record.rundir import open_log
 
     counted = tally(open_log(run), nets, None if rounds is None else rounds_of(rounds))
@@ -186,15 +186,15 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
     Example: p2pgan logs traffic runs/demo
     """
     from p2pgan.config.toml import RUN_TABLE, config_from
-    from p2pgan.inspect.tables import traffic_text
-    from p2pgan.inspect.traffic import compared, measure
+    from p2pgan.inspect.terminal.tables import traffic_text
+    from p2pgan.inspect.vectors.traffic import compared, measure
     from p2pgan.record.rundir import open_log
-    from p2pgan.run.predictions import Made, communication, predict
+    from p2pgan.run.traffic_formulas import RunExtent, communication, predict
 
     measured = measure(open_log(run))
     tables = {key: value for key, value in measured.config.items() if key != RUN_TABLE}
     config = config_from(tables, at=str(run))
-    made = Made(
+    made = RunExtent(
         iterations=measured.iterations,
         rounds=measured.rounds,
         is_networked=measured.is_networked,
@@ -224,8 +224,8 @@ def mixing(
 
     Example: p2pgan logs mixing runs/demo --rounds 1:10
     """
-    from p2pgan.inspect.exchanges import rounds_of
-    from p2pgan.inspect.mixing import TRAINING, mixing_of, mixing_text
+    from p2pgan.inspect.vectors.exchanges import rounds_of
+    from p2pgan.inspect.vectors.mixing import TRAINING, mixing_of, mixing_text
     from p2pgan.record.rundir import open_log
     from p2pgan.types import NETS
 
@@ -246,7 +246,7 @@ def discriminators(run: Run, as_json: AsJson = False) -> None:
     Example: p2pgan logs discriminators runs/demo
     """
     from p2pgan.inspect.recognition import Recognitions
-    from p2pgan.inspect.recognition_views import recognition_text
+    from p2pgan.inspect.terminal.tables import recognition_text
     from p2pgan.record.rundir import open_log, records_of
 
     found = Recognitions()
@@ -342,7 +342,7 @@ def track(
     """
     from p2pgan.inspect.exports.live import Source, send
     from p2pgan.inspect.exports.trackers import targets_of
-    from p2pgan.inspect.tail import check_nodes
+    from p2pgan.inspect.terminal.tail import check_nodes
     from p2pgan.record.rundir import event_files, open_log
 
     targets, log = targets_of(to, "--to"), open_log(run)
@@ -374,7 +374,7 @@ def node(
     """
     import msgspec
 
-    from p2pgan.inspect.story import story_lines, story_of
+    from p2pgan.inspect.terminal.story import story_lines, story_of
     from p2pgan.record.rundir import open_log
 
     story = story_of(open_log(run), node)
@@ -398,8 +398,8 @@ def path(
     """
     import msgspec
 
-    from p2pgan.inspect.path import way_of, way_text
-    from p2pgan.protocol.statistics import MEANINGS
+    from p2pgan.inspect.terminal.path import way_of, way_text
+    from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record.rundir import open_log
 
     way = way_of(open_log(run), exchange)
@@ -425,7 +425,7 @@ def diff(
     """
     import msgspec
 
-    from p2pgan.inspect.difference import compare, difference_text
+    from p2pgan.inspect.terminal.difference import compare, difference_text
     from p2pgan.record.rundir import open_log
 
     other = other or latest_run(besides=run)
@@ -508,7 +508,7 @@ def report(
     from datetime import UTC, datetime
 
     from p2pgan.inspect.report.page import report as page_of
-    from p2pgan.protocol.statistics import MEANINGS
+    from p2pgan.protocol.vectors.gate import MEANINGS
     from p2pgan.record.rundir import open_log, write_text_atomic
 
     out = out or (run if run.is_dir() else run.parent) / "report.html"

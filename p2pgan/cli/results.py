@@ -12,11 +12,12 @@ from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import say
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError
-from p2pgan.run.admission import admit
+from p2pgan.run.own_code.loading import admit
+from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
     from p2pgan.gan.sampler import Sampler
-    from p2pgan.run.saved import Run
+    from p2pgan.run.results.saved import Run
 
 RunArgument = Annotated[Path, run_argument("A run directory.")]
 ModelOption = Annotated[
@@ -102,7 +103,7 @@ DataOption = Annotated[
 
 def open_run(path: Path, model: str | None, checkpoint: str) -> "Run":
     """The run that a command names, with its remarks on stderr."""
-    from p2pgan.run.saved import Run
+    from p2pgan.run.results.saved import Run
 
     opened = Run.open(path, admit("model", model)).at_checkpoint(checkpoint)
     return replace(opened, say=say)
@@ -138,7 +139,7 @@ def sample(
     import numpy as np
 
     from p2pgan.inspect.pictures import image_grid
-    from p2pgan.library import sampling
+    from p2pgan.library import generators
     from p2pgan.library.generators import label_of
 
     kind = "" if out.is_dir() else out.suffix
@@ -147,7 +148,7 @@ def sample(
         expected = "a file named `.gif` or `.npy` for an interpolation"
         raise ConfigError(expected=expected, got=f"`{out}`", at="--out")
     _check_place(out, is_folder=not kind, force=force)
-    count = count or (sampling.ANIMATED if is_animated else 64)
+    count = count or (generators.ANIMATED if is_animated else 64)
     if kind and count > SAMPLES_MAX:
         raise ConfigError(
             expected=f"at most {SAMPLES_MAX:,} images in a file",
@@ -157,18 +158,18 @@ def sample(
         )
     opened = open_run(run, model, checkpoint)
     label = None if only is None else label_of(opened, only)
-    choice = sampling.choose(opened, node, everybody=everybody)
+    choice = generators.choose(opened, node, everybody=everybody)
     sampler, made = opened.sampler(choice.nodes, seed, truncation), f"{count} images"
     if is_animated:
-        latents, frames = interpolate or sampling.LATENTS, frames or sampling.FRAMES
-        animation = sampling.interpolation(sampler, count, latents, frames, label)
+        latents, frames = interpolate or generators.LATENTS, frames or generators.FRAMES
+        animation = generators.interpolation(sampler, count, latents, frames, label)
         made = f"{latents * frames} frames of {made}"
         if kind == ".gif":
-            sampling.write_gif(animation, out)
+            generators.write_gif(animation, out)
         else:
-            sampling.write_array(np.stack([*animation]), out)
+            generators.write_array(np.stack([*animation]), out)
     elif kind:
-        write = sampling.write_array if kind == ".npy" else image_grid
+        write = generators.write_array if kind == ".npy" else image_grid
         write(sampler.images(count, label), out)
     else:
         _write_folder(sampler, count, label, out)
@@ -176,7 +177,7 @@ def sample(
 
 
 def _check_place(out: Path, *, is_folder: bool, force: bool) -> None:
-    from p2pgan.library.sampling import check_file
+    from p2pgan.library.generators import check_file
 
     if not is_folder:
         if out.suffix not in (".npy", ".png", ".gif"):
@@ -203,7 +204,7 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
-    from p2pgan.run.image_folder import shares, write_folder
+    from p2pgan.run.results.export import shares, write_folder
 
     console = Console(stderr=True)
     columns = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
@@ -256,9 +257,9 @@ def score(
 
     Example: p2pgan score runs/demo --samples 10000 --quality
     """
-    from p2pgan.cli.score_tables import print_document
+    from p2pgan.cli.show import print_document
     from p2pgan.library.evaluation import Evaluation, quality_document, scores_document
-    from p2pgan.library.sampling import check_file, choose
+    from p2pgan.library.generators import check_file, choose
 
     copies = copies or picture is not None
     has_rows = quality or scorer is not None or not (utility or copies)
@@ -290,3 +291,38 @@ def score(
     if has_rows:
         document |= (quality_document if quality else scores_document)(opened, samples, data)
     print_document(document, whose, as_json=json)
+
+
+def export(
+    run: RunArgument,
+    *,
+    out: Annotated[
+        Path,
+        typer.Option(
+            help="FILE.pt2 for PyTorch, FILE.onnx for ONNX Runtime and others, or "
+            "FILE.safetensors: tensors, and the code of the layers."
+        ),
+    ],
+    node: NodeOption = None,
+    checkpoint: CheckpointOption = "last",
+    data: Annotated[
+        Path | None,
+        typer.Option(
+            help="The node's own images, to look for copies of them.  [default: as in the run]"
+        ),
+    ] = None,
+    model: ModelOption = None,
+    force: ForceOption = False,
+) -> None:
+    """Save a generator as a file that needs no p2pgan.
+
+    Prints three lines of Python that use it; FILE.json holds its classes and scores. Warns if it
+    reproduces training images that are on this machine.
+
+    Example: p2pgan export runs/demo --out generator.pt2
+    """
+    from p2pgan.library.generators import check_export, write_export
+
+    check_export(out, is_own=is_own(model or ""), force=force)
+    opened = open_run(run, model, checkpoint)
+    typer.echo(write_export(opened, node, out, data, opened.say), nl=False)

@@ -108,7 +108,7 @@ def simulate(
         return
     config = _trained(sources.config(*recipe_layers(recipe)), clock, train)
     sources.tell_unread(config)
-    from p2pgan.library.fresh import fresh
+    from p2pgan.library.defaults import fresh
 
     config = fresh(config, sources, "all nodes")
     with tracking:
@@ -149,8 +149,8 @@ def _play(
         run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
         return
     from p2pgan.cli.show import print_results, round_progress
+    from p2pgan.sim.lockstep.run import simulate as run
     from p2pgan.sim.parallel.ranks import joined
-    from p2pgan.sim.run import simulate as run
 
     silence = nullcontext((lambda simulation: None, lambda: None))
     with joined(place, config.device, config.engine.rank_timeout_s) as ranks:

@@ -12,8 +12,8 @@ from p2pgan.text.escaping import printable
 if TYPE_CHECKING:
     from rich.console import Console
 
-    from p2pgan.inspect.text import Clock
-    from p2pgan.inspect.words import Weight
+    from p2pgan.inspect.terminal.sentences import Weight
+    from p2pgan.inspect.text import RecordClock
     from p2pgan.record.schema import Record
 
 STYLES: Final[dict["Weight", str]] = {
@@ -46,7 +46,7 @@ def print_columns(rows: Iterable[Sequence[object]]) -> None:
 
 def print_text(text: str) -> None:
     """Prints text whose warnings stand out."""
-    from p2pgan.inspect.overview import WARNING
+    from p2pgan.inspect.terminal.overview import WARNING
 
     print_lines(
         (line, "warning" if line.startswith(WARNING) else "progress") for line in text.splitlines()
@@ -94,10 +94,10 @@ class RecordPrinter:
     def __init__(self, *, plain: bool, as_json: bool) -> None:
         self._plain, self._as_json = plain, as_json
 
-    def show(self, records: Iterable["Record"], clock: "Clock") -> None:
+    def show(self, records: Iterable["Record"], clock: "RecordClock") -> None:
         """Prints records, with their times by this clock."""
-        from p2pgan.inspect.tail import line_of
-        from p2pgan.inspect.words import line_in_words, weigh
+        from p2pgan.inspect.terminal.sentences import line_in_words, weigh
+        from p2pgan.inspect.terminal.tail import line_of
         from p2pgan.record.schema import encode
 
         if self._as_json:

@@ -24,7 +24,7 @@ from p2pgan.errors import ConfigError
 
 if TYPE_CHECKING:
     from p2pgan.config.run import RunConfig
-    from p2pgan.daemon.up.family import Progress
+    from p2pgan.daemon.up.processes import Progress
     from p2pgan.library.tracking import Tracking
     from p2pgan.record.rundir import RunDirectory
 
@@ -72,8 +72,8 @@ def up(
     warm_up()  # the children's imports take as long as ours: side by side
     from p2pgan.cli.show import print_results
     from p2pgan.daemon.up import supervisor
-    from p2pgan.daemon.up.restarts import RestartPolicy
-    from p2pgan.data.fitting import reading_progress
+    from p2pgan.daemon.up.processes import RestartPolicy
+    from p2pgan.data.images.fitting import reading_progress
 
     policy = RestartPolicy(when=restart.value, most=restart_max)
     with (
@@ -105,7 +105,7 @@ def _config_and_directory(
         RecordError: if there is no such run.
     """
     if resume is None:
-        from p2pgan.library.fresh import fresh
+        from p2pgan.library.defaults import fresh
 
         config = sources.config()
         sources.tell_unread(config)

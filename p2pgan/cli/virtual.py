@@ -18,7 +18,7 @@ from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import replay
 from p2pgan.sim.virtual import run as virtual
-from p2pgan.sim.virtual.resuming import resume
+from p2pgan.sim.virtual.replay import resume
 
 STOPPING = STOPPING_ALL
 

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from p2pgan.comparison.curves import Curve, Curves, Point
-from p2pgan.comparison.read import Comparison, Group, fits
+from p2pgan.comparison.read import GridResults, Group, fits
 from p2pgan.comparison.tables import markdown_table, varied_texts
 from p2pgan.inspect.text import bytes_text, number_text
 from p2pgan.text.escaping import markdown_text
@@ -72,7 +72,7 @@ def _first_below(curve: Curve, fid: float) -> Point | None:
     return next((p for p in curve.points if p.fid is not None and p.fid <= fid), None)
 
 
-def costs_text(comparison: Comparison, curves: Curves) -> str:
+def costs_text(comparison: GridResults, curves: Curves) -> str:
     """A table of all methods, as Markdown; empty without a centralised GAN to hold them against."""
     rated = list(_rated(comparison, curves))
     if not rated:
@@ -99,7 +99,7 @@ def costs_text(comparison: Comparison, curves: Curves) -> str:
     return "\n\n".join((title, told, markdown_table(header, rows)))
 
 
-def costs_document(comparison: Comparison, curves: Curves) -> list[dict[str, Any]]:
+def costs_document(comparison: GridResults, curves: Curves) -> list[dict[str, Any]]:
     """The same as plain values, for JSON."""
     return [
         {
@@ -113,7 +113,9 @@ def costs_document(comparison: Comparison, curves: Curves) -> list[dict[str, Any
     ]
 
 
-def _rated(comparison: Comparison, curves: Curves) -> Iterator[tuple[Group, float, Sequence[Cost]]]:
+def _rated(
+    comparison: GridResults, curves: Curves
+) -> Iterator[tuple[Group, float, Sequence[Cost]]]:
     """Every group of several nodes, the FID that the centralised GAN came to, and its costs."""
     groups = comparison.groups
     for group in groups:

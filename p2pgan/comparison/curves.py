@@ -10,12 +10,12 @@ import msgspec
 
 from p2pgan.inspect.recognition import Classes, Recognitions, recognition_statistics
 from p2pgan.inspect.summary import spread
-from p2pgan.inspect.traffic import UNRECORDED
+from p2pgan.inspect.vectors.traffic import UNRECORDED
 from p2pgan.record.rundir import Log, records_of
 from p2pgan.record.schema import Consensus, Quality, Recognition, Scores, Traffic, VectorSent
 
 Score = Literal["fid", "ms"]
-Judged = Literal["quality", "scores"]
+FinalRecord = Literal["quality", "scores"]
 """The kind of record that final scores are taken from."""
 
 
@@ -48,7 +48,7 @@ class Curve(msgspec.Struct, frozen=True, kw_only=True):
     """Last scores of each node whose generator has not diverged, or its quality."""
 
 
-class Seen(msgspec.Struct, frozen=True, kw_only=True):
+class SeedRange(msgspec.Struct, frozen=True, kw_only=True):
     """Median and range of a value over seeds, at one place of an axis."""
 
     x: float
@@ -66,7 +66,7 @@ Curves = Mapping[str, Sequence[Curve]]
 """Curves of the whole runs of each group, by its key."""
 
 
-def read_curve(log: Log, nodes: int, judged: Judged = "scores") -> Curve:
+def read_curve(log: Log, nodes: int, judged: FinalRecord = "scores") -> Curve:
     """The curve of one run of so many nodes.
 
     Args:
@@ -132,7 +132,7 @@ def read_curve(log: Log, nodes: int, judged: Judged = "scores") -> Curve:
     )
 
 
-def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[Seen]:
+def over_seeds(curves: Iterable[Curve], x: Value, y: Value) -> list[SeedRange]:
     """The median over runs and its range, round by round; without what is not finite."""
     by_round: dict[int, list[tuple[float, float]]] = defaultdict(list)
     for curve in curves:
@@ -161,7 +161,7 @@ def megabytes(point: Point) -> float:
     return point.bytes_per_node / MEGA
 
 
-def after_last_step(curves: Iterable[Curve], x: Value, y: Value) -> Seen | None:
+def after_last_step(curves: Iterable[Curve], x: Value, y: Value) -> SeedRange | None:
     """The median over runs of what a last step left, and its range, where the training ended."""
     pairs = []
     for curve in curves:
@@ -175,8 +175,8 @@ def after_last_step(curves: Iterable[Curve], x: Value, y: Value) -> Seen | None:
     return _seen(statistics.median(place for place, _ in pairs), [value for _, value in pairs])
 
 
-def _seen(x: float, values: Sequence[float]) -> Seen:
-    return Seen(x=x, low=min(values), middle=statistics.median(values), high=max(values))
+def _seen(x: float, values: Sequence[float]) -> SeedRange:
+    return SeedRange(x=x, low=min(values), middle=statistics.median(values), high=max(values))
 
 
 def _forgotten(look: Mapping[str, Classes]) -> float | None:

@@ -20,8 +20,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, keys, merge, nested, unknown_key, value_of
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
-from p2pgan.mixing.families import PERIODS
+from p2pgan.mixing.algorithms import ALGORITHMS, PERIODS, Algorithm, algorithm
 from p2pgan.text.numbers import readings
 from p2pgan.user_code import is_own
 
@@ -55,14 +54,14 @@ class Method(NamedTuple):
     """Values by key, those of tables with a dot."""
 
 
-class Planned(NamedTuple):
+class PlannedRun(NamedTuple):
     """A cell and what is to run."""
 
     cell: Cell
     config: RunConfig
 
 
-def plan(base: RunConfig, grid: Grid) -> list[Planned]:
+def plan(base: RunConfig, grid: Grid) -> list[PlannedRun]:
     """Every cell of a grid once, in the order of `in_order`.
 
     Algorithms that are not pooled have no cell of one node: it would be the pooled one's run.
@@ -80,7 +79,7 @@ def plan(base: RunConfig, grid: Grid) -> list[Planned]:
     for name, axis in msgspec.structs.asdict(grid).items():
         if not axis and name not in ("vary", "variants"):
             raise ConfigError(expected="at least one value", got="none", at=f"grid: {name}")
-    found: dict[str, Planned] = {}
+    found: dict[str, PlannedRun] = {}
     for name, seed in itertools.product(grid.algorithms, grid.seeds):
         chosen = method_of(grid, name)
         is_pooled = chosen.algorithm.is_pooled
@@ -205,7 +204,7 @@ def _combinations(vary: Mapping[str, Sequence[Any]]) -> Iterator[dict[str, Any]]
 
 def _planned(
     base: RunConfig, method: Method, size: tuple[int, int], values: Mapping[str, Any]
-) -> Planned:
+) -> PlannedRun:
     """One combination: the cell that stands for it, and that cell's configuration."""
     nodes, seed = size
     chosen = method.algorithm
@@ -227,7 +226,7 @@ def _planned(
         seed=seed,
         vary=normal,
     )
-    return Planned(cell, config)
+    return PlannedRun(cell, config)
 
 
 def varied(base: RunConfig, values: Mapping[str, Any]) -> RunConfig:

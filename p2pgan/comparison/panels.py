@@ -8,8 +8,8 @@ from itertools import cycle
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from p2pgan.comparison.curves import Curve, Curves, Seen
-from p2pgan.comparison.read import Comparison, Group, fits
+from p2pgan.comparison.curves import Curve, Curves, SeedRange
+from p2pgan.comparison.read import GridResults, Group, fits
 from p2pgan.inspect.pictures import COLORS, NOTHING, finish, in_lines, logarithmic, stroke
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, marker, new_figure, publish
 
@@ -70,10 +70,10 @@ HOLLOW: Mapping[str, Any] = {"marker": DIAMOND, "fillstyle": "none", "markersize
 
 
 @dataclass(frozen=True)
-class Drawn:
+class FigureInputs:
     """What all figures need: the runs, their curves, and where the figures go."""
 
-    comparison: Comparison
+    comparison: GridResults
     curves: Curves
     folder: Path
 
@@ -138,7 +138,7 @@ def caption_of(what: str, combination: Mapping[str, Any]) -> str:
     return title_of(what, combination).replace("\n", "; ")
 
 
-def samples_of(comparison: Comparison, *, at_end: bool) -> str:
+def samples_of(comparison: GridResults, *, at_end: bool) -> str:
     """How many images the scores are of, those on the way or those at the end; empty: of none."""
     is_thorough = at_end and comparison.judged == "quality"
     path = "quality.samples" if is_thorough else "scores.fid.samples"
@@ -146,7 +146,7 @@ def samples_of(comparison: Comparison, *, at_end: bool) -> str:
     return f"{' or '.join(f'{count:,.0f}' for count in counts)} samples" if counts else ""
 
 
-def panels_of(drawn: Drawn, rows: int) -> tuple["Figure", list[list["Axes"]]]:
+def panels_of(drawn: FigureInputs, rows: int) -> tuple["Figure", list[list["Axes"]]]:
     """A column of `rows` panels for each number of nodes; panels of a row share their y-axis."""
     columns = len(drawn.sizes)
     width, height = PANEL_INCHES if len(drawn.colors) <= FEW else LARGE_INCHES
@@ -156,7 +156,7 @@ def panels_of(drawn: Drawn, rows: int) -> tuple["Figure", list[list["Axes"]]]:
 
 
 def finish_figure(
-    drawn: Drawn,
+    drawn: FigureInputs,
     figure: "Figure",
     what: str,
     title: str,
@@ -193,7 +193,7 @@ def finish_figure(
     return path
 
 
-def _keys(drawn: Drawn, figure: "Figure") -> dict[str, "Line2D"]:
+def _keys(drawn: FigureInputs, figure: "Figure") -> dict[str, "Line2D"]:
     """What the key shows, by label: the methods that are there, then what `explain` has named."""
     lines = [line for axes in figure.axes for line in axes.lines]
     colors = {line.get_color() for line in lines}
@@ -227,7 +227,7 @@ def finish_panel(
     finish(axes, title, x=x, y=what if place.is_first_col() else "", log=log, empty=empty)
 
 
-def level(axes: "Axes", color: str, point: Seen) -> None:
+def level(axes: "Axes", color: str, point: SeedRange) -> None:
     """A broken line across the panel, with the method's marker at both ends."""
     axes.axhline(point.middle, 0.02, 0.98, linestyle="--", linewidth=0.9, **look_of(color))
 
@@ -238,18 +238,18 @@ def log_x(axes: "Axes", places: Sequence[float]) -> None:
         logarithmic(axes, "x")
 
 
-def on_samples(drawn: Drawn, *, at_end: bool = False) -> str:
+def on_samples(drawn: FigureInputs, *, at_end: bool = False) -> str:
     told = samples_of(drawn.comparison, at_end=at_end)
     return f"; {told}" if told else ""
 
 
-def band(drawn: Drawn, what: str = "band") -> str:
+def band(drawn: FigureInputs, what: str = "band") -> str:
     """What a band is, where there is one."""
     several = len(drawn.comparison.axis("seed")) > 1
     return f"; {what}: least to greatest over seeds" if several else ""
 
 
-def diamonds(axes: "Axes", color: str, seen: Sequence[Seen]) -> None:
+def diamonds(axes: "Axes", color: str, seen: Sequence[SeedRange]) -> None:
     x, y = [point.x for point in seen], [point.middle for point in seen]
     if x:
         axes.plot(x, y, color=color, linestyle="", **HOLLOW)
@@ -257,9 +257,9 @@ def diamonds(axes: "Axes", color: str, seen: Sequence[Seen]) -> None:
         explain(axes, LAST_STEP, **HOLLOW)
 
 
-def ends(drawn: Drawn, group: Group, x: float) -> list[Seen]:
+def ends(drawn: FigureInputs, group: Group, x: float) -> list[SeedRange]:
     """FID at the end, as the tables judge it; empty if no run has it."""
     median = group.median(f"{drawn.comparison.judged}.fid.mean")
     if median is None:
         return []
-    return [Seen(x=x, low=median.min, middle=median.median, high=median.max)]
+    return [SeedRange(x=x, low=median.min, middle=median.median, high=median.max)]

@@ -20,7 +20,7 @@ from p2pgan.comparison.curves import (
     Curves,
     Point,
     Score,
-    Seen,
+    SeedRange,
     Value,
     after_last_step,
     iterations,
@@ -33,7 +33,7 @@ from p2pgan.comparison.panels import (
     FEW,
     HOLLOW,
     LAST_STEP,
-    Drawn,
+    FigureInputs,
     band,
     diamonds,
     ends,
@@ -46,7 +46,7 @@ from p2pgan.comparison.panels import (
     on_samples,
     panels_of,
 )
-from p2pgan.comparison.read import Comparison, Group
+from p2pgan.comparison.read import GridResults, Group
 from p2pgan.inspect.pictures import from_zero
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, new_figure, short, styled
 from p2pgan.text.escaping import without_mathtext
@@ -69,7 +69,7 @@ STEPS = 4
 
 
 @styled()
-def frontier(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
+def frontier(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
     """Final FID against bytes sent per node, with a line through the Pareto-optimal methods.
 
     A method that sends nothing is a level line. Not drawn unless two methods send.
@@ -102,12 +102,12 @@ def best(points: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
 
 
 def _panel(
-    drawn: Drawn, axes: "Axes", nodes: int, combination: Mapping[str, Any]
+    drawn: FigureInputs, axes: "Axes", nodes: int, combination: Mapping[str, Any]
 ) -> list["Annotation"]:
     """Points, the line through the best, and levels; all their names."""
     groups = drawn.groups(nodes, combination)
     names: list[Annotation] = []
-    points: dict[str, Seen] = {}
+    points: dict[str, SeedRange] = {}
     for group in groups:
         sent = [
             curve.points[-1] for curve in drawn.of(group) if curve.points and curve.at_end["fid"]
@@ -134,7 +134,7 @@ def _panel(
     ]
 
 
-def _level(axes: "Axes", name: str, color: str, end: Seen) -> "Annotation":
+def _level(axes: "Axes", name: str, color: str, end: SeedRange) -> "Annotation":
     axes.axhline(end.middle, color=color, linestyle="--", linewidth=0.9)
     return axes.annotate(
         name,
@@ -146,7 +146,7 @@ def _level(axes: "Axes", name: str, color: str, end: Seen) -> "Annotation":
     )
 
 
-def _name(axes: "Axes", name: str, color: str, point: Seen) -> "Annotation":
+def _name(axes: "Axes", name: str, color: str, point: SeedRange) -> "Annotation":
     """To the right of its point, or to the left where the axis ends soon."""
     place = axes.transAxes.inverted().transform(axes.transData.transform((point.x, point.middle)))
     is_right = place[0] < 0.6
@@ -212,7 +212,7 @@ _MS: Score = "ms"
 
 
 @styled()
-def draw(comparison: Comparison, curves: Curves, folder: Path) -> list[Path]:
+def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
     """Draws all figures that need no networks and have something to show; their PNG files.
 
     Raises:
@@ -220,7 +220,7 @@ def draw(comparison: Comparison, curves: Curves, folder: Path) -> list[Path]:
     """
     if not any(curves.values()):
         return []
-    drawn = Drawn(comparison, curves, folder)
+    drawn = FigureInputs(comparison, curves, folder)
     paths: list[Path | None] = []
     for combination in comparison.combinations():
         for figure in (_scores, _nodes, _traffic, frontier, _consensus, _forgotten):
@@ -233,7 +233,7 @@ def draw(comparison: Comparison, curves: Curves, folder: Path) -> list[Path]:
     return [path for path in paths if path is not None]
 
 
-def _scores(drawn: Drawn, combination: Mapping[str, Any]) -> Path:
+def _scores(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
     """MS and FID against iterations, as figure 4.2 of the thesis."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
@@ -247,7 +247,7 @@ def _scores(drawn: Drawn, combination: Mapping[str, Any]) -> Path:
     return finish_figure(drawn, figure, "scores", title, combination)
 
 
-def _nodes(drawn: Drawn, combination: Mapping[str, Any]) -> Path:
+def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
     """MS and FID of each node at the end, as figure 4.4 of the thesis."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
@@ -272,7 +272,7 @@ def _nodes(drawn: Drawn, combination: Mapping[str, Any]) -> Path:
     return finish_figure(drawn, figure, "nodes", title, combination, has_key=False)
 
 
-def _traffic(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
+def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
     """FID against bytes sent, last step included; a method that sends nothing is a level line.
 
     A dotted line marks twice the centralised FID.
@@ -280,7 +280,7 @@ def _traffic(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
     figure, panels = panels_of(drawn, 1)
     places: list[float] = []
     goals: list[float] = []
-    levels: list[Seen] = []
+    levels: list[SeedRange] = []
     for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
         here: list[float] = []
         groups = drawn.groups(nodes, combination)
@@ -312,7 +312,7 @@ def _traffic(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
     return finish_figure(drawn, figure, "traffic", title, combination)
 
 
-def _consensus(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
+def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
     """Consensus distances of generators and discriminators against iterations."""
     figure, panels = panels_of(drawn, 2)
     zeros = False
@@ -328,7 +328,7 @@ def _consensus(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
     return finish_figure(drawn, figure, "consensus", f"{what}{band(drawn)}{told}", combination)
 
 
-def _forgotten(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
+def _forgotten(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
     """Share of the classes that discriminators have forgotten, where they were tried."""
     figure, panels = panels_of(drawn, 1)
     for nodes, (axes,) in zip(drawn.sizes, panels, strict=True):
@@ -343,7 +343,7 @@ def _forgotten(drawn: Drawn, combination: Mapping[str, Any]) -> Path | None:
     return finish_figure(drawn, figure, "discriminators", title, combination)
 
 
-def _splits(drawn: Drawn, rest: Mapping[str, Any]) -> Iterator[Path]:
+def _splits(drawn: FigureInputs, rest: Mapping[str, Any]) -> Iterator[Path]:
     """As many figures as the partitions need, since there are no more styles than `STYLES`."""
     values, most = drawn.comparison.values("partition"), len(STYLES)
     for start in range(0, len(values), most):
@@ -351,7 +351,9 @@ def _splits(drawn: Drawn, rest: Mapping[str, Any]) -> Iterator[Path]:
         yield _split(drawn, what, values[start : start + most], rest)
 
 
-def _split(drawn: Drawn, what: str, partitions: Sequence[Any], rest: Mapping[str, Any]) -> Path:
+def _split(
+    drawn: FigureInputs, what: str, partitions: Sequence[Any], rest: Mapping[str, Any]
+) -> Path:
     """The partitions over each other, as figure 4.5 of the thesis shows the split by class."""
     figure, panels = panels_of(drawn, 2)
     for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
@@ -373,7 +375,7 @@ def _split(drawn: Drawn, what: str, partitions: Sequence[Any], rest: Mapping[str
     return finish_figure(drawn, figure, what, f"{told}{on_samples(drawn)}{band(drawn)}", rest)
 
 
-def _varied(drawn: Drawn, key: str, rest: Mapping[str, Any]) -> Path | None:
+def _varied(drawn: FigureInputs, key: str, rest: Mapping[str, Any]) -> Path | None:
     """Final FID against a key's values; a method that ignores the key is a level line."""
     values = drawn.comparison.values(key)
     figure, panels = panels_of(drawn, 1)
@@ -409,7 +411,9 @@ def _varied(drawn: Drawn, key: str, rest: Mapping[str, Any]) -> Path | None:
     return finish_figure(drawn, figure, f"by-{key}", title, rest)
 
 
-def _curve(axes: "Axes", drawn: Drawn, group: Group, x: Value, y: Value, style: str = "-") -> None:
+def _curve(
+    axes: "Axes", drawn: FigureInputs, group: Group, x: Value, y: Value, style: str = "-"
+) -> None:
     """Training as a line, and what a last step left as a diamond at its end."""
     _line(axes, drawn.colors[group.name], over_seeds(drawn.of(group), x, y), style)
     after = after_last_step(drawn.of(group), x, y)
@@ -417,7 +421,7 @@ def _curve(axes: "Axes", drawn: Drawn, group: Group, x: Value, y: Value, style: 
 
 
 def _distances(
-    axes: "Axes", drawn: Drawn, groups: Sequence[Group], of: tuple[Value, Value]
+    axes: "Axes", drawn: FigureInputs, groups: Sequence[Group], of: tuple[Value, Value]
 ) -> bool:
     """Curves on a logarithmic axis, with zeros at its floor; whether there are any."""
     told, ends_at_zero = 0, False
@@ -459,7 +463,7 @@ def _are_numbers(values: Sequence[Any]) -> bool:
     return all(isinstance(value, int | float) and not isinstance(value, bool) for value in values)
 
 
-def _line(axes: "Axes", color: str, seen: Sequence[Seen], style: str = "-") -> None:
+def _line(axes: "Axes", color: str, seen: Sequence[SeedRange], style: str = "-") -> None:
     if not seen:
         return
     x = [point.x for point in seen]
@@ -469,7 +473,7 @@ def _line(axes: "Axes", color: str, seen: Sequence[Seen], style: str = "-") -> N
     axes.plot(x, middle, linestyle=style, **look_of(color, len(seen)))
 
 
-def _above_zero(seen: Sequence[Seen]) -> list[list[Seen]]:
+def _above_zero(seen: Sequence[SeedRange]) -> list[list[SeedRange]]:
     """What a logarithmic axis can show, in parts between which there are zeros.
 
     A band that reaches 0 ends at the least value above.
@@ -477,7 +481,7 @@ def _above_zero(seen: Sequence[Seen]) -> list[list[Seen]]:
     least = min((value for p in seen for value in (p.low, p.middle) if value > 0), default=0.0)
     return [
         [
-            Seen(x=point.x, low=max(point.low, least), middle=point.middle, high=point.high)
+            SeedRange(x=point.x, low=max(point.low, least), middle=point.middle, high=point.high)
             for point in part
         ]
         for is_above, part in groupby(seen, lambda point: point.middle > 0)
@@ -485,7 +489,7 @@ def _above_zero(seen: Sequence[Seen]) -> list[list[Seen]]:
     ]
 
 
-def _bars(axes: "Axes", points: Sequence[Seen], color: str, *, are_joined: bool) -> None:
+def _bars(axes: "Axes", points: Sequence[SeedRange], color: str, *, are_joined: bool) -> None:
     """Medians, with bars to the least and the greatest, and a line through them if wanted."""
     if not points:
         return

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import IO, Any, Protocol
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs
-from p2pgan.comparison.grid import AXES, Grid, Planned, in_order, plan, varied
+from p2pgan.comparison.grid import AXES, Grid, PlannedRun, in_order, plan, varied
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -22,9 +22,10 @@ from p2pgan.config.toml import (
 from p2pgan.errors import ConfigError, P2PGanError, RecordError, unknown_name
 from p2pgan.gan.models import model
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.run.summary import commit, versions
+from p2pgan.run.start import commit, versions
+from p2pgan.sim.lockstep.run import prepared, simulate
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.run import Finished, prepared, simulate
+from p2pgan.sim.output import Finished
 from p2pgan.user_code import identity, is_own
 
 LOCK = ".lock"
@@ -34,7 +35,7 @@ LOCK = ".lock"
 class Watcher(Protocol):
     """Receives the progress of a comparison."""
 
-    def planned(self, todo: Sequence[Planned], finished: int) -> None:
+    def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
         """These will be run; so many others are there."""
 
     def mixed(self, runs: Sequence[str]) -> None:
@@ -46,7 +47,7 @@ class Watcher(Protocol):
     def replaced(self, cell: Cell) -> None:
         """What there is of this cell is not a whole run, and is removed."""
 
-    def started(self, planned: Planned) -> None:
+    def started(self, planned: PlannedRun) -> None:
         """This cell begins."""
 
     def on_round(self, simulation: Simulation) -> None:
@@ -55,7 +56,7 @@ class Watcher(Protocol):
     def on_interrupt(self) -> None:
         """The user has interrupted; the round will be finished."""
 
-    def ended(self, planned: Planned, summary: Mapping[str, Any]) -> None:
+    def ended(self, planned: PlannedRun, summary: Mapping[str, Any]) -> None:
         """This cell is over, or was interrupted."""
 
 
@@ -105,14 +106,14 @@ def compare(
             return True
 
 
-def _planned(base: RunConfig, grid: Grid, directory: ComparisonDirectory) -> list[Planned]:
+def _planned(base: RunConfig, grid: Grid, directory: ComparisonDirectory) -> list[PlannedRun]:
     """The cells. Where MD-GAN's runs of version 0.1.0 are stored, further ones get the same k."""
     cells, before = list(plan(base, grid)), _earlier_manifest(directory)
     if before is None or "md.logarithm" in flat(before.base):
         return cells
     stored = {cell.algorithm for cell in before.cells if _is_natural(cell, directory)}
     return [
-        Planned(one.cell, varied(one.config, {"md.logarithm": "natural"}))
+        PlannedRun(one.cell, varied(one.config, {"md.logarithm": "natural"}))
         if one.cell.algorithm in stored
         else one
         for one in cells
@@ -125,22 +126,22 @@ def _is_natural(cell: Cell, directory: ComparisonDirectory) -> bool:
     return False
 
 
-def _resolved(planned: Planned, data_dir: Path) -> Planned:
+def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
     """The cell with the configuration that its run will have.
 
     Raises:
         P2PGanError: if it cannot be run.
     """
     try:
-        return Planned(planned.cell, prepared(planned.config, data_dir).config)
+        return PlannedRun(planned.cell, prepared(planned.config, data_dir).config)
     except P2PGanError as error:
         at = f"{error.at}, in the run `{planned.cell.run}`"
         raise type(error)(expected=error.expected, got=error.got, at=at, hint=error.hint) from None
 
 
 def _state(
-    base: RunConfig, grid: Grid, all_planned: Sequence[Planned], directory: ComparisonDirectory
-) -> tuple[Manifest, list[Planned]]:
+    base: RunConfig, grid: Grid, all_planned: Sequence[PlannedRun], directory: ComparisonDirectory
+) -> tuple[Manifest, list[PlannedRun]]:
     """The manifest to write, and the cells to run.
 
     Raises:
@@ -161,7 +162,7 @@ def _state(
 
 
 def _run(
-    planned: Planned, directory: ComparisonDirectory, data_dir: Path, watcher: Watcher
+    planned: PlannedRun, directory: ComparisonDirectory, data_dir: Path, watcher: Watcher
 ) -> Finished:
     """One cell from its start."""
     path = directory.run(planned.cell).path
@@ -230,7 +231,7 @@ def _joined(
     )
 
 
-def _is_finished(planned: Planned, directory: ComparisonDirectory, is_known: bool) -> bool:
+def _is_finished(planned: PlannedRun, directory: ComparisonDirectory, is_known: bool) -> bool:
     """Whether the cell's run is there, whole, and the one that is asked for.
 
     Of a known cell, `compare.toml` says the same as a `run.toml` that cannot be read.
@@ -264,7 +265,7 @@ def _is_finished(planned: Planned, directory: ComparisonDirectory, is_known: boo
 
 
 def _of_other_code(
-    all_planned: Sequence[Planned], todo: Sequence[Planned], directory: ComparisonDirectory
+    all_planned: Sequence[PlannedRun], todo: Sequence[PlannedRun], directory: ComparisonDirectory
 ) -> list[str]:
     """Finished runs that another commit or version has made."""
     now, missing = {"commit": commit() or "", **versions()}, {planned.cell.run for planned in todo}
@@ -277,7 +278,7 @@ def _of_other_code(
     return others
 
 
-def _is_stale(planned: Planned, directory: ComparisonDirectory) -> bool:
+def _is_stale(planned: PlannedRun, directory: ComparisonDirectory) -> bool:
     """Whether the cell's run has begun with other modules than the user has brought now."""
     if is_own(name := planned.config.model or ""):
         with suppress(ConfigError):  # a missing or damaged one says nothing

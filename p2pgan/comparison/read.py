@@ -21,7 +21,7 @@ from p2pgan.inspect.text import count_text
 State = Literal["finished", "diverged", "interrupted", "missing"]
 
 
-class Source(NamedTuple):
+class SummaryField(NamedTuple):
     """Where `summary.json` has a figure."""
 
     path: str
@@ -29,37 +29,37 @@ class Source(NamedTuple):
     """Its heading in tables."""
 
 
-def _spread(where: str, words: str) -> Iterator[Source]:
+def _spread(where: str, words: str) -> Iterator[SummaryField]:
     for key, title in (("mean", words), ("std", f"sd of {words}")):
-        yield Source(f"{where}.{key}", title)
+        yield SummaryField(f"{where}.{key}", title)
 
 
 SOURCES = (
     *_spread("scores.fid", "FID"),
     *_spread("scores.ms", "MS"),
-    Source("scores.fid.samples", "samples"),
+    SummaryField("scores.fid.samples", "samples"),
     *_spread("quality.fid", "FID"),
     *_spread("quality.ms", "MS"),
-    Source("quality.samples", "samples"),
-    Source("quality.precision.mean", "precision"),
-    Source("quality.recall.mean", "recall"),
-    Source("quality.classes.mean", "classes"),
-    Source("quality.class_kl.mean", "class KL"),
-    Source("quality.least_share", "least share of a class"),
-    Source("quality.nearest.mean", "nearest"),
-    Source("together.fid", "FID of all together"),
-    Source("together.ms", "MS of all together"),
-    Source("quality.together.fid", "FID of all together"),
-    Source("quality.together.ms", "MS of all together"),
-    Source("recognition.mean", "recognition"),
-    Source("recognition.least", "least recognition"),
-    Source("recognition.forgotten", "classes forgotten"),
-    Source("consensus.g", "consensus G"),
-    Source("consensus.d", "consensus D"),
-    Source("traffic.messages_per_node", "messages per node"),
-    Source("traffic.bytes_per_node", "bytes per node"),
-    Source("final.rounds", "rounds"),
-    Source("final.agreed", "nodes that agree"),
+    SummaryField("quality.samples", "samples"),
+    SummaryField("quality.precision.mean", "precision"),
+    SummaryField("quality.recall.mean", "recall"),
+    SummaryField("quality.classes.mean", "classes"),
+    SummaryField("quality.class_kl.mean", "class KL"),
+    SummaryField("quality.least_share", "least share of a class"),
+    SummaryField("quality.nearest.mean", "nearest"),
+    SummaryField("together.fid", "FID of all together"),
+    SummaryField("together.ms", "MS of all together"),
+    SummaryField("quality.together.fid", "FID of all together"),
+    SummaryField("quality.together.ms", "MS of all together"),
+    SummaryField("recognition.mean", "recognition"),
+    SummaryField("recognition.least", "least recognition"),
+    SummaryField("recognition.forgotten", "classes forgotten"),
+    SummaryField("consensus.g", "consensus G"),
+    SummaryField("consensus.d", "consensus D"),
+    SummaryField("traffic.messages_per_node", "messages per node"),
+    SummaryField("traffic.bytes_per_node", "bytes per node"),
+    SummaryField("final.rounds", "rounds"),
+    SummaryField("final.agreed", "nodes that agree"),
     *_spread("final.before.scores.fid", "FID"),
     *_spread("final.after.scores.fid", "FID"),
     *_spread("final.before.scores.ms", "MS"),
@@ -68,17 +68,17 @@ SOURCES = (
     *_spread("final.after.quality.fid", "FID"),
     *_spread("final.before.quality.ms", "MS"),
     *_spread("final.after.quality.ms", "MS"),
-    Source("real.fid", "FID of real data"),
-    Source("real.ms", "MS of real data"),
-    Source("real.samples", "samples of real data"),
-    Source("quality.real.fid", "FID of real data"),
-    Source("quality.real.ms", "MS of real data"),
-    Source("quality.real.samples", "samples of real data"),
-    Source("quality.real.precision", "precision of real data"),
-    Source("quality.real.recall", "recall of real data"),
-    Source("quality.real.classes", "classes of real data"),
-    Source("quality.real.class_kl", "class KL of real data"),
-    Source("quality.real.nearest", "nearest of real data"),
+    SummaryField("real.fid", "FID of real data"),
+    SummaryField("real.ms", "MS of real data"),
+    SummaryField("real.samples", "samples of real data"),
+    SummaryField("quality.real.fid", "FID of real data"),
+    SummaryField("quality.real.ms", "MS of real data"),
+    SummaryField("quality.real.samples", "samples of real data"),
+    SummaryField("quality.real.precision", "precision of real data"),
+    SummaryField("quality.real.recall", "recall of real data"),
+    SummaryField("quality.real.classes", "classes of real data"),
+    SummaryField("quality.real.class_kl", "class KL of real data"),
+    SummaryField("quality.real.nearest", "nearest of real data"),
 )
 """All figures, in the order of tables. Those that no run has are left out."""
 
@@ -164,7 +164,7 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
         return median_of(row.figures.get(figure) for row in self.whole)
 
 
-class Comparison(msgspec.Struct, frozen=True, kw_only=True):
+class GridResults(msgspec.Struct, frozen=True, kw_only=True):
     """The results of all runs of a grid."""
 
     manifest: Manifest
@@ -241,7 +241,7 @@ def fits(vary: Mapping[str, Any], combination: Mapping[str, Any]) -> bool:
     return all(vary[key] == value for key, value in combination.items() if key in vary)
 
 
-def read(directory: ComparisonDirectory) -> Comparison:
+def read(directory: ComparisonDirectory) -> GridResults:
     """The runs of a comparison, those that are missing as well.
 
     Raises:
@@ -249,7 +249,7 @@ def read(directory: ComparisonDirectory) -> Comparison:
     """
     manifest = directory.read()
     rows = tuple(_row(cell, directory) for cell in manifest.cells)
-    return Comparison(manifest=manifest, rows=rows)
+    return GridResults(manifest=manifest, rows=rows)
 
 
 def _row(cell: Cell, directory: ComparisonDirectory) -> Row:

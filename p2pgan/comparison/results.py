@@ -5,16 +5,16 @@ from pathlib import Path
 from typing import Any
 
 from p2pgan.comparison.costs import costs_document, costs_text
-from p2pgan.comparison.curves import Curve, Judged, read_curve
+from p2pgan.comparison.curves import Curve, FinalRecord, read_curve
 from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.read import Comparison, Group, Row, read
+from p2pgan.comparison.read import GridResults, Group, Row, read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
 from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.inspect.terminal.sentences import node_name
 from p2pgan.inspect.text import number_text
-from p2pgan.inspect.words import node_name
 from p2pgan.paper import publish
 from p2pgan.record.rundir import write_text_atomic
-from p2pgan.run.saved import Run
+from p2pgan.run.results.saved import Run
 
 SAMPLES = 12
 """Images in a row."""
@@ -69,7 +69,7 @@ def write_results(directory: ComparisonDirectory) -> Results:
 class _Readable:
     """What can be read of the whole runs, beyond their results."""
 
-    def __init__(self, comparison: Comparison, directory: ComparisonDirectory) -> None:
+    def __init__(self, comparison: GridResults, directory: ComparisonDirectory) -> None:
         self._directory = directory
         self.damaged: dict[str, str] = {}
         """Name of a run, and what is wrong."""
@@ -81,7 +81,7 @@ class _Readable:
             for row in group.whole:
                 self._read(group, row, comparison.judged)
 
-    def _read(self, group: Group, row: Row, judged: Judged) -> None:
+    def _read(self, group: Group, row: Row, judged: FinalRecord) -> None:
         run = self._directory.run(row.cell)
         try:
             curve = read_curve(run, group.nodes, judged)
@@ -113,7 +113,7 @@ def _check_whole(curve: Curve, row: Row, at: str) -> None:
 
 
 def _draw_samples(
-    comparison: Comparison, readable: _Readable, directory: ComparisonDirectory
+    comparison: GridResults, readable: _Readable, directory: ComparisonDirectory
 ) -> list[Path]:
     """Samples of every competitor, as figure 4.3 of the thesis: a figure per number of nodes.
 

@@ -12,7 +12,7 @@ import msgspec
 
 from p2pgan.comparison.directory import decides_runs
 from p2pgan.comparison.panels import samples_of
-from p2pgan.comparison.read import TITLES, Comparison, Group, Median, median_of
+from p2pgan.comparison.read import TITLES, GridResults, Group, Median, median_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, value_of
 from p2pgan.inspect.text import bytes_text, count_text, number_text
@@ -51,7 +51,7 @@ OF_SEVERAL = (".std", "consensus.g", "consensus.d")
 """Suffixes of the figures that need several nodes."""
 
 
-def to_csv(comparison: Comparison) -> str:
+def to_csv(comparison: GridResults) -> str:
     """One row per run: what it is, how it ended, and its figures; empty where there is none."""
     file = io.StringIO()
     writer = csv.writer(file, lineterminator="\n")
@@ -67,7 +67,7 @@ def to_csv(comparison: Comparison) -> str:
     return file.getvalue()
 
 
-def to_document(comparison: Comparison, **more: Any) -> str:
+def to_document(comparison: GridResults, **more: Any) -> str:
     """JSON: the grid, each cell's runs with medians and ranges over seeds, and `more` fields."""
     return to_json(
         {
@@ -105,12 +105,12 @@ def _cell(group: Group, figures: Sequence[str]) -> dict[str, Any]:
     }
 
 
-def to_markdown(comparison: Comparison, costs: str = "") -> str:
+def to_markdown(comparison: GridResults, costs: str = "") -> str:
     """The grid in words, FID by algorithm and nodes, `costs`, all figures, and varied keys."""
     return "\n\n".join(part for part in _parts(comparison, costs) if part) + "\n"
 
 
-def overview(comparison: Comparison) -> str:
+def overview(comparison: GridResults) -> str:
     """The first tables of `to_markdown`: FID at the end, by algorithm and nodes.
 
     Where there is one of each, they would have a single cell: then by the first key that varies.
@@ -122,7 +122,7 @@ def overview(comparison: Comparison) -> str:
     return f"## FID at the end by `{varied[0]}`{_on_samples(comparison)}\n\n{table}"
 
 
-def _parts(comparison: Comparison, costs: str) -> Iterator[str]:
+def _parts(comparison: GridResults, costs: str) -> Iterator[str]:
     yield "# Comparison"
     yield _grid_words(comparison)
     yield _reading_words(comparison)
@@ -140,7 +140,7 @@ def _parts(comparison: Comparison, costs: str) -> Iterator[str]:
             yield from _side_by_side(comparison, key)
 
 
-def _grid_words(comparison: Comparison) -> str:
+def _grid_words(comparison: GridResults) -> str:
     vary = comparison.manifest.vary
     axes = [
         markdown_text(", ".join(comparison.axis("name"))),
@@ -162,7 +162,7 @@ def _grid_words(comparison: Comparison) -> str:
     return "\n".join(f"- {line}" for line in (_shared_words(comparison), *lines) if line)
 
 
-def _shared_words(comparison: Comparison) -> str:
+def _shared_words(comparison: GridResults) -> str:
     """What all runs have in common: as their summaries say, and what of the base is not usual."""
     found = [row.settings for row in comparison.rows if row.settings]
     base, vary = comparison.manifest.base, comparison.manifest.vary
@@ -205,7 +205,7 @@ def _put(words: str, value: Any, escape: Callable[[str], str] = markdown_text) -
     return "" if value is None else words.format(escape(str(value)))
 
 
-def _reading_words(comparison: Comparison) -> str:
+def _reading_words(comparison: GridResults) -> str:
     words = "Figures are means over the nodes of a run, and sd is over the nodes."
     several = [row for row in comparison.rows if row.cell.algorithm not in ONE_GENERATOR]
     sizes = sorted({(row.cell.nodes, row.measured) for row in several})
@@ -226,15 +226,15 @@ def _reading_words(comparison: Comparison) -> str:
     if found:
         fid = number_text(statistics.median(found))
         words += f" Real training images in place of generated ones: FID {fid}."
-    return f"{words} What precision, recall, class KL and nearest mean: `docs/concepts/scores.md`."
+    return f"{words} What precision, recall, class KL and nearest mean: `docs/reference/scores.md`."
 
 
-def _on_samples(comparison: Comparison) -> str:
+def _on_samples(comparison: GridResults) -> str:
     told = samples_of(comparison, at_end=True)
     return f", on {told}" if told else ""
 
 
-def _pivots(comparison: Comparison) -> Iterator[str]:
+def _pivots(comparison: GridResults) -> Iterator[str]:
     """FID by algorithm and nodes, for each combination of varied values."""
     sizes, figure = comparison.axis("nodes"), f"{comparison.judged}.fid.mean"
     for combination in comparison.combinations():
@@ -255,7 +255,7 @@ def _where(combination: Mapping[str, Any]) -> str:
     return f" ({', '.join(told)})" if told else ""
 
 
-def _full_table(comparison: Comparison) -> str:
+def _full_table(comparison: GridResults) -> str:
     prefix = f"{comparison.judged}."
     figures = [path for path in comparison.figures if _is_of_end(path, prefix)]
     figures += [path for path in ALWAYS if path in comparison.figures]
@@ -273,7 +273,7 @@ def _full_table(comparison: Comparison) -> str:
     return markdown_table([*header, *(TITLES[path] for path in figures)], rows)
 
 
-def _real_images(comparison: Comparison) -> Iterator[str]:
+def _real_images(comparison: GridResults) -> Iterator[str]:
     """The name of the row of real images, with how many there were; if runs have measured them."""
     prefix = _prefix_of_real(comparison)
     if f"{prefix}fid" in comparison.figures:
@@ -283,7 +283,7 @@ def _real_images(comparison: Comparison) -> Iterator[str]:
         yield f"{REAL} ({on} samples)" if on else REAL
 
 
-def _of_real(comparison: Comparison, path: str) -> str:
+def _of_real(comparison: GridResults, path: str) -> str:
     """What real images get in place of generated ones, over all runs; empty: it is no score."""
     kind, _, rest = path.partition(".")
     score, _, what = rest.partition(".")
@@ -294,7 +294,7 @@ def _of_real(comparison: Comparison, path: str) -> str:
     return "" if median is None else _median_text(median, number_text)
 
 
-def _prefix_of_real(comparison: Comparison) -> str:
+def _prefix_of_real(comparison: GridResults) -> str:
     return "quality.real." if comparison.judged == "quality" else "real."
 
 
@@ -304,7 +304,7 @@ def _is_of_end(path: str, prefix: str) -> bool:
     return is_of_end and ".real." not in path and not path.endswith("samples")
 
 
-def _last_step(comparison: Comparison) -> Iterator[str]:
+def _last_step(comparison: GridResults) -> Iterator[str]:
     """What the nodes came to by their last step, where a run took one."""
     kind = "quality" if "final.after.quality.fid.mean" in comparison.figures else "scores"
     keys = comparison.manifest.vary
@@ -331,7 +331,7 @@ def _last_step(comparison: Comparison) -> Iterator[str]:
     yield markdown_table(header, rows)
 
 
-def _side_by_side(comparison: Comparison, key: str) -> Iterator[str]:
+def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
     """A table per figure: algorithms and nodes against the values of a key."""
     figures = [f"{comparison.judged}.{name}" for name in SIDE_BY_SIDE]
     others = [name for name in comparison.manifest.vary if name != key]
@@ -345,7 +345,7 @@ def _side_by_side(comparison: Comparison, key: str) -> Iterator[str]:
         yield markdown_table([*header, *map(_value, comparison.values(key))], rows)
 
 
-def _rows_by(comparison: Comparison, key: str, figure: str) -> Iterator[tuple[Group, list[str]]]:
+def _rows_by(comparison: GridResults, key: str, figure: str) -> Iterator[tuple[Group, list[str]]]:
     """Groups that differ in a key only: the first of them, and what each came to."""
     values = comparison.values(key)
     for first in comparison.groups:

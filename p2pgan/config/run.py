@@ -15,7 +15,6 @@ from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig, GateConfig, SwapConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.scorers import usual_scorer
-from p2pgan.config.site import SiteConfig
 from p2pgan.config.training import (
     EngineConfig,
     JudgesConfig,
@@ -23,6 +22,7 @@ from p2pgan.config.training import (
     ReplayConfig,
     SamplesConfig,
     ScoreConfig,
+    SiteConfig,
     TrainConfig,
 )
 from p2pgan.config.values import check, check_least

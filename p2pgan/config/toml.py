@@ -13,11 +13,24 @@ import tomli_w
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
-from p2pgan.config.stored import as_continued
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.text.decoding import decode, syntax_hint
 from p2pgan.text.numbers import GROUPED
 from p2pgan.user_code import OWN, identity, is_own
+
+
+def as_continued(tables: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings by which a stored run goes on: MD-GAN keeps its number of batches."""
+    split = tables.get("md")
+    if tables.get("algorithm") != "md-gan" or not isinstance(split, Mapping):
+        return dict(tables)
+    return {**tables, "md": {"logarithm": "natural", **split}}
+
+
+def as_replayed(tables: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings by which a stored run is repeated: with the rules of its version."""
+    return {"revision": 1, **as_continued(tables)}
+
 
 RUN_TABLE = "run"
 """Table of a `run.toml` that says which run it was; the rest is configuration."""

@@ -22,7 +22,8 @@ from typing import Final
 import torch
 
 from p2pgan.daemon.loop import NodeLoop
-from p2pgan.daemon.process import ABORTED, NodePlan, Say, run_node
+from p2pgan.daemon.process import ABORTED, run_node
+from p2pgan.daemon.startup import NodePlan, Say
 from p2pgan.errors import P2PGanError
 from p2pgan.protocol import events as ev
 from p2pgan.run.experiment import Experiment

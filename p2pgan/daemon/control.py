@@ -10,7 +10,7 @@ from typing import Annotated, Final, get_args
 
 import msgspec
 
-from p2pgan.daemon.desk import ask
+from p2pgan.daemon.control_socket import ask
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.protocol import events as ev

@@ -18,13 +18,13 @@ from pathlib import Path
 from typing import Final, Literal
 from urllib.parse import urlsplit
 
-from p2pgan.daemon import local_socket
-from p2pgan.daemon.network.conversation import Welcome, greeting_of, numeric, welcome_of
+from p2pgan.daemon import control_socket
+from p2pgan.daemon.network.client import HandshakeResult, greeting_of, numeric, welcome_of
 from p2pgan.daemon.network.keys import Keyring
-from p2pgan.daemon.network.sockets import Keys, capabilities
+from p2pgan.daemon.network.sockets import CurveKeys, capabilities
 from p2pgan.daemon.network.transport import Transport
+from p2pgan.data.benchmarks.download import verify
 from p2pgan.data.datasets import DATASETS
-from p2pgan.data.download import verify
 from p2pgan.errors import TransportError
 from p2pgan.overlay.addresses import host_of
 from p2pgan.overlay.graph import Overlay
@@ -51,7 +51,7 @@ PROBE_BYTES: Final = 8 << 20
 SLOW_WRITE_S: Final = 1.0
 """A slower save takes a visible share of the training time."""
 
-SHUT: Final[Mapping[Welcome, str]] = {
+SHUT: Final[Mapping[HandshakeResult, str]] = {
     "welcome": "",
     "unknown_key": "it does not know our key",
     "unlike": "one of the two has keys, and the other has none",
@@ -118,7 +118,7 @@ def _sockets() -> Iterator[Finding]:
         "curve", able.has_curve, "supported" if able.has_curve else "missing in libzmq", hint
     )
     try:
-        found = str(Path(local_socket.path_of(local_socket.new_address())).parent)
+        found = str(Path(control_socket.path_of(control_socket.new_address())).parent)
     except TransportError as error:
         yield Finding(check="control folder", verdict="failed", found=error.got, hint=error.hint)
     else:
@@ -299,7 +299,7 @@ def _shut(place: Place, peer: str, address: str, timeout_s: float) -> str:
     theirs = place.keys.key_of(peer) if place.keys is not None else None
     if place.keys is not None and theirs is None:
         return "we do not have its key"
-    pair = Keys(place.keys.own, theirs) if place.keys is not None and theirs else None
+    pair = CurveKeys(place.keys.own, theirs) if place.keys is not None and theirs else None
     return SHUT[welcome_of(address, timeout_s, pair)]
 
 

@@ -13,21 +13,19 @@ from urllib.parse import urlsplit
 import msgspec
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.stored import as_continued
-from p2pgan.config.toml import LOCAL_KEYS, read_settings, tables_of
+from p2pgan.config.toml import LOCAL_KEYS, as_continued, read_settings, tables_of
 from p2pgan.daemon.doctor import reach
-from p2pgan.daemon.network.conversation import conversation, numeric
+from p2pgan.daemon.network.client import conversation, numeric
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import LOOKUP_S
 from p2pgan.data.datasets import OWN
 from p2pgan.errors import ConfigError, OverlayError, RemoteProtocolError, TransportError
 from p2pgan.overlay import files as overlay_files
-from p2pgan.overlay import nodelink
 from p2pgan.overlay.addresses import USUAL_PORT, check_address
-from p2pgan.overlay.given import file_of
-from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.formats import nodelink
+from p2pgan.overlay.graph import Overlay, assemble
 from p2pgan.overlay.mending import overlay_now, star_now
-from p2pgan.overlay.parts import assemble
+from p2pgan.overlay.resolve import file_of
 from p2pgan.protocol.links.charter import Charter, read
 from p2pgan.protocol.messages import Inquire, Invitation, Member, Refuse
 from p2pgan.record.rundir import RunDirectory, check_node_id

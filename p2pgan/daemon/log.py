@@ -7,7 +7,7 @@ import msgspec
 
 from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import RecordError
-from p2pgan.inspect.words import Teller
+from p2pgan.inspect.terminal.sentences import Teller
 from p2pgan.node.saving import Resumption
 from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
@@ -15,8 +15,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, CheckpointRestored
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.first_record import first_record
-from p2pgan.run.summary import attacks
+from p2pgan.run.start import attacks, first_record
 
 MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
 """Records that prove contact with a neighbor."""

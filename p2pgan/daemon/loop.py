@@ -14,12 +14,11 @@ from typing import Final
 import msgspec
 
 from p2pgan.daemon import control
-from p2pgan.daemon.health import Health, Observed, Watcher, standing
+from p2pgan.daemon.health import Health, Observed, Reach, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
-from p2pgan.daemon.reach import Reach
-from p2pgan.daemon.remote_logs import Librarian
+from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.trainer import Trainer
-from p2pgan.node.host import Ended, Host, Machinery, Recorder, Surroundings, Voice
+from p2pgan.node.host import Ended, EventHandler, Forger, Host, Recorder, Surroundings
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
 from p2pgan.protocol.machine import Machine
@@ -73,7 +72,7 @@ class NodeLoop:
         self._wishes: deque[ev.Event] = deque()
         self._settle: Callable[[], None] = lambda: None
         self._records_lost: Callable[[], int] = lambda: 0
-        self._log_server: Librarian | None = None
+        self._log_server: LogServer | None = None
 
     @property
     def addresses(self) -> tuple[str, str]:
@@ -84,13 +83,13 @@ class NodeLoop:
         self,
         snapshot: Mapping[Net, bytes],
         seal: Callable[[bytes], bytes],
-        voice: Voice | None = None,
+        voice: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
     ) -> None:
         """As `Host.provide`."""
         self._host.provide(snapshot, seal, voice, write)
 
-    def overhear(self, through: Callable[[Machinery], Machinery]) -> None:
+    def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
         """As `Host.overhear`."""
         self._host.overhear(through)
 
@@ -102,7 +101,7 @@ class NodeLoop:
         """Sets the counter of unwritten records that a status reports."""
         self._records_lost = records_lost
 
-    def lend(self, librarian: Librarian) -> None:
+    def lend(self, librarian: LogServer) -> None:
         """Serves remote readers of the log; without a server they get no answer."""
         self._log_server = librarian
 

@@ -15,25 +15,14 @@ from typing import Final, NoReturn, TypeVar
 
 import torch
 
-from p2pgan.daemon.log import Log as Log
-from p2pgan.daemon.log import had_met
+from p2pgan.daemon.directory import node_lock
+from p2pgan.daemon.log import Log, had_met
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.remote_logs import Librarian
-from p2pgan.daemon.sole import sole
+from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.startup import (
-    HUB_HINT as HUB_HINT,
-)
-from p2pgan.daemon.startup import (
-    NodePlan as NodePlan,
-)
-from p2pgan.daemon.startup import (
-    Say as Say,
-)
-from p2pgan.daemon.startup import (
-    check_addresses as check_addresses,
-)
-from p2pgan.daemon.startup import (
+    NodePlan,
+    Say,
     keyring_of,
     known_members,
     open_transport,
@@ -44,8 +33,8 @@ from p2pgan.daemon.watchers import watchers
 from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
 from p2pgan.node.host import Ended
-from p2pgan.node.roles import part_of
-from p2pgan.node.tape import Birth, Tape
+from p2pgan.node.roles import assemble
+from p2pgan.node.tape import Tape, TapeHeader
 from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol import events as ev
 from p2pgan.record.rundir import RunDirectory
@@ -102,9 +91,11 @@ def run_node(
     torch.set_num_threads(plan.config.daemon.threads)
     if experiment is None:
         is_hub = plan.node == COORDINATOR
-        experiment = prepare(plan.config, plan.data_dir, undaunted(say), is_coordinator=is_hub)
-    with sole(RunDirectory(plan.directory), plan.node):
-        return _run_locked(plan, undaunted(say), experiment, reached, steering or _signals)
+        experiment = prepare(
+            plan.config, plan.data_dir, ignoring_os_errors(say), is_coordinator=is_hub
+        )
+    with node_lock(RunDirectory(plan.directory), plan.node):
+        return _run_locked(plan, ignoring_os_errors(say), experiment, reached, steering or _signals)
 
 
 def _run_locked(
@@ -118,10 +109,10 @@ def _run_locked(
     known = known_members(plan, experiment, overlay)
     tape = Tape(
         directory.checkpoint(plan.node).parent,
-        lambda: Birth.of(experiment, overlay, place, known),
+        lambda: TapeHeader.of(experiment, overlay, place, known),
         int(plan.config.daemon.tape_mb * MEGABYTE),
     )
-    parts = part_of(experiment, overlay, place, known, tape.settings)
+    parts = assemble(experiment, overlay, place, known, tape.settings)
     transport = open_transport(plan, overlay, parts.neighbors, keys, say)
     trainer = Trainer(parts.make_work, transport.wake, plan.config.daemon.stalled_s)
     start_s = time.monotonic()
@@ -167,9 +158,9 @@ def _run_locked(
     return _status(ended, plan, say)
 
 
-def _log_server(plan: NodePlan, directory: RunDirectory, transport: Transport) -> Librarian:
+def _log_server(plan: NodePlan, directory: RunDirectory, transport: Transport) -> LogServer:
     log, readers = directory.node_events(plan.node), plan.config.daemon.readers
-    return Librarian(log, plan.node, plan.run, readers, transport.wake)
+    return LogServer(log, plan.node, plan.run, readers, transport.wake)
 
 
 def with_secret(experiment: Experiment) -> Experiment:
@@ -204,7 +195,7 @@ def leave_process(status: int) -> NoReturn:
     os._exit(status)
 
 
-def undaunted(tell: Callable[[Told], None]) -> Callable[[Told], None]:
+def ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:
     """Wraps a callback so that an `OSError`, as from a closed terminal, is ignored."""
 
     def told(what: Told) -> None:

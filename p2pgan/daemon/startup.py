@@ -15,15 +15,15 @@ from p2pgan.config.toml import (
 from p2pgan.daemon.joining import Newcomer
 from p2pgan.daemon.network.circuits.routing import Station
 from p2pgan.daemon.network.keys import Keyring, check_exposure, folder_of
-from p2pgan.daemon.network.listening import places_of
-from p2pgan.daemon.network.names import is_wildcard, look_up
+from p2pgan.daemon.network.names import is_wildcard, look_up, places_of
 from p2pgan.daemon.network.sockets import allow_descriptors
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import Reached, remove_parts
 from p2pgan.node.members import KnownMembers
 from p2pgan.node.roles import neighbors_of
-from p2pgan.node.saving import Keys, NodePlace, Resumption, write_checkpoint
+from p2pgan.node.saving import NodePlace, Resumption, write_checkpoint
+from p2pgan.node.wire import NodeKeys
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
@@ -36,7 +36,7 @@ CONTACTS: Final = 8
 """Members that a newcomer calls beside its neighbors, at most."""
 
 HUB_HINT: Final = (
-    "`p2pgan topology new complete --nodes 5 --hub --address-base tcp://127.0.0.1:5550 --out "
+    "`p2pgan overlay new complete --nodes 5 --hub --address-base tcp://127.0.0.1:5550 --out "
     "hub.json` makes an overlay file with a coordinator"
 )
 
@@ -172,8 +172,8 @@ def open_transport(
     return Transport(address, neighbors, say=say, keys=keys, station=station)
 
 
-def _as_bytes(keys: Keyring | None) -> Keys | None:
-    return None if keys is None else Keys(secret=keys.secret_bytes, public_of=keys.bytes_of)
+def _as_bytes(keys: Keyring | None) -> NodeKeys | None:
+    return None if keys is None else NodeKeys(secret=keys.secret_bytes, public_of=keys.bytes_of)
 
 
 def _new_address(plan: NodePlan, overlay: Overlay) -> str:

@@ -36,7 +36,7 @@ FIRST_SLICE: Final = 4
 """Iterations of the first slice, before their speed is known."""
 
 
-class Sign(NamedTuple):
+class Heartbeat(NamedTuple):
     """A heartbeat of the training thread."""
 
     at_s: float
@@ -60,9 +60,9 @@ class Trainer:
         stalled_s: float = math.inf,
     ) -> None:
         self._make_work, self._wake, self._stalled_s = make_work, wake, stalled_s
-        self._sign: Sign | None = None
+        self._sign: Heartbeat | None = None
         """The latest heartbeat, replaced atomically; `None` while idle."""
-        self._seen: Sign | None = None
+        self._seen: Heartbeat | None = None
         """The heartbeat at the loop's latest check."""
         self._looked_s = -math.inf
         self._silence_s = 0.0
@@ -116,7 +116,7 @@ class Trainer:
         work: NodeWork | None = None
         while (job := self._jobs.get()) is not None:
             is_training = work is not None and isinstance(job, do.Train)
-            self._sign = Sign(time.monotonic(), 1 if is_training else OTHER_WORK)
+            self._sign = Heartbeat(time.monotonic(), 1 if is_training else OTHER_WORK)
             try:
                 work = work or self._make_work()
                 outcome = (
@@ -135,7 +135,7 @@ class Trainer:
         while done < job.iterations and not self._stop.is_set():
             count = min(self._slice, job.iterations - done)
             slice_s = time.monotonic()
-            self._sign = Sign(slice_s, 1)
+            self._sign = Heartbeat(slice_s, 1)
             loss_g, loss_d = work.train(count)
             losses = (losses[0] + count * loss_g, losses[1] + count * loss_d)
             done += count

@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.search import RUNS, search
-from p2pgan.dashboard.watched import WatchedRun
+from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.record.rundir import Log, RunDirectory, open_log
 
 OPEN_MAX: Final = 6

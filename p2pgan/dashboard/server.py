@@ -21,20 +21,19 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 
 from p2pgan.config.toml import flat
-from p2pgan.dashboard import saving
 from p2pgan.dashboard.access import Access
 from p2pgan.dashboard.answers import Json, number
+from p2pgan.dashboard.cards import saving
+from p2pgan.dashboard.cards.class_mix import get_mix
+from p2pgan.dashboard.cards.glance import get_glance
+from p2pgan.dashboard.cards.nodes import matrix_of, node_of
+from p2pgan.dashboard.cards.samples import get_film, get_sheet
 from p2pgan.dashboard.catalog import Catalog, edition_of
-from p2pgan.dashboard.glance import get_glance
-from p2pgan.dashboard.mix import get_mix
-from p2pgan.dashboard.nodes import matrix_of, node_of
-from p2pgan.dashboard.overview import Overview
-from p2pgan.dashboard.proxy import HEADERS as HEADERS
-from p2pgan.dashboard.proxy import OPEN, Guard, Proxy, prefix_of
-from p2pgan.dashboard.samples import get_film, get_sheet
-from p2pgan.dashboard.watched import FRAME_S, Player, WatchedRun
+from p2pgan.dashboard.middleware import OPEN, Guard, Proxy, prefix_of
+from p2pgan.dashboard.run_list import Overview
+from p2pgan.dashboard.state.watched import FRAME_S, Playback, WatchedRun
 from p2pgan.errors import P2PGanError, TransportError
-from p2pgan.inspect.exchanges import What
+from p2pgan.inspect.vectors.exchanges import What
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import encode
 
@@ -167,13 +166,13 @@ class Dashboard:
         record = timeline.count if from_s is None else timeline.number_at(from_s)
         if last.isdecimal() and len(last) < DIGITS_MAX:
             record = int(last)
-        player = Player(run, record, speed, time.monotonic())
+        player = Playback(run, record, speed, time.monotonic())
         if last and player.is_over:
             return Response(status_code=204)  # browsers ask no more after it
         unbuffered = {"X-Accel-Buffering": "no"}  # nginx would hold frames back
         return StreamingResponse(self._stream(run, player), 200, unbuffered, "text/event-stream")
 
-    async def _stream(self, run: WatchedRun, player: Player) -> AsyncIterator[bytes]:
+    async def _stream(self, run: WatchedRun, player: Playback) -> AsyncIterator[bytes]:
         yield b"retry: 1000\n\n"
         said_s, edition = time.monotonic(), edition_of(run.log)
         while not self._is_stopping():

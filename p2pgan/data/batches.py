@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from p2pgan.data.types import Indices as Indices
+from p2pgan.data.types import Indices
 from p2pgan.errors import DataError
 from p2pgan.seeds import go_to, position
 

@@ -13,13 +13,12 @@ from pathlib import Path
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.archive import archive_of
-from p2pgan.data.folder import AS_IT_IS, Reading, read_folder
-from p2pgan.data.formats import ImagesU8, Labels
-from p2pgan.data.layouts import elsewhere, files_at, folder_of
-from p2pgan.data.layouts import find_file as find_file
-from p2pgan.data.published import MissingDataError as MissingDataError
-from p2pgan.data.published import note_of, read_published
+from p2pgan.data.benchmarks.read import MissingDataError as MissingDataError
+from p2pgan.data.benchmarks.read import elsewhere, files_at, folder_of, note_of, read_published
+from p2pgan.data.benchmarks.read import find_file as find_file
+from p2pgan.data.folder import AS_IT_IS, ReadOptions, read_folder
+from p2pgan.data.images.archive import archive_of
+from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.pixels import scaled as scaled
 from p2pgan.pixels import to_float as to_float
@@ -93,7 +92,7 @@ def load(
     *,
     image_shape: tuple[int, int, int] = FOLDER_SHAPE,
     seed: int = 0,
-    reading: Reading = AS_IT_IS,
+    reading: ReadOptions = AS_IT_IS,
 ) -> Dataset:
     """A data set, read from its publishers' files and checked, or from a folder of images.
 
@@ -210,7 +209,7 @@ def _published(name: str, data_dir: Path) -> Dataset:
 
 
 def _folder(
-    path: str, data_dir: Path, shape: tuple[int, int, int], seed: int, reading: Reading
+    path: str, data_dir: Path, shape: tuple[int, int, int], seed: int, reading: ReadOptions
 ) -> Dataset:
     place = folder_at(path, data_dir)
     if not place.exists() and not archive_of(place):

@@ -9,13 +9,20 @@ from pathlib import Path
 
 import numpy as np
 
-from p2pgan.data.fitting import Fitted, Say, fitted, fitted_arrays, silent, tests_first
-from p2pgan.data.formats import ImagesU8, Labels
-from p2pgan.data.image_cache import forget_withdrawn, shape_name
-from p2pgan.data.image_file import MODES as MODES
-from p2pgan.data.image_file import SUFFIXES as SUFFIXES
-from p2pgan.data.sources import IMAGES_MIN, TEST_MIN, Arrays, images_at, kept_folder, labelled
-from p2pgan.data.tree import Tree, classified
+from p2pgan.data.images.cache import forget_withdrawn, shape_name
+from p2pgan.data.images.decode import MODES as MODES
+from p2pgan.data.images.decode import SUFFIXES as SUFFIXES
+from p2pgan.data.images.fitting import FittedImages, fitted, fitted_arrays, silent, tests_first
+from p2pgan.data.images.sources import (
+    IMAGES_MIN,
+    TEST_MIN,
+    Arrays,
+    images_at,
+    kept_folder,
+    labelled,
+)
+from p2pgan.data.images.tree import ImageTree, classified
+from p2pgan.data.types import ImagesU8, Labels, Say
 from p2pgan.errors import DataError
 from p2pgan.files import natural
 
@@ -24,7 +31,7 @@ TEST_SHARE = 1 / 20
 
 
 @dataclass(frozen=True, eq=False)
-class Pictures:
+class FolderImages:
     """Images of one shape, those for tests first."""
 
     images: ImagesU8
@@ -42,7 +49,7 @@ class Pictures:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Reading:
+class ReadOptions:
     """Options for reading a folder."""
 
     classes: tuple[str, ...] = ()
@@ -53,12 +60,15 @@ class Reading:
     """Receives progress lines."""
 
 
-AS_IT_IS = Reading()
+AS_IT_IS = ReadOptions()
 
 
 def read_folder(
-    path: Path, shape: tuple[int, int, int], rng: np.random.Generator, reading: Reading = AS_IT_IS
-) -> Pictures:
+    path: Path,
+    shape: tuple[int, int, int],
+    rng: np.random.Generator,
+    reading: ReadOptions = AS_IT_IS,
+) -> FolderImages:
     """The images of a folder; where it has subfolders with images, these are the classes.
 
     Args:
@@ -97,7 +107,7 @@ def read_folder(
         is_test[rng.permutation(len(is_test))[:tests]] = True
     places = {name: place for place, name in enumerate(reading.classes or names)}
     labels = np.array([places[file.label] for file in found.files], dtype=np.int64)
-    return Pictures(
+    return FolderImages(
         images=found.pixels,
         labels=np.concatenate([labels[is_test], labels[~is_test]]),
         classes=len(places),
@@ -114,7 +124,7 @@ def class_names(path: Path) -> list[str]:
     return sorted({file.label for file in files} - {""})
 
 
-def _fitted(tree: Tree, shape: tuple[int, int, int], reading: Reading) -> Fitted:
+def _fitted(tree: ImageTree, shape: tuple[int, int, int], reading: ReadOptions) -> FittedImages:
     """Reads the labelled images; caches them if that takes less space than their files."""
     is_smaller = len(tree.files) * math.prod(shape) < sum(file.stamp[0] for file in tree.files)
     kept = kept_folder(reading.store, tree.root, reading.say)
@@ -126,7 +136,7 @@ def _fitted(tree: Tree, shape: tuple[int, int, int], reading: Reading) -> Fitted
             forget_withdrawn(kept, {file.stored: file.stamp for file in tree.files})
 
 
-def _flat(tree: Tree) -> list[str]:
+def _flat(tree: ImageTree) -> list[str]:
     """If all images are one folder deep, every folder is a class, even `train` or `test`."""
     is_flat = all(len(file.inside) == len(tree.wrapping) + 2 for file in tree.files)
     return sorted({file.inside[-2] for file in tree.files}) if is_flat and not tree.is_disc else []

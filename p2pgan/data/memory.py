@@ -1,7 +1,7 @@
 """Images passed in by a Python program. They stay in memory and are never written.
 
 A configuration names them `memory:DIGEST`, where it would have a path. The name can be looked up in
-this process and its forks, as long as the `Held` is referred to.
+this process and its forks, as long as the `MemoryImages` is referred to.
 """
 
 import hashlib
@@ -10,12 +10,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from p2pgan.data.arrays import ArrayPart
+from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import MEMORY
-from p2pgan.data.fitting import Say
-from p2pgan.data.own import Own, Wanted, own_of_arrays, read_own, with_all_classes
-from p2pgan.data.private_store import usual_store
-from p2pgan.data.published import MissingDataError
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.cache import usual_store
+from p2pgan.data.own import ImageSpec, OwnImages, own_of_arrays, read_own, with_all_classes
+from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 
 Site = Sequence[ArrayPart] | Path
@@ -23,7 +23,7 @@ Site = Sequence[ArrayPart] | Path
 
 
 @dataclass(frozen=True, eq=False)
-class Held:
+class MemoryImages:
     """One set of images, or one for each node."""
 
     name: str
@@ -43,7 +43,7 @@ class Held:
         """Whether classes have numbers alone, and no names."""
         return bool(self.classes) and self.classes == tuple(map(str, range(len(self.classes))))
 
-    def read(self, wanted: Wanted, say: Say) -> dict[str, Own]:
+    def read(self, wanted: ImageSpec, say: Say) -> dict[str, OwnImages]:
         """Each site's images, fitted and cut as files are.
 
         Raises:
@@ -72,10 +72,10 @@ class Held:
         return replace(part, labels=[classes[int(label)] for label in part.labels])
 
 
-_held: WeakValueDictionary[str, Held] = WeakValueDictionary()
+_held: WeakValueDictionary[str, MemoryImages] = WeakValueDictionary()
 
 
-def hold(sites: Mapping[str, Site], classes: tuple[str, ...] = ()) -> Held:
+def hold(sites: Mapping[str, Site], classes: tuple[str, ...] = ()) -> MemoryImages:
     """Registers images under a name derived from their content."""
     digest = hashlib.sha256(repr(classes).encode())
     for node, site in sites.items():
@@ -87,7 +87,7 @@ def hold(sites: Mapping[str, Site], classes: tuple[str, ...] = ()) -> Held:
             digest.update(repr(about).encode())
             digest.update(part.images.data)
     name = f"{MEMORY}:{digest.hexdigest()[:16]}"
-    return _held.setdefault(name, Held(name, sites, classes))
+    return _held.setdefault(name, MemoryImages(name, sites, classes))
 
 
 def is_held(name: str) -> bool:
@@ -95,7 +95,7 @@ def is_held(name: str) -> bool:
     return name.startswith(f"{MEMORY}:")
 
 
-def held(name: str) -> Held:
+def held(name: str) -> MemoryImages:
     """The images of that name.
 
     Raises:

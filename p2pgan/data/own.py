@@ -4,8 +4,9 @@ Nothing here leaves the machine: `say` and the errors may name files, and reach 
 terminal.
 """
 
+import hashlib
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -13,27 +14,118 @@ from typing import Final
 
 import msgspec
 import numpy as np
+import numpy.typing as npt
 
-from p2pgan.data.archive import archive_of, archive_stem
-from p2pgan.data.arrays import SUFFIXES as ARRAYS
-from p2pgan.data.arrays import ArrayPart
-from p2pgan.data.cut import Origin, chosen_for_tests
 from p2pgan.data.datasets import OWN, Dataset
-from p2pgan.data.fitting import Fitted, Say, fitted, fitted_arrays, tests_first
-from p2pgan.data.image_cache import forget_withdrawn, private, shape_name
-from p2pgan.data.image_file import SUFFIXES
-from p2pgan.data.sources import IMAGES_MIN, TEST_MIN, Arrays, images_at, kept_folder, labelled
-from p2pgan.data.tree import (
+from p2pgan.data.images.archive import archive_of, archive_stem
+from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.cache import forget_withdrawn, private, shape_name
+from p2pgan.data.images.decode import SUFFIXES
+from p2pgan.data.images.fitting import FittedImages, fitted, fitted_arrays, tests_first
+from p2pgan.data.images.sources import (
+    IMAGES_MIN,
+    TEST_MIN,
+    Arrays,
+    images_at,
+    kept_folder,
+    labelled,
+)
+from p2pgan.data.images.tree import (
     DICOM,
-    Found,
-    Tree,
+    ImageEntry,
+    ImageTree,
     classified,
     is_hidden,
     plain,
     spellings,
 )
+from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole, natural
+
+# The test split, derived from image content rather than from a seed.
+#
+# Adding or removing an image therefore moves no other. Where a small set needs extra test
+# images, earlier choices are kept.
+
+
+@dataclass(frozen=True, slots=True)
+class ImageOrigin:
+    """The properties of an image that decide its split."""
+
+    key: bytes
+    """Digest of the source image."""
+    pixels: bytes
+    """Digest of the resized image; equal for duplicates."""
+    group: str = ""
+    """Images of one group, such as a patient, share a split; empty: no group."""
+
+
+@dataclass(slots=True)
+class _Group:
+    """Images that share a split."""
+
+    draw: float
+    """In [0, 1), by its content or its name."""
+    images: int = 0
+    tests: int = 0
+    """Images that were test images at the last start."""
+    training: int = 0
+    """Images that were training images at the last start."""
+
+    @property
+    def rank(self) -> tuple[int, float]:
+        """Sort key: earlier test groups, then new groups, then earlier training groups."""
+        if self.tests > self.training:
+            return 0, self.draw
+        return (2 if self.training else 1), self.draw
+
+
+def chosen_for_tests(
+    origins: Sequence[ImageOrigin], share: float, known: Mapping[bytes, bool]
+) -> npt.NDArray[np.bool_]:
+    """A mask of the test images: about `share` of the groups, and at least `TEST_MIN` images.
+
+    `known` maps a `key` to whether an image was a test image before; those stay. Duplicates
+    share a split, and so does a group, except for duplicates of an image in the other split. New
+    test images are added only while half of all images remain for training.
+    """
+    first: dict[bytes, ImageOrigin] = {}
+    for origin in origins:
+        other = first.setdefault(origin.pixels, origin)
+        if origin.key < other.key:
+            first[origin.pixels] = origin
+    groups: dict[bytes, _Group] = {}
+    for origin in origins:
+        name = _name(first[origin.pixels])
+        group = groups.setdefault(name, _Group(_draw(name)))
+        group.images += 1
+        if (was := known.get(origin.key)) is not None:
+            group.tests += was
+            group.training += not was
+    chosen: set[bytes] = set()
+    tests = 0
+    for name, group in sorted(groups.items(), key=lambda item: item[1].rank):
+        is_known = group.rank[0] == 0
+        is_drawn = group.rank[0] == 1 and group.draw < share
+        fits = 2 * (tests + group.images) <= len(origins)
+        if is_known or ((is_drawn or tests < TEST_MIN) and fits):
+            chosen.add(name)
+            tests += group.images
+    stay = {origin.pixels for origin in origins if known.get(origin.key)}
+    return np.array(
+        [each.pixels in stay or _name(first[each.pixels]) in chosen for each in origins], dtype=bool
+    )
+
+
+def _name(origin: ImageOrigin) -> bytes:
+    return b"group " + origin.group.encode() if origin.group else b"image " + origin.key
+
+
+def _draw(name: bytes) -> float:
+    return int.from_bytes(hashlib.sha256(name).digest()[:6]) / 2**48
+
 
 DAMAGED_SHARE: Final = 0.05
 """Share of files that may be damaged; one always may."""
@@ -43,7 +135,7 @@ NAMED_MAX: Final = 10
 
 
 @dataclass(frozen=True, kw_only=True)
-class Wanted:
+class ImageSpec:
     """A run's requirements for images."""
 
     shape: tuple[int, int, int]
@@ -58,7 +150,7 @@ class Wanted:
 
 
 @dataclass(frozen=True, eq=False)
-class Own:
+class OwnImages:
     """A node's own images."""
 
     dataset: Dataset
@@ -67,15 +159,15 @@ class Own:
 
 
 class _Parts(msgspec.Struct):
-    """The split of the last start, by `Origin.key`."""
+    """The split of the last start, by `ImageOrigin.key`."""
 
     together: str
     tests: list[bytes]
     training: list[bytes]
-    test_share: float = Wanted.test_share
+    test_share: float = ImageSpec.test_share
 
 
-def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own:
+def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> OwnImages:
     """Reads a node's images from any source of `images_at`, and splits them.
 
     `store`, if given, keeps the resized images and the split for the next start.
@@ -87,12 +179,14 @@ def read_own(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> Own
     return _parted(path, _read(path, wanted, kept, say), wanted, kept, say)
 
 
-def own_of_arrays(parts: Sequence[ArrayPart], wanted: Wanted, at: str, say: Say) -> Own:
+def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: Say) -> OwnImages:
     """As `read_own` for images in memory, without a cache; `at` names them in errors."""
     return _parted(at, _fitted_parts(at, parts, wanted), wanted, None, say)
 
 
-def _parted(path: Path | str, found: Fitted, wanted: Wanted, kept: Path | None, say: Say) -> Own:
+def _parted(
+    path: Path | str, found: FittedImages, wanted: ImageSpec, kept: Path | None, say: Say
+) -> OwnImages:
     """Splits resized images into a data set."""
     if len(found.files) < IMAGES_MIN:
         raise _too_few(path, len(found.files))
@@ -112,10 +206,10 @@ def _parted(path: Path | str, found: Fitted, wanted: Wanted, kept: Path | None, 
         classes=max(1, len(names)),
     )
     _say_found(dataset, names, found, say)
-    return Own(dataset, names)
+    return OwnImages(dataset, names)
 
 
-def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
+def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
     """Reads and resizes the images at a path."""
     tree = images_at(path)
     if isinstance(tree, Arrays):
@@ -142,7 +236,7 @@ def _read(path: Path, wanted: Wanted, kept: Path | None, say: Say) -> Fitted:
     return found
 
 
-def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: Wanted) -> Fitted:
+def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: ImageSpec) -> FittedImages:
     """Resizes arrays and maps their labels to the run's classes."""
     if wanted.together != "none" and not all(part.groups for part in parts):
         raise DataError(
@@ -153,7 +247,9 @@ def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: Wanted) 
     return fitted_arrays(labelled(parts, wanted.classes, path), wanted.shape)
 
 
-def read_sites(path: Path, wanted: Wanted, *, store: Path | None, say: Say) -> dict[str, Own]:
+def read_sites(
+    path: Path, wanted: ImageSpec, *, store: Path | None, say: Say
+) -> dict[str, OwnImages]:
     """`read_own` for each node's subfolder, in natural order.
 
     Without agreed classes, every node gets the union of all nodes' classes.
@@ -197,7 +293,7 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
     return sorted(found, key=lambda each: natural(each[0]))
 
 
-def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.ndarray:
+def _cut(found: FittedImages, wanted: ImageSpec, ledger: Path | None, say: Say) -> np.ndarray:
     """A mask of test images: the folder's own split if it has one, else by content."""
     groups = [_group(file, wanted.together) for file in found.files]
     sizes = Counter(filter(None, groups))
@@ -216,7 +312,7 @@ def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.nda
                 f"`site.together` names, such as `{both[0]}`"
             )
         return is_test
-    origins = list(map(Origin, found.keys, found.digests, groups))
+    origins = list(map(ImageOrigin, found.keys, found.digests, groups))
     known = {} if ledger is None else _known(ledger, wanted, say)
     is_test = chosen_for_tests(origins, wanted.test_share, known)
     if ledger is not None:
@@ -231,7 +327,7 @@ def _cut(found: Fitted, wanted: Wanted, ledger: Path | None, say: Say) -> np.nda
     return is_test
 
 
-def _known(ledger: Path, wanted: Wanted, say: Say) -> dict[bytes, bool]:
+def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
     """The split of the last start; empty if that had other settings."""
     with suppress(OSError, msgspec.DecodeError):
         parts = msgspec.msgpack.decode(ledger.read_bytes(), type=_Parts)
@@ -241,7 +337,7 @@ def _known(ledger: Path, wanted: Wanted, say: Say) -> dict[bytes, bool]:
     return {}
 
 
-def _group(file: Found, together: str) -> str:
+def _group(file: ImageEntry, together: str) -> str:
     """An image's group under `site.together`; empty for none."""
     if together == "folder":
         return plain(file.others[0]) if file.others else ""
@@ -255,7 +351,7 @@ def _group(file: Found, together: str) -> str:
     return ""
 
 
-def _check_damaged(path: Path, tree: Tree, found: Fitted, say: Say) -> None:
+def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -> None:
     """Reports damaged files; too many are an error."""
     count, files = len(found.damaged), len(tree.files)
     if not count:
@@ -276,7 +372,7 @@ def _check_damaged(path: Path, tree: Tree, found: Fitted, say: Say) -> None:
         )
 
 
-def _say_found(dataset: Dataset, names: Sequence[str], found: Fitted, say: Say) -> None:
+def _say_found(dataset: Dataset, names: Sequence[str], found: FittedImages, say: Say) -> None:
     """Prints the counts by split and class, so that a misreading shows."""
     labels = np.concatenate([dataset.labels, dataset.test_labels])
     counts = np.bincount(labels, minlength=len(names))
@@ -290,7 +386,7 @@ def _say_found(dataset: Dataset, names: Sequence[str], found: Fitted, say: Say) 
         say(line)
 
 
-def _too_few(path: Path | str, count: int, tree: Tree | None = None) -> DataError:
+def _too_few(path: Path | str, count: int, tree: ImageTree | None = None) -> DataError:
     kinds = tree.passed_over if tree else Counter[str]()
     got = f"{count}" if count else "none"
     return DataError(
@@ -318,7 +414,7 @@ def _named(node: str, say: Say) -> Say:
     return lambda line: say(f"{node}: {line}")
 
 
-def with_all_classes(sites: dict[str, Own]) -> dict[str, Own]:
+def with_all_classes(sites: dict[str, OwnImages]) -> dict[str, OwnImages]:
     """Relabels the sites with the union of their classes."""
     names = tuple(sorted({name for own in sites.values() for name in own.classes}, key=natural))
     result = {}
@@ -331,5 +427,5 @@ def with_all_classes(sites: dict[str, Own]) -> dict[str, Own]:
             test_labels=places[data.test_labels],
             classes=max(1, len(names)),
         )
-        result[node] = Own(data, names if own.classes else ())
+        result[node] = OwnImages(data, names if own.classes else ())
     return result

@@ -11,8 +11,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.data.datasets import Dataset
-from p2pgan.data.formats import Labels
-from p2pgan.data.types import Indices as Indices
+from p2pgan.data.types import Indices, Labels
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.seeds import stream
 

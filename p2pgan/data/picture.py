@@ -6,8 +6,6 @@ from pathlib import Path
 import numpy as np
 
 from p2pgan.data.partition import Shard
-from p2pgan.data.sheets import gif as gif
-from p2pgan.data.sheets import png_sheet as png_sheet
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.paper import class_bars, class_bars_inches, new_figure, rendered, short, styled

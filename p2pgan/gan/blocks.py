@@ -19,7 +19,7 @@ from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.losses import Curve, Loss, zero_centred_penalty
 from p2pgan.gan.players import Player, Tape
-from p2pgan.gan.privacy import Terms
+from p2pgan.gan.privacy import PrivacyTerms
 from p2pgan.gan.zero_centred import Trace, is_piecewise_linear
 from p2pgan.types import NETS, Net
 
@@ -30,7 +30,7 @@ class Batch:
 
     images: Tensor
     labels_NB: Tensor
-    terms: Terms | None = None
+    terms: PrivacyTerms | None = None
     """The DP-SGD terms, for private images."""
 
     def part(self, rows: slice) -> "Batch":
@@ -158,7 +158,7 @@ class Critics:
         return DiscriminatorStep(*judged, penalty_N)
 
     def _learn_privately(
-        self, real: Batch, terms: Terms, fake: Tensor, labels_NB: Tensor
+        self, real: Batch, terms: PrivacyTerms, fake: Tensor, labels_NB: Tensor
     ) -> DiscriminatorStep:
         """`learn` by DP-SGD: the same gradient, but each image's is clipped, and there is noise."""
         loss, conditional = self.game.loss, self.game.conditional

@@ -87,7 +87,7 @@ def diverged(at: str) -> CheckpointError:
     )
 
 
-class About(msgspec.Struct, frozen=True, kw_only=True):
+class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
     """A file's header, as JSON in one metadata value.
 
     One value, since safetensors writes several in no fixed order: equal networks make equal files.
@@ -108,11 +108,13 @@ class About(msgspec.Struct, frozen=True, kw_only=True):
     rating: Rating | msgspec.UnsetType = msgspec.UNSET
 
 
-def about_of(path: Path) -> About | None:
+def about_of(path: Path) -> CheckpointHeader | None:
     """A file's header, without reading its vectors; `None` if it is missing or no checkpoint."""
     try:
         with safetensors.safe_open(path, framework="np") as file:
-            return msgspec.json.decode((file.metadata() or {}).get(METADATA_KEY, ""), type=About)
+            return msgspec.json.decode(
+                (file.metadata() or {}).get(METADATA_KEY, ""), type=CheckpointHeader
+            )
     except (SafetensorError, OSError, ValueError, RecursionError):
         return None
 
@@ -135,7 +137,7 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
         vectors[EMA] = checkpoint.ema
     vectors |= {KEPT + name: checkpoint.kept[name] for name in sorted(checkpoint.kept)}
     tensors = {name: vector.contiguous().cpu() for name, vector in vectors.items()}
-    about = About(
+    about = CheckpointHeader(
         model=model.name,
         layout=model.digest(),
         run=checkpoint.run,
@@ -161,7 +163,7 @@ def load(path: Path, model: Model) -> Checkpoint:
     try:
         with safetensors.safe_open(path, framework="pt") as file:
             told = (file.metadata() or {}).get(METADATA_KEY, "")
-            about = msgspec.json.decode(told, type=About)
+            about = msgspec.json.decode(told, type=CheckpointHeader)
             _check_model(path, about, model)
             there = file.keys()
             names = [name for name in (*NETS, EMA) if name in there]
@@ -205,7 +207,7 @@ def _digest(tensors: Mapping[str, Tensor], state: bytes) -> str:
     return digest.hexdigest()
 
 
-def _check_model(path: Path, about: About, model: Model) -> None:
+def _check_model(path: Path, about: CheckpointHeader, model: Model) -> None:
     ours, theirs = (model.name, model.digest()), (about.model, about.layout)
     if about.outline and model.outline:
         for saved, named in zip_longest(about.outline, model.outline, fillvalue="nothing more"):
@@ -262,7 +264,7 @@ class Memory(msgspec.Struct, frozen=True, kw_only=True):
     """Probability of each transformation of `train.augment`."""
 
 
-class Sampler(Protocol):
+class ResumableSampler(Protocol):
     """A source of batches whose position can be saved and restored."""
 
     @property

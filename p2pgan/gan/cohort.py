@@ -2,7 +2,7 @@
 
 The simulator's cohort has many nodes, a daemon's has one; between two exchanges nodes are
 independent, so both compute the same up to the rounding of batched kernels. The cohort keeps the
-nodes' networks and takes them block by block (`p2pgan.gan.machine`); a block holds the training
+nodes' networks and takes them block by block (`p2pgan.gan.hardware`); a block holds the training
 step (`p2pgan.gan.blocks`).
 
 Shape letters: N nodes, P parameters, B batch, Z latent, C H W image.
@@ -20,16 +20,16 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.training import TrainConfig
-from p2pgan.gan.asking import Asking, AskingBlock
 from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.blocks import Batch, Block, DiscriminatorStep, Feed, Game, Logits
-from p2pgan.gan.checkpoint import Memory, Sampler, to_bytes, to_tensor
+from p2pgan.gan.checkpoint import Memory, ResumableSampler, to_bytes, to_tensor
+from p2pgan.gan.hardware import Hardware, blocks, keep_freed_memory, products_in, threads_of_calls
+from p2pgan.gan.judges import Asking, AskingBlock
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
-from p2pgan.gan.machine import Machine, blocks, keep_freed_memory, products_in, threads_of_calls
 from p2pgan.gan.models import Model
-from p2pgan.gan.players import Adam, Clock, Player
-from p2pgan.gan.state import packed, restored, unpacked
+from p2pgan.gan.players import Adam, Player, StepCounts
+from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
 from p2pgan.seeds import go_to, position
 from p2pgan.types import NETS, Net
@@ -44,7 +44,7 @@ class Inputs:
     latents: LatentSource
     batch: int
     """B: images per step."""
-    samplers: Sequence[Sampler] = ()
+    samplers: Sequence[ResumableSampler] = ()
     """Each node's sampler, to save and restore its position."""
     asking: Asking | None = None
     """How the nodes judge each other's images; `None`: each trains alone."""
@@ -72,7 +72,7 @@ class Losses:
         return cls(*(np.concatenate([getattr(part, net) for part in parts]) for net in "dg"))
 
 
-class Parts(NamedTuple):
+class RowViews(NamedTuple):
     """Views into the rows of N nodes' networks."""
 
     vectors: dict[Net, Tensor]
@@ -93,7 +93,7 @@ class Parts(NamedTuple):
         return self.scored
 
     @classmethod
-    def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> "Parts":
+    def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> "RowViews":
         """Splits rows as `Cohort` takes them."""
         sizes = {net: model.networks[net].size for net in NETS}
         vectors = {net: rows[net][:, : sizes[net]] for net in NETS}
@@ -172,7 +172,7 @@ class Cohort:
     """N nodes with their networks, optimisers, data and random streams.
 
     `vectors`, `exchanged`, `scored`, `corrections` and `anchors` are views of the rows that it was
-    given (`Parts`); exchanges change them in place. All other optimiser state is indexed by
+    given (`RowViews`); exchanges change them in place. All other optimiser state is indexed by
     node and stays where it is.
     """
 
@@ -182,7 +182,7 @@ class Cohort:
         config: TrainConfig,
         rows: dict[Net, Tensor],
         inputs: Inputs,
-        machine: Machine,
+        machine: Hardware,
     ) -> None:
         """A cohort that has not trained yet.
 
@@ -196,7 +196,7 @@ class Cohort:
             machine: what the training may use.
         """
         assert config.conditional == bool(inputs.latents.classes), "labels without a meaning"
-        parts = Parts.of(model, config, rows)
+        parts = RowViews.of(model, config, rows)
         self.vectors, self.exchanged, self.scored, self.corrections, self.anchors = parts
         self.judged = self.scored  # alias
         self._threads = threads_of_calls(model, inputs.batch, machine)
@@ -276,7 +276,7 @@ class Cohort:
 
     def remember(self, node: int) -> Memory:
         """A copy of a node's training state beside its networks."""
-        inputs, moments, clocks = self._inputs, dict[Net, bytes](), dict[Net, Clock]()
+        inputs, moments, clocks = self._inputs, dict[Net, bytes](), dict[Net, StepCounts]()
         for net, player, place in self._players(node):
             parts, clocks[net] = player.remembered(place)
             if any(part.any() for part in parts):
@@ -319,7 +319,7 @@ class Cohort:
             if len(both) != 2 * size:
                 raise ValueError(f"{len(both)} moments of a network of {size}")
             steps = torch.tensor(float(memory.steps.get(net, 0)), device=device)
-            clock = Clock(steps, memory.followed if net == "G" else 0)
+            clock = StepCounts(steps, memory.followed if net == "G" else 0)
             with torch.inference_mode():
                 player.recall(
                     place, torch.split(both.to(device), size), clock, is_in_step=net in in_step

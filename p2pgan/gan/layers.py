@@ -9,8 +9,8 @@ Shape letters: N nodes, B batch, C O channels, H W image, F features, K kernel.
 
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Literal, Protocol
 
 import torch
@@ -386,3 +386,57 @@ def _nodes_to_channels(x: Tensor) -> Tensor:
 def _channels_to_nodes(y: Tensor, n: int) -> Tensor:
     """`(B, N C, ...)` back to `(N, B, C, ...)`."""
     return y.reshape(len(y), n, -1, *y.shape[2:]).transpose(0, 1)
+
+
+@dataclass(frozen=True)
+class Residual(Layer):
+    """`x + branch(x)`; the branch has no buffers, and begins and ends with a trained layer.
+
+    Its last layer starts at 0, so that a new block is the identity and depth needs no batch norm
+    (Zhang et al. 2019, Fixup).
+    """
+
+    branch: tuple[Layer, ...]
+
+    def slots(self) -> tuple[Slot, ...]:
+        *first, last = self.branch
+        zeros = (replace(slot, starts_at_zero=True) for slot in last.slots())
+        return (*(slot for layer in first for slot in layer.slots()), *zeros)
+
+    def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
+        y = x
+        for layer, own in dealt(self.branch, tensors):
+            y = layer.apply(own, y, training=training)
+        return y + x
+
+    def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
+        y, tape = x, []
+        for layer, own in dealt(self.branch, tensors):
+            y, pullback = layer.vjp(own, y)
+            tape.append(pullback)
+        return y.add_(x), around(tape)
+
+
+def dealt(
+    layers: Sequence[Layer], tensors: Sequence[Tensor]
+) -> Iterator[tuple[Layer, list[Tensor]]]:
+    """Layers without buffers, each with its own tensors."""
+    rest = iter(tensors)
+    for layer in layers:
+        yield layer, [next(rest) for _ in layer.slots()]
+
+
+def around(tape: Sequence[Pullback]) -> Pullback:
+    """The pullback of a block, from those of its branch."""
+
+    def pullback(
+        gradient: Tensor, *, inputs: bool, parameters: bool
+    ) -> tuple[Tensor | None, Sequence[Tensor]]:
+        inner, gradients = gradient, list[Tensor]()
+        for step in reversed(tape):
+            pulled, own = step(inner, inputs=True, parameters=parameters)
+            assert pulled is not None
+            inner, gradients = pulled, [*own, *gradients]
+        return inner.add_(gradient) if inputs else None, gradients
+
+    return pullback

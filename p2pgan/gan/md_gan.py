@@ -17,7 +17,7 @@ from torch import Tensor
 from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Logits
 from p2pgan.gan.judges import LOGIT, Opinion
 from p2pgan.gan.latents import LatentSource
-from p2pgan.gan.players import Player, Reading, Rule, Staleness, Tape
+from p2pgan.gan.players import Player, Staleness, StalenessRule, Tape, UpdateCounts
 
 
 @dataclass(frozen=True)
@@ -80,7 +80,7 @@ class Batches:
     z_KBZ: Tensor
     tapes: Sequence[Tape]
     """One per batch, or one for all of them."""
-    reading: Reading
+    reading: UpdateCounts
     """How often the generator had been updated before."""
 
 
@@ -90,7 +90,7 @@ class Source:
     STATE = ("player", "_staleness")
 
     def __init__(
-        self, player: Player, latents: LatentSource, batch: int, staleness: Rule = "none"
+        self, player: Player, latents: LatentSource, batch: int, staleness: StalenessRule = "none"
     ) -> None:
         """`player` is one loaded network, and `staleness` the rule that shortens late updates."""
         self.player, self.latents, self._batch = player, latents, batch
@@ -129,7 +129,7 @@ class Source:
         self.player.descend(passes, staleness=self._staleness)
         self.player.follow()
 
-    def _made(self, z_KBZ: Tensor, labels_KB: Tensor, reading: Reading) -> Batches:
+    def _made(self, z_KBZ: Tensor, labels_KB: Tensor, reading: UpdateCounts) -> Batches:
         # Batch norm takes each batch's own statistics, so its batches cannot share a pass.
         passes = len(z_KBZ) if self.player.network.couples_samples else 1
         made = [self.player(z) for z in z_KBZ.flatten(0, 1).unsqueeze(0).chunk(passes, 1)]

@@ -18,12 +18,12 @@ from p2pgan.gan.layers import (
     Linear,
     MinibatchDiscrimination,
     Reshape,
+    Residual,
     leaky_relu,
     relu,
     tanh,
 )
 from p2pgan.gan.networks import Network
-from p2pgan.gan.residual import Residual
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, is_own
 

@@ -84,11 +84,11 @@ class Adam:
 # Deviation: our optimiser is Adam, to which a smaller gradient is the same gradient, so it is the
 # step that is divided.
 
-Rule = Literal["none", "delay", "parameter"]
+StalenessRule = Literal["none", "delay", "parameter"]
 
 
 @dataclass(frozen=True)
-class Reading:
+class UpdateCounts:
     """A network's update counts at the time when a batch was generated."""
 
     updates: int
@@ -101,19 +101,19 @@ class Staleness:
 
     STATE = ("_updates", "_touched")
 
-    def __init__(self, rule: Rule, tensors: Sequence[Tensor]) -> None:
+    def __init__(self, rule: StalenessRule, tensors: Sequence[Tensor]) -> None:
         """`tensors` are the trained ones, in vector order."""
-        self._rule: Rule = rule
+        self._rule: StalenessRule = rule
         self._updates = 0
         counted = tensors if rule == "parameter" else ()
         self._touched = [torch.zeros_like(tensor, dtype=torch.int32) for tensor in counted]
         self._since = self.reading()
 
-    def reading(self) -> Reading:
+    def reading(self) -> UpdateCounts:
         """The counts now, to be kept with what is made of the network as it is."""
-        return Reading(self._updates, tuple(counts.clone() for counts in self._touched))
+        return UpdateCounts(self._updates, tuple(counts.clone() for counts in self._touched))
 
-    def begin(self, since: Reading) -> None:
+    def begin(self, since: UpdateCounts) -> None:
         """An update follows, whose gradient is of the network as it was at that reading."""
         self._since = since
         self._updates += 1
@@ -168,7 +168,7 @@ class Placed:
 
 
 @dataclass
-class Clock:
+class StepCounts:
     """Step counts of one node, or of several that have always trained together."""
 
     STATE = ("steps", "followed")
@@ -219,7 +219,7 @@ class Player:
             self._corrections = network.views(moments_NP.pop())[: network.trained]
             moments_NP.pop()
         self._views = network.views(vector_NP)
-        self._clocks = [Clock(torch.zeros((), device=rows_NE.device))] * len(rows_NE)
+        self._clocks = [StepCounts(torch.zeros((), device=rows_NE.device))] * len(rows_NE)
         self._layers = [
             Placed(layer, list(slots), sum(i < network.trained for i in slots))
             for layer, slots in network.placed
@@ -269,7 +269,7 @@ class Player:
     def _part_clocks(self) -> None:
         """Gives every node a clock of its own."""
         if self._clocks[0] is self._clocks[-1]:
-            self._clocks = [Clock(c.steps.clone(), c.followed) for c in self._clocks]
+            self._clocks = [StepCounts(c.steps.clone(), c.followed) for c in self._clocks]
 
     def _taken(self, views: Sequence[Tensor]) -> list[Tensor]:
         if self._chosen is None:
@@ -337,14 +337,14 @@ class Player:
         for clock in self._clocks:
             clock.followed = steps
 
-    def remembered(self, place: int) -> tuple[list[Tensor], Clock]:
+    def remembered(self, place: int) -> tuple[list[Tensor], StepCounts]:
         """One node's moments, the first `(P,)` and the second, and its clock; copied. Not while it
         is trained."""
         clock = self._clocks[place]
         moments = [part[place].clone() for part in self._travelling] or [
             self._vector([view[place] for view in views]) for views in self._moments
         ]
-        return moments, Clock(clock.steps.clone(), clock.followed)
+        return moments, StepCounts(clock.steps.clone(), clock.followed)
 
     @property
     def is_in_step(self) -> bool:
@@ -352,7 +352,7 @@ class Player:
         return self._clocks[0] is self._clocks[-1]
 
     def recall(
-        self, place: int, moments: Sequence[Tensor], clock: Clock, *, is_in_step: bool = False
+        self, place: int, moments: Sequence[Tensor], clock: StepCounts, *, is_in_step: bool = False
     ) -> None:
         """Goes on with one node's moments and clock, as `remembered` has them; `is_in_step`: the
         clock is shared with the nodes before it, if they have made as many steps."""

@@ -152,7 +152,7 @@ LENGTH_MIN = 1e-12
 
 
 @dataclass(frozen=True)
-class Terms:
+class PrivacyTerms:
     """The clipping and noise with which a private batch must be learned from."""
 
     present_NB: Tensor
@@ -166,7 +166,7 @@ class Terms:
     batch: int
     """Images of a mean batch, by which sums are divided: how many there are is private, too."""
 
-    def part(self, rows: slice) -> "Terms":
+    def part(self, rows: slice) -> "PrivacyTerms":
         """The terms of some of the nodes."""
         return replace(self, present_NB=self.present_NB[rows], streams=self.streams[rows])
 

@@ -78,7 +78,7 @@ class Drawn(NamedTuple):
         return real
 
 
-class Saved(msgspec.Struct, frozen=True, kw_only=True):
+class SavedStore(msgspec.Struct, frozen=True, kw_only=True):
     """What a node has in its store, and where its stream stands."""
 
     stream: str
@@ -92,7 +92,7 @@ class Saved(msgspec.Struct, frozen=True, kw_only=True):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Rule:
+class StoreSettings:
     """How generated images are stored, shown and sent."""
 
     images: int
@@ -161,7 +161,12 @@ class Stores:
     """The generated images of N nodes."""
 
     def __init__(
-        self, model: Model, rule: Rule, stores: list[Store], *, is_conditional: bool = False
+        self,
+        model: Model,
+        rule: StoreSettings,
+        stores: list[Store],
+        *,
+        is_conditional: bool = False,
     ) -> None:
         self._model, self._rule, self._stores = model, rule, stores
         self._classes = model.classes if is_conditional else 0
@@ -206,7 +211,7 @@ class Stores:
     def remember(self, node: int) -> bytes:
         """A node's store, encoded."""
         store = self._stores[node]
-        saved = Saved(
+        saved = SavedStore(
             stream=position(store.rng),
             packets=tuple(self._encoded(*kept) for kept in store.packets.items()),
             own=b"" if store.own is None else self._encoded(store.origin, store.own),
@@ -223,7 +228,7 @@ class Stores:
         """
         old = self._stores[node]
         store = Store(old.origin, old.classes, old.rng)
-        saved = msgspec.msgpack.decode(data, type=Saved)
+        saved = msgspec.msgpack.decode(data, type=SavedStore)
         go_to(store.rng, saved.stream)
         for packet in saved.packets:
             store.keep(*self._decoded(packet))

@@ -14,8 +14,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.convolutions import Conv
-from p2pgan.gan.layers import Activation, Layer, Linear, Pullback, Reshape
-from p2pgan.gan.residual import Residual, around, dealt
+from p2pgan.gan.layers import Activation, Layer, Linear, Pullback, Reshape, Residual, around, dealt
 
 
 def is_piecewise_linear(layers: Sequence[Layer]) -> bool:

@@ -10,18 +10,16 @@ import msgspec
 
 from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
 from p2pgan.errors import RecordError
-from p2pgan.inspect.accounts import Loose, Loosened
-from p2pgan.inspect.exchanges import NodeTraffic, tally
-from p2pgan.inspect.exchanges import Tally as VectorTally
-from p2pgan.inspect.latest_scores import LatestScores
 from p2pgan.inspect.recognition import Recognitions
-from p2pgan.inspect.scores import OfAll, Score, ScoreCurve
+from p2pgan.inspect.scores import LatestScores, OfAll, Score, ScoreCurve
 from p2pgan.inspect.scores import ScorePoint as ScorePoint
 from p2pgan.inspect.scores import Spread as Spread
 from p2pgan.inspect.scores import spread as spread
 from p2pgan.inspect.text import count_text, names_text, natural, printable
-from p2pgan.inspect.traffic import UNRECORDED, count_sent, kinds_table
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
+from p2pgan.inspect.vectors.accounts import OpenVector, OpenVectors
+from p2pgan.inspect.vectors.exchanges import NodeTraffic, VectorTally, tally
+from p2pgan.inspect.vectors.traffic import UNRECORDED, count_sent, kinds_table
 from p2pgan.record.rundir import Log, RunDirectory, skimmed_gulps
 from p2pgan.record.schema import (
     VECTORS,
@@ -138,13 +136,13 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     bytes_sent: int
     unrecorded: dict[str, Tally]
     """Batches and feedback of MD-GAN, which have no records one by one, by kind."""
-    on_way: list[Loose]
+    on_way: list[OpenVector]
     """Vectors on their way when one of their ends died, or at this moment if both still run."""
-    held: list[Loose]
+    held: list[OpenVector]
     """Vectors that were to be mixed when their receiver died, or are at this moment."""
-    elsewhere: list[Loose]
+    elsewhere: list[OpenVector]
     """Vectors that went to nodes whose logs are not here."""
-    unaccounted: list[Loose]
+    unaccounted: list[OpenVector]
     """Vectors without an outcome although no node died, which indicates a bug."""
     peers_lost: list[PeerEvent]
     peers_refused: list[PeerEvent]
@@ -218,7 +216,7 @@ def _warnings_at_end(log: Log, iterations: int) -> list[str]:
     return [printable(line) for line in lines] if result.get("iterations") == iterations else []
 
 
-def unaccounted(log: Log) -> list[Loose]:
+def unaccounted(log: Log) -> list[OpenVector]:
     """The vectors without an outcome, except those lost with a dead process.
 
     Raises:
@@ -478,7 +476,7 @@ class _Collected:
         return self._scores.points_at(looks, self._last_scores().values())
 
     def _warnings(
-        self, nodes: list[NodeSummary], last: Mapping[str, Score], loose: Loosened
+        self, nodes: list[NodeSummary], last: Mapping[str, Score], loose: OpenVectors
     ) -> Iterable[str]:
         """One line per kind of trouble, worst first."""
         yield from self._warnings_of_vectors(loose)
@@ -505,7 +503,7 @@ class _Collected:
         if unscored := self._scores.last().keys() - last.keys() - dead:
             yield f"not scored since a restart, and in no mean: {names_text(unscored)}"
 
-    def _warnings_of_vectors(self, loose: Loosened) -> Iterable[str]:
+    def _warnings_of_vectors(self, loose: OpenVectors) -> Iterable[str]:
         """Warnings where the vector counts do not balance."""
         for found, what in (
             (loose.unaccounted, "without an end, though nobody has died"),

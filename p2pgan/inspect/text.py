@@ -69,7 +69,7 @@ def names_text(names: Iterable[str], most: int = 6) -> str:
 # Record times
 
 
-class Clock:
+class RecordClock:
     """Gives the time of records: time of day (UTC), or virtual seconds.
 
     It must see the first record, which says whether time is virtual.

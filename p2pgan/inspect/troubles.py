@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
+from p2pgan.inspect.terminal.sentences import refusal_text
 from p2pgan.inspect.text import count_text, names_text, natural, printable
-from p2pgan.inspect.words import refusal_text
 from p2pgan.record.schema import (
     VECTORS,
     CheckpointFailed,

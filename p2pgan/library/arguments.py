@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, TypeVar
 import numpy as np
 
 from p2pgan.config.run import RunConfig
-from p2pgan.data.memory import Held
+from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.gan.models import model
 from p2pgan.library.data import settings_of
@@ -17,7 +17,7 @@ from p2pgan.library.remarks import warn
 from p2pgan.library.settings import Settings
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
-from p2pgan.overlay.given import keep, overlay_of_graph
+from p2pgan.overlay.resolve import keep, overlay_of_graph
 
 Function = TypeVar("Function", bound=Callable[..., object])
 
@@ -38,7 +38,7 @@ class Arguments(NamedTuple):
     """The settings and images of one call."""
 
     sources: Sources
-    images: Held | None
+    images: MemoryImages | None
     """Images in memory; the name that the settings give them is valid while this reference
     lives."""
 

@@ -14,21 +14,20 @@ from p2pgan.comparison.read import read
 from p2pgan.comparison.results import Results, write_results
 from p2pgan.config.toml import flat
 from p2pgan.config.values import check
-from p2pgan.data.memory import Held
+from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, P2PGanError, unknown_name
+from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import plain, read_arguments, with_settings
-from p2pgan.library.fresh import fresh_base
+from p2pgan.library.defaults import fresh_base
 from p2pgan.library.grid_progress import grid_progress
-from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from
-from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
+from p2pgan.library.grids import SEEDS_MAX, GivenAxes, base_of, grid_from, recipe_named
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
-from p2pgan.library.recipes import recipe_named
 from p2pgan.library.remarks import warn
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
 from p2pgan.library.tracking import Track, Tracking
-from p2pgan.run import saved
 from p2pgan.run.prepare import with_model
+from p2pgan.run.results import saved
 from p2pgan.sim.interrupt import deferred_sigterm
 
 if TYPE_CHECKING:
@@ -38,7 +37,9 @@ if TYPE_CHECKING:
 class Comparison:
     """What `compare` returns. Printed, or as the value of a cell, it is a table of FIDs."""
 
-    def __init__(self, path: Path, results: Results, images: Held | None, *, interrupted: bool):
+    def __init__(
+        self, path: Path, results: Results, images: MemoryImages | None, *, interrupted: bool
+    ):
         self.path = path
         """The directory, with tables, figures and runs."""
         self.interrupted = interrupted

@@ -11,21 +11,19 @@ import torch
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.config.values import check
 from p2pgan.data.datasets import OWN, Dataset
-from p2pgan.data.image_cache import private
-from p2pgan.data.private_store import remembered
+from p2pgan.data.images.cache import private, remembered
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.pictures import png, rows_figure
 from p2pgan.inspect.summary import score_statistics
 from p2pgan.inspect.text import printable
-from p2pgan.library.generators import check_conditional
+from p2pgan.library.generators import Choice, check_conditional
 from p2pgan.library.paths import data_dir
-from p2pgan.library.sampling import Choice
-from p2pgan.run.evaluation import Memorisation, memorisation, utility
 from p2pgan.run.prepare import device_of
-from p2pgan.run.saved import Run
-from p2pgan.run.taking_home import training_images
+from p2pgan.run.results.evaluation import Memorisation, memorisation, utility
+from p2pgan.run.results.export import training_images
+from p2pgan.run.results.saved import Run
 from p2pgan.types import COORDINATOR
 
 Document = dict[str, Any]

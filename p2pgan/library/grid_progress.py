@@ -10,8 +10,8 @@ from typing import Any
 from rich.console import Console
 
 from p2pgan.comparison.directory import Cell
-from p2pgan.comparison.grid import Planned
-from p2pgan.data.fitting import reading_progress
+from p2pgan.comparison.grid import PlannedRun
+from p2pgan.data.images.fitting import reading_progress
 from p2pgan.inspect.text import count_text, number_text
 from p2pgan.library.progress import STOPPING, RoundBar, print_line
 from p2pgan.library.tracking import Tracking
@@ -35,7 +35,7 @@ class GridProgress:
         self._number = self._count = 0
         self._start_s = 0.0
 
-    def planned(self, todo: Sequence[Planned], finished: int) -> None:
+    def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
         there = f"; {count_text(finished, 'run')} already there" if finished else ""
         self._say(f"{count_text(len(todo), 'run')} to train{there}")
         self._count, self._left = len(todo), sum(map(_node_iterations, todo))
@@ -54,7 +54,7 @@ class GridProgress:
     def replaced(self, cell: Cell) -> None:
         self._say(f"{cell.run} is not finished: from the start")
 
-    def started(self, planned: Planned) -> None:
+    def started(self, planned: PlannedRun) -> None:
         self._number += 1
         self._bar = RoundBar(self._console, f"[{self._number}/{self._count}] {planned.cell.run}: ")
         self._bar.start()
@@ -68,7 +68,7 @@ class GridProgress:
     def on_interrupt(self) -> None:
         self._console.print(STOPPING)
 
-    def ended(self, planned: Planned, summary: Mapping[str, Any]) -> None:
+    def ended(self, planned: PlannedRun, summary: Mapping[str, Any]) -> None:
         self.close()
         self._done += _node_iterations(planned)
         self._left -= _node_iterations(planned)
@@ -97,7 +97,7 @@ class GridProgress:
         print_line(self._console, line)
 
 
-def _node_iterations(planned: Planned) -> int:
+def _node_iterations(planned: PlannedRun) -> int:
     return planned.cell.nodes * planned.config.iterations
 
 

@@ -1,20 +1,75 @@
 """From a user's recipe, settings and axes to base settings and a grid."""
 
-from collections.abc import Container, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from p2pgan.config.run import RunConfig
+from p2pgan.library.sources import Layer
+
+if TYPE_CHECKING:
+    from p2pgan.comparison.recipes import Recipe
+
+from collections.abc import Container, Mapping, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+
 from p2pgan.config.toml import flat
 from p2pgan.errors import ConfigError
-from p2pgan.library.recipes import usual_nodes
-from p2pgan.library.sources import Layer, Sources
-from p2pgan.run.admission import admit
+from p2pgan.library.sources import Sources
+from p2pgan.run.own_code.loading import admit
 from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import Grid
     from p2pgan.comparison.recipes import Recipe
+
+
+def recipe_named(name: str | None) -> "Recipe | None":
+    """The recipe that was asked for.
+
+    Raises:
+        ConfigError: if there is none of that name.
+    """
+    if name is None:
+        return None
+    from p2pgan.comparison.recipes import recipe  # slow to import
+
+    return recipe(name)
+
+
+def recipe_layers(name: str | None) -> tuple[Layer, ...]:
+    """The configuration of a recipe, as a layer beneath all others.
+
+    Raises:
+        ConfigError: if there is none of that name.
+    """
+    found = recipe_named(name)
+    return () if found is None else ((found.settings, found.at),)
+
+
+def described(recipe: "Recipe") -> dict[str, Any]:
+    """A recipe's entry in the list."""
+    return {**recipe.about_it(), "simulated_nodes": usual_nodes(recipe.config)}
+
+
+def usual_nodes(config: RunConfig) -> int:
+    """The number of nodes of a single run: by the configuration, its sites, or its overlay.
+
+    Raises:
+        OverlayError, DataError: for an overlay or sites that cannot be read.
+    """
+    kind, _, path = config.dataset.partition(":")
+    if kind == "sites" and config.nodes is None:
+        from p2pgan.data.memory import held, is_held
+        from p2pgan.data.own import site_places
+
+        return len(held(path).sites if is_held(path) else site_places(Path(path)))
+    from p2pgan.overlay.resolve import resolve
+    from p2pgan.seeds import EVERYONE, stream
+
+    rng = stream(config.seed, EVERYONE, "overlay")
+    return len(resolve(config.overlay, config.nodes, rng, allow_disconnected=True).nodes)
+
 
 DEFAULTS: Layer = ({"score": {"final_samples": 10_000}}, "defaults of compare")
 """FID falls with the number of samples; comparisons deserve as many as are usual."""

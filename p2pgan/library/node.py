@@ -11,16 +11,16 @@ from p2pgan.daemon.background import Background
 from p2pgan.errors import ConfigError, TransportError
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.inspect.summary import summarise
+from p2pgan.library.argument_types import AlgorithmLike, Images, ModelLike, OverlayLike
 from p2pgan.library.arguments import read_arguments, with_settings
-from p2pgan.library.kinds import AlgorithmLike, Images, ModelLike, OverlayLike
+from p2pgan.library.node_options import NodeOptions, Role
+from p2pgan.library.node_plan import plan_node
 from p2pgan.library.paths import PathLike, absolute
-from p2pgan.library.planning import plan_node
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
 from p2pgan.library.tracking import Track, Tracking
-from p2pgan.library.wish import NodeOptions, Role
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run import saved
+from p2pgan.run.results import saved
 from p2pgan.user_code import is_own
 
 

@@ -15,7 +15,7 @@ from rich.progress import BarColumn, Progress, TextColumn
 from rich.text import Text
 
 from p2pgan.config.scorers import WITHOUT_CLASSES
-from p2pgan.data.fitting import reading_progress
+from p2pgan.data.images.fitting import reading_progress
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.progress import left_text, mean_fid, time_left_s
 from p2pgan.inspect.text import printable
@@ -25,7 +25,7 @@ from p2pgan.run.images import check_small, has_own
 from p2pgan.sim.lockstep.simulation import Simulation
 
 if TYPE_CHECKING:
-    from p2pgan.daemon.up.family import Progress as UpProgress
+    from p2pgan.daemon.up.processes import Progress as UpProgress
     from p2pgan.sim.virtual import run as virtual
 
 NOTEBOOK_EVERY_S = 0.2
@@ -241,7 +241,7 @@ def print_line(console: Console, line: str) -> None:
 
 
 def split_line(costs: Mapping[str, float]) -> str:
-    """Where the time went, of `p2pgan.run.summary.Costs` as in `summary.json`."""
+    """Where the time went, of `p2pgan.run.results.summary.Costs` as in `summary.json`."""
     names = {
         "train_s": "training",
         "exchange_s": "exchanges",

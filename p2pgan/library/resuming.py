@@ -15,8 +15,8 @@ from p2pgan.library.sources import check_clock
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import is_family
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.extension import stored_config
-from p2pgan.run.summary import versions
+from p2pgan.run.resume import stored_config
+from p2pgan.run.start import versions
 
 LENGTH: Final = ("iterations", "score.patience", "virtual.duration_s")
 ROUNDING: Final = ("device", "engine.threads", "engine.block_nodes", "engine.precision")

@@ -16,26 +16,26 @@ from torch import Tensor, nn
 from p2pgan.config.scorers import WITHOUT_CLASSES
 from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
-from p2pgan.data.memory import Held
+from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import RecordError
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.summary import summarise
 from p2pgan.inspect.text import count_text, number_text
-from p2pgan.library import sampling
+from p2pgan.library import generators
+from p2pgan.library.argument_types import Images, ModelLike
 from p2pgan.library.arguments import plain
 from p2pgan.library.data import settings_of
 from p2pgan.library.evaluation import Evaluation, check_samples, quality_document, scores_document
 from p2pgan.library.generators import check_export, label_of, write_export
-from p2pgan.library.kinds import Images, ModelLike
 from p2pgan.library.paths import PathLike, absolute
 from p2pgan.pixels import Floats
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Scores
-from p2pgan.run import saved
-from p2pgan.run.admission import admit
-from p2pgan.run.best import taken
-from p2pgan.run.experiment import spread_out
+from p2pgan.run.own_code.loading import admit
+from p2pgan.run.results import saved
+from p2pgan.run.results.best_node import taken
+from p2pgan.run.scoring import spread_out
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 
@@ -70,7 +70,7 @@ class Run:
     """
 
     def __init__(
-        self, opened: saved.Run, images: Held | None = None, node: str | None = None
+        self, opened: saved.Run, images: MemoryImages | None = None, node: str | None = None
     ) -> None:
         self._saved = opened
         self._own = node
@@ -181,7 +181,7 @@ class Run:
             truncation: factor of the latents, 0 to 1: less gives typical, less varied images.
             seed: decides the latents: the same seed gives the same images.
         """
-        sampling.check_count("count", count := plain("count", count))
+        generators.check_count("count", count := plain("count", count))
         sampler, place = self._sampler(
             node=node, everybody=everybody, label=label, truncation=truncation, seed=seed
         )
@@ -189,10 +189,10 @@ class Run:
 
     def interpolate(
         self,
-        count: int = sampling.ANIMATED,
+        count: int = generators.ANIMATED,
         *,
-        latents: int = sampling.LATENTS,
-        frames: int = sampling.FRAMES,
+        latents: int = generators.LATENTS,
+        frames: int = generators.FRAMES,
         **options: Unpack[Sampling],
     ) -> Tensor:
         """Images that move from latent to latent in a loop, `(latents * frames, count, C, H, W)`.
@@ -208,16 +208,16 @@ class Run:
     def animate(
         self,
         out: PathLike,
-        count: int = sampling.ANIMATED,
+        count: int = generators.ANIMATED,
         *,
-        latents: int = sampling.LATENTS,
-        frames: int = sampling.FRAMES,
+        latents: int = generators.LATENTS,
+        frames: int = generators.FRAMES,
         force: bool = False,
         **options: Unpack[Sampling],
     ) -> Path:
         """Writes the frames of `interpolate` as `FILE.gif`; its path. `force` replaces a file."""
-        sampling.check_file(path := absolute(out), ".gif", "out", force=force)
-        sampling.write_gif(self._frames(count, latents, frames, options), path)
+        generators.check_file(path := absolute(out), ".gif", "out", force=force)
+        generators.write_gif(self._frames(count, latents, frames, options), path)
         return path
 
     def score(
@@ -277,7 +277,7 @@ class Run:
         """
         path = None if picture is None else absolute(picture)
         if path is not None:
-            sampling.check_file(path, ".png", "picture", force=force)
+            generators.check_file(path, ".png", "picture", force=force)
         with self._real(data) as place:
             return self._evaluation(samples, place, node, everybody=everybody).copies(path)
 
@@ -352,9 +352,9 @@ class Run:
         name = config.model or ""
         return config.virtual.train == "networks" and (not is_own(name) or name in OWN_MODELS)
 
-    def _choice(self, node: str | int | None, *, everybody: bool) -> sampling.Choice:
+    def _choice(self, node: str | int | None, *, everybody: bool) -> generators.Choice:
         named = None if everybody and node is None else self._node(node)
-        return sampling.choose(replace(self._saved, say=_say), named, everybody=everybody)
+        return generators.choose(replace(self._saved, say=_say), named, everybody=everybody)
 
     def _sampler(
         self,
@@ -378,7 +378,7 @@ class Run:
     def _frames(self, count: int, latents: int, frames: int, options: Sampling) -> Iterator[Floats]:
         sampler, label = self._sampler(**options)
         count, latents, frames = (plain("size", size) for size in (count, latents, frames))
-        return sampling.interpolation(sampler, count, latents, frames, label)
+        return generators.interpolation(sampler, count, latents, frames, label)
 
     def _evaluation(
         self, samples: int | None, data: str | None, node: str | int | None, *, everybody: bool

@@ -5,7 +5,7 @@ Generated from `p2pgan/config/` by `python tools/make_settings.py`.
 
 from typing import Literal, TypedDict
 
-from p2pgan.library.kinds import LossLike, RuleLike
+from p2pgan.library.argument_types import LossLike, RuleLike
 from p2pgan.library.paths import PathLike
 
 

@@ -4,12 +4,12 @@ from pathlib import Path
 from typing import Literal, Unpack
 
 from p2pgan.config.run import RunConfig
+from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import Arguments, read_arguments, with_settings
-from p2pgan.library.fresh import fresh
-from p2pgan.library.kinds import AlgorithmLike, Data, ModelLike, OverlayLike
+from p2pgan.library.defaults import fresh
+from p2pgan.library.grids import recipe_layers
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
 from p2pgan.library.progress import round_progress, virtual_progress
-from p2pgan.library.recipes import recipe_layers
 from p2pgan.library.remarks import warn
 from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
@@ -17,10 +17,10 @@ from p2pgan.library.settings import Settings
 from p2pgan.library.sources import check_clock
 from p2pgan.library.tracking import Track, Tracking
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run import saved
 from p2pgan.run.prepare import with_model
-from p2pgan.sim import run as lockstep
+from p2pgan.run.results import saved
 from p2pgan.sim.interrupt import deferred_sigterm
+from p2pgan.sim.lockstep import run as lockstep
 
 
 @with_settings
@@ -118,7 +118,7 @@ def _play(
 ) -> None:
     if clock == "virtual":
         from p2pgan.sim.virtual import run as virtual
-        from p2pgan.sim.virtual.resuming import resume
+        from p2pgan.sim.virtual.replay import resume
 
         with virtual_progress(is_shown=is_shown, tracking=tracking) as (on_progress, on_interrupt):
             if isinstance(out, RunDirectory):

@@ -17,7 +17,7 @@ from p2pgan.config.spelling import typed_value, variable_value
 from p2pgan.config.toml import config_from, flat, merge, nested, read_settings
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.run.admission import admitted
+from p2pgan.run.own_code.loading import admitted
 
 CLOCKS = ("lockstep", "virtual")
 

@@ -2,7 +2,7 @@
 
 A draw looks at the overlay's neighbors and a stream of randomness and returns arrivals: for each
 node, the indices of the nodes whose vectors reach it. What a node does with them is the mixing
-rule's matter (`p2pgan.mixing.rules`).
+rule's matter (`p2pgan.mixing.averaging`).
 """
 
 from collections.abc import Callable, Collection, Sequence

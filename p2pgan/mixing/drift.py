@@ -92,7 +92,7 @@ def _length(vector_P: Tensor) -> float:
 # and `c_i` is added to its networks after every iteration of the next round. Where `W` keeps
 # sums, the `c_i` add up to 0: together the nodes go where they would have gone anyway.
 # Permutations, pairs and a coordinator's mean keep sums; uncoordinated pushes do not, the
-# `c_i` wander off, and the networks with them (measured: `docs/concepts/tracking.md`).
+# `c_i` wander off, and the networks with them (measured: `docs/methods/uneven-data.md`).
 #
 # Source: K-GT, algorithm 1 of Liu, Lin, Koloskova and Stich, *Decentralized gradient tracking
 # with local steps*, 2023; with a coordinator it is SCAFFOLD (Karimireddy et al., ICML 2020). Both

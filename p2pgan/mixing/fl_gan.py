@@ -16,8 +16,8 @@ import numpy.typing as npt
 import torch
 from torch import Tensor
 
+from p2pgan.mixing.averaging import Rows, sparse_matrix, weighted_sums
 from p2pgan.mixing.robust import Aggregator, aggregate
-from p2pgan.mixing.rules import Rows, sparse_matrix, weighted_sums
 
 T = TypeVar("T")
 

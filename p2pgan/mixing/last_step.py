@@ -26,8 +26,8 @@ from typing import NamedTuple, TypeVar
 
 import numpy as np
 
+from p2pgan.mixing.averaging import mixing_rows, sparse_matrix
 from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, push_targets
-from p2pgan.mixing.rules import mixing_rows, sparse_matrix
 
 T = TypeVar("T")
 

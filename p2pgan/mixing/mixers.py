@@ -14,8 +14,8 @@ import torch
 from torch import Tensor
 
 from p2pgan.config.robust import RobustConfig, rule_text
+from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.mixing.robust import Aggregator, OwnRule, aggregate, aggregator
-from p2pgan.mixing.rules import Incoming, merge, shares
 from p2pgan.types import Net
 
 USUAL_REACH: Final = 2.0
@@ -26,7 +26,7 @@ ROWS_MIN: Final = 3
 """Of two vectors, the own one and another, no rule can tell which is the lie."""
 
 
-Merit = Callable[[Tensor], float]
+MeritFunction = Callable[[Tensor], float]
 """A vector's score at a node; higher is better."""
 
 
@@ -154,7 +154,7 @@ class ScoreGate:
 
     STATE = ("_mixes",)
 
-    def __init__(self, mixes: Mixer, merit: Merit, worse: float) -> None:
+    def __init__(self, mixes: Mixer, merit: MeritFunction, worse: float) -> None:
         """Arrivals whose `merit` is more than `worse` times lower never reach `mixes`."""
         self._mixes, self._merit, self._worse = mixes, merit, worse
         self.begin, self.memory, self.recall = mixes.begin, mixes.memory, mixes.recall
@@ -187,7 +187,7 @@ def _within(radius: float, away: float) -> float:
     return radius / away if away < float("inf") else 0.0
 
 
-def mixer(config: RobustConfig, net: Net, start_P: Tensor, merit: Merit) -> Mixer:
+def mixer(config: RobustConfig, net: Net, start_P: Tensor, merit: MeritFunction) -> Mixer:
     """The mixer of one network of a node; `merit` is called only with a score gate."""
     key, text = config.rule(net)
     rule = rule_text(text, key)

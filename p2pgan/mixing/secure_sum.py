@@ -65,7 +65,7 @@ Table = dict[int, bytes]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Terms:
+class SumTerms:
     """The public parameters of one sum."""
 
     occasion: bytes
@@ -92,7 +92,7 @@ class Identity:
 def least_of(most: int) -> int:
     """More than two thirds, as in the paper against a coordinator that tells workers different
     things: with more than half it never learns both secrets of a worker, and with this no update
-    alone (docs/concepts/secure-aggregation.md)."""
+    alone (docs/methods/privacy.md)."""
     return 2 * most // 3 + 1
 
 
@@ -132,7 +132,7 @@ class Masker:
     """
 
     def __init__(
-        self, place: int, terms: Terms, random: Random, identity: Identity | None = None
+        self, place: int, terms: SumTerms, random: Random, identity: Identity | None = None
     ) -> None:
         self._place, self._terms, self._random = place, terms, random
         self._identity = identity
@@ -262,7 +262,7 @@ class Unmasker:
     All raise `RemoteProtocolError` where no sum comes of it: too few are left.
     """
 
-    def __init__(self, terms: Terms) -> None:
+    def __init__(self, terms: SumTerms) -> None:
         self._terms = terms
         self._digest = b""
         self._roster: Table = {}
@@ -360,7 +360,7 @@ def _check_of(own: int) -> bytes:
     return derive(_bytes(own), b"check")
 
 
-def _digest(terms: Terms, roster: bytes) -> bytes:
+def _digest(terms: SumTerms, roster: bytes) -> bytes:
     """What all keys of a sum are bound to."""
     return blake2b(len(terms.occasion).to_bytes(4) + terms.occasion + roster).digest()
 

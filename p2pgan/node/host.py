@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from p2pgan.errors import P2PGanError
 from p2pgan.node.jobs import Job, JobDone
-from p2pgan.node.sending import Tallies
+from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
@@ -88,7 +88,7 @@ class Surroundings:
     acknowledgment."""
 
 
-class Kept(NamedTuple):
+class SentVector(NamedTuple):
     """A vector that may be needed again, as it was sent."""
 
     order: do.SendVector
@@ -106,7 +106,7 @@ class Ended:
     """What the work raised, if that was the failure."""
 
 
-class Voice(Protocol):
+class Forger(Protocol):
     """Replaces the vectors of a hostile node."""
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
@@ -116,7 +116,7 @@ class Voice(Protocol):
         """A forgery of the same length as the honest vector."""
 
 
-class Machinery(Protocol):
+class EventHandler(Protocol):
     """A `Machine`, or a wrapper that observes one."""
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]: ...
@@ -138,11 +138,11 @@ def carry(event: ev.Event, network: Wire) -> None:
 class Host:
     """Runs one machine until it says `Close`."""
 
-    def __init__(self, machine: Machinery, around: Surroundings) -> None:
+    def __init__(self, machine: EventHandler, around: Surroundings) -> None:
         self._machine = machine
         self._around = around
         self._seal: Callable[[bytes], bytes] = lambda state: state
-        self._attacker: Voice | None = None
+        self._attacker: Forger | None = None
         self._encode: Callable[[Net, bytes], bytes] = lambda net, data: data
         self._events: deque[ev.Event] = deque()
         self._snapshot: Mapping[Net, bytes] = {}
@@ -150,7 +150,7 @@ class Host:
         """Encoded networks of the snapshot, cached for all receivers."""
         self._images = b""
         """Generated images as they are sent."""
-        self._kept: dict[str, Kept] = {}
+        self._kept: dict[str, SentVector] = {}
         self._undialled: dict[str, str] = {}
         """Addresses of peers that could not be dialled."""
         self._refused: set[str] = set()
@@ -170,14 +170,14 @@ class Host:
         self,
         snapshot: Mapping[Net, bytes],
         seal: Callable[[bytes], bytes],
-        voice: Voice | None = None,
+        voice: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
     ) -> None:
         """Takes the fields of `NodeParts` that sending and saving need; `voice` is its attacker."""
         self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, voice, write
         self._joined.clear()
 
-    def overhear(self, through: Callable[[Machinery], Machinery]) -> None:
+    def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
         """Wraps the machine in an observer, such as a tape."""
         self._machine = through(self._machine)
 
@@ -316,7 +316,7 @@ class Host:
                 if self._attacker is not None:
                     data = self._attacker.tell(instruction, data)
                 if instruction.keep:
-                    self._kept[instruction.exchange] = Kept(instruction, data)
+                    self._kept[instruction.exchange] = SentVector(instruction, data)
                 self._send_vector(instruction, data)
             case do.Resend():
                 order, data = self._kept[instruction.exchange]

@@ -9,14 +9,20 @@ import msgspec
 
 from p2pgan.config.daemon import MembershipConfig
 from p2pgan.node.saving import NodePlace
-from p2pgan.overlay import nodelink
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
+from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.mending import adjacency_now, overlay_now
-from p2pgan.protocol.coordinator.settings import Arrivals
+from p2pgan.protocol.coordinator.settings import JoinSettings
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
-from p2pgan.protocol.settings import PRESETS, Around, MembershipSettings, Timing, View
+from p2pgan.protocol.settings import (
+    PRESETS,
+    MembershipSettings,
+    OverlaySettings,
+    OverlayView,
+    Timing,
+)
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 
@@ -44,7 +50,7 @@ class KnownMembers:
     is_new: bool = False
     """Whether the node has just joined and needs a member's networks."""
     anchors: tuple[str, ...] = ()
-    """As in `Around`."""
+    """As in `OverlaySettings`."""
     views: "Views | None" = None
     """Shared by the nodes of a simulation; `None`: the node computes its own."""
 
@@ -54,9 +60,9 @@ class Views:
 
     def __init__(self, base: Overlay, *, mend: bool) -> None:
         self._base, self._mend = base, mend
-        self._known: dict[tuple[tuple[tuple[int, str], ...], frozenset[str]], View] = {}
+        self._known: dict[tuple[tuple[tuple[int, str], ...], frozenset[str]], OverlayView] = {}
 
-    def of(self, members: Sequence[Member]) -> View:
+    def of(self, members: Sequence[Member]) -> OverlayView:
         joined = tuple(sorted((row.since, row.node) for row in members if row.since))
         gone = frozenset(row.node for row in members if row.state in ("dead", "left"))
         view = self._known.get((joined, gone))
@@ -66,14 +72,14 @@ class Views:
             view = self._known[joined, gone] = self._seen(joined, gone)
         return view
 
-    def _seen(self, joined: Sequence[tuple[int, str]], gone: Collection[str]) -> View:
+    def _seen(self, joined: Sequence[tuple[int, str]], gone: Collection[str]) -> OverlayView:
         links = adjacency_now(self._base, joined, gone, mend=self._mend)
         gap = None
         if 1 < len(links) <= GAP_NODES_MAX:
             # Building the graph costs more than the rule, so only small overlays get one.
             overlay = overlay_now(self._base, joined, gone, mend=self._mend)
             gap = spectral_gap(metropolis_hastings(overlay))
-        return View(
+        return OverlayView(
             neighbors={node: frozenset(peers) for node, peers in links.items()},
             edges=sum(map(len, links.values())) // 2,
             spectral_gap=gap,
@@ -99,7 +105,7 @@ def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) ->
 
 def around_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers, timing: Timing, views: Views
-) -> Around:
+) -> OverlaySettings:
     """A peer's membership settings; `views` must have the members' base overlay."""
     rng = stream(design.config.seed, seat.node, "probes")
 
@@ -115,7 +121,7 @@ def around_of(
         knows=_known_to(seat),
     )
     told = {"charter": _charter_of(seat, company)} if company.config and settings.admits else {}
-    return Around(
+    return OverlaySettings(
         membership=settings,
         overlay_of=views.of,
         is_new=company.is_new,
@@ -124,7 +130,9 @@ def around_of(
     )
 
 
-def arrivals_of(design: RunPlan, seat: NodePlace, company: KnownMembers | None) -> Arrivals | str:
+def arrivals_of(
+    design: RunPlan, seat: NodePlace, company: KnownMembers | None
+) -> JoinSettings | str:
     """A coordinator's settings for admitting workers, or the reason why it admits none."""
     config = design.config
     if company is None or not company.config:
@@ -134,7 +142,7 @@ def arrivals_of(design: RunPlan, seat: NodePlace, company: KnownMembers | None) 
     if reason := design.system.closed_because:
         return reason
     workers = (Member(node=n, address=company.base.address(n) or "") for n in design.nodes)
-    return Arrivals(
+    return JoinSettings(
         workers=tuple(workers),
         charter=_charter_of(seat, company),
         knows=_known_to(seat),

@@ -15,24 +15,24 @@ import msgspec
 import numpy as np
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.stored import as_replayed
+from p2pgan.config.toml import as_replayed
 from p2pgan.errors import CheckFailed, P2PGanError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import images_min
 from p2pgan.inspect.text import natural
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.members import KnownMembers
-from p2pgan.node.roles import told
-from p2pgan.node.saving import Kept, NodePlace, Resumption, Sealed
+from p2pgan.node.roles import machine_inputs
+from p2pgan.node.saving import NodePlace, Resumption, SealedState, WorkState
 from p2pgan.node.tape import (
     LENGTH_BYTES,
     VERSION,
     Ask,
-    Birth,
     End,
-    Part,
     Plain,
-    Step,
+    TapeHeader,
+    TapePart,
+    TapeStep,
     event_of,
     is_same,
     listening,
@@ -41,16 +41,15 @@ from p2pgan.node.tape import (
     tapes_of,
     told_of,
 )
-from p2pgan.overlay import nodelink
-from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.parts import assemble
+from p2pgan.overlay.formats import nodelink
+from p2pgan.overlay.graph import Overlay, assemble
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.machine import Machine
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import without_images
 from p2pgan.run.plan import model_of
-from p2pgan.run.summary import versions
+from p2pgan.run.start import versions
 from p2pgan.run.systems import system_of
 
 STORY_EVENTS: Final = 12
@@ -73,9 +72,13 @@ class Played(NamedTuple):
     """Why the tape ends before its node; empty: it does not, or the node was killed."""
 
     def __str__(self) -> str:
-        told = f"{self.instructions:,} instructions are the same after {self.events:,} events"
+        machine_inputs = (
+            f"{self.instructions:,} instructions are the same after {self.events:,} events"
+        )
         early = f"; the tape ends early: {self.ended}" if self.ended else ""
-        return f"node {self.node}: {told} in {self.lasted_s:.1f} s ({self.path.name}){early}"
+        return (
+            f"node {self.node}: {machine_inputs} in {self.lasted_s:.1f} s ({self.path.name}){early}"
+        )
 
     def to_dict(self) -> dict[str, Any]:
         return {**self._asdict(), "path": str(self.path)}
@@ -111,24 +114,24 @@ def play(path: Path) -> Played:
     """
     parts = read(path)
     birth = next(parts, None)
-    if not isinstance(birth, Birth):
+    if not isinstance(birth, TapeHeader):
         raise RecordError(expected="a tape, with its head", got="none", at=str(path))
     player = _Player(path, birth)
     for part in parts:
         if isinstance(part, End):
             return player.played(part.reason)
-        assert isinstance(part, Step)
+        assert isinstance(part, TapeStep)
         player.play(part)
     return player.played()
 
 
-def read(path: Path) -> Iterator[Part]:
+def read(path: Path) -> Iterator[TapePart]:
     """The parts of a tape. A last one that was cut short, since the node was killed, is left out.
 
     Raises:
         RecordError: while iterating, if the file cannot be read, or holds something else.
     """
-    decoder = msgspec.msgpack.Decoder(Birth | Step | End)
+    decoder = msgspec.msgpack.Decoder(TapeHeader | TapeStep | End)
     number = 0
     try:
         with path.open("rb") as file:
@@ -155,7 +158,7 @@ class _QuestionError(Exception):
 class _Player:
     """A replay in progress."""
 
-    def __init__(self, path: Path, birth: Birth) -> None:
+    def __init__(self, path: Path, birth: TapeHeader) -> None:
         if birth.version != VERSION:
             raise RecordError(
                 expected=f"a tape of version {VERSION}",
@@ -167,7 +170,7 @@ class _Player:
         self._is_older = "revision" not in birth.config
         self._asked: deque[tuple[str, Any]] = deque()
         self._machine = machine(birth, self._answer)
-        self._story: deque[Step] = deque(maxlen=STORY_EVENTS)
+        self._story: deque[TapeStep] = deque(maxlen=STORY_EVENTS)
         self._events = self._instructions = 0
         self._begun_s: float | None = None
         self._lasted_s = 0.0
@@ -177,7 +180,7 @@ class _Player:
             self._path, self._birth.node, self._events, self._instructions, self._lasted_s, ended
         )
 
-    def play(self, step: Step) -> None:
+    def play(self, step: TapeStep) -> None:
         """Feeds an event to the machine."""
         self._events += 1
         self._begun_s = step.now if self._begun_s is None else self._begun_s
@@ -194,7 +197,7 @@ class _Player:
         self._instructions += len(given)
         self._story.append(step)
 
-    def _given(self, step: Step) -> tuple[Sequence[Plain], str]:
+    def _given(self, step: TapeStep) -> tuple[Sequence[Plain], str]:
         """The machine's instructions, as they would be on a tape, or what it raises."""
         try:
             event = event_of(step.event)
@@ -216,7 +219,7 @@ class _Player:
             raise _QuestionError(f"the machine asks for `{name}`, which it did not")
         return self._asked.popleft()[1]
 
-    def _failed(self, step: Step, expected: str, got: str) -> CheckFailed:
+    def _failed(self, step: TapeStep, expected: str, got: str) -> CheckFailed:
         failed = CheckFailed(
             expected=expected,
             got=got,
@@ -257,11 +260,15 @@ def _extends(new: Any, old: Any) -> bool:
 
 def _hint(made_by: Mapping[str, str]) -> str:
     """Names the versions that differ from the recording, which may explain a mismatch."""
-    unlike = [f"{name} {told}" for name, told in made_by.items() if versions().get(name) != told]
+    unlike = [
+        f"{name} {machine_inputs}"
+        for name, machine_inputs in made_by.items()
+        if versions().get(name) != machine_inputs
+    ]
     return f"it was written with {', '.join(unlike)}" if unlike else ""
 
 
-def machine(birth: Birth, ask: Ask) -> Machine:
+def machine(birth: TapeHeader, ask: Ask) -> Machine:
     """Rebuilds a tape's machine in its initial state, with its callbacks routed through `ask`."""
     overlay = _overlay(birth.overlay)
     experiment = _experiment(birth, overlay)
@@ -272,10 +279,12 @@ def machine(birth: Birth, ask: Ask) -> Machine:
         boot=birth.boot,
         resumption=_resumption(birth, experiment),
     )
-    return machine_of(listening(told(experiment, overlay, seat, _company(birth)).settings, ask))
+    return machine_of(
+        listening(machine_inputs(experiment, overlay, seat, _company(birth)).settings, ask)
+    )
 
 
-def _experiment(birth: Birth, overlay: Overlay) -> Experiment:
+def _experiment(birth: TapeHeader, overlay: Overlay) -> Experiment:
     """The experiment without its images, which machines never see."""
     config = msgspec.convert(as_replayed(birth.config), RunConfig)
     pair, chosen = model_of(config), algorithm(config.algorithm)
@@ -288,20 +297,20 @@ def _experiment(birth: Birth, overlay: Overlay) -> Experiment:
     return replace(run, tests={birth.node: np.arange(images)})
 
 
-def _resumption(birth: Birth, experiment: Experiment) -> Resumption | None:
+def _resumption(birth: TapeHeader, experiment: Experiment) -> Resumption | None:
     """The saved state that the machine resumed from, with placeholder networks."""
     if birth.sealed is None:
         return None
     nothing = Checkpoint(
         vectors=dict(experiment.first_vectors), run=birth.run, node=birth.node, iterations=0
     )
-    sealed = msgspec.msgpack.decode(birth.sealed, type=Sealed)
+    sealed = msgspec.msgpack.decode(birth.sealed, type=SealedState)
     return Resumption(
-        path=Path(), checkpoint=nothing, kept=Kept(sealed=birth.sealed), sealed=sealed
+        path=Path(), checkpoint=nothing, kept=WorkState(sealed=birth.sealed), sealed=sealed
     )
 
 
-def _company(birth: Birth) -> KnownMembers | None:
+def _company(birth: TapeHeader) -> KnownMembers | None:
     known = birth.known
     if known is None:
         return None
@@ -322,11 +331,11 @@ def _overlay(text: str) -> Overlay:
     return Overlay(str(parts.attributes.get("name", "overlay")), assemble(parts, at))
 
 
-def line_of(step: Step) -> str:
+def line_of(step: TapeStep) -> str:
     """A step as one line of text."""
     answers = "; ".join(map(in_short, step.answers)) or step.error
-    told = f"  {step.now:12.6f} s  {in_short(step.event)}"
-    return f"{told} -> {answers}" if answers else told
+    machine_inputs = f"  {step.now:12.6f} s  {in_short(step.event)}"
+    return f"{machine_inputs} -> {answers}" if answers else machine_inputs
 
 
 def in_short(value: Plain | None) -> str:
@@ -335,11 +344,11 @@ def in_short(value: Plain | None) -> str:
         return "no further instruction"
     name, *fields = value
     if name == "Record":
-        name, told = fields[0], _listed(fields[1])
+        name, machine_inputs = fields[0], _listed(fields[1])
     else:
         names = names_of(name) or [str(place) for place in range(len(fields))]
-        told = _listed(dict(zip(names, fields, strict=False)))
-    text = f"{name}({told})"
+        machine_inputs = _listed(dict(zip(names, fields, strict=False)))
+    text = f"{name}({machine_inputs})"
     return f"{text[:SHOWN_CHARACTERS]}…" if len(text) > SHOWN_CHARACTERS else text
 
 

@@ -10,15 +10,15 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.inspect.summary import gate_warnings, summarise
-from p2pgan.inspect.traffic import measure
-from p2pgan.mixing.rules import consensus_distance
-from p2pgan.node.saving import ledger_beside, read
+from p2pgan.inspect.vectors.traffic import measure
+from p2pgan.mixing.averaging import consensus_distance
+from p2pgan.node.saving import ledger_beside, read_ledger
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Agreed, Scores, VectorSent
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.summary import LastStep, Outcome, Standing, summary
+from p2pgan.run.results.summary import LastStep, Outcome, Standing, summary
 from p2pgan.types import COORDINATOR, Net
 
 
@@ -89,7 +89,7 @@ def sum_up(
 
 def epsilon_of(design: RunPlan, directory: RunDirectory) -> float | None:
     """The largest ε in the nodes' ledgers; `None` if there are none."""
-    found = [read(ledger_beside(directory.checkpoint(node))) for node in design.nodes]
+    found = [read_ledger(ledger_beside(directory.checkpoint(node))) for node in design.nodes]
     delta = design.config.privacy.delta
     return max((epsilon(spent, delta) for spent in found if spent), default=None)
 

@@ -13,6 +13,7 @@ import numpy as np
 
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
+from p2pgan.gan.scoring.sums import most_nodes
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.common_sum import Masks
 from p2pgan.mixing.draws import push_targets, stops
@@ -20,7 +21,6 @@ from p2pgan.mixing.fl_gan import asked, count, select
 from p2pgan.mixing.last_step import Schedule, Voter, judges_of
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.secure_sum import least_of, most_bytes
-from p2pgan.node.attacker import Speaker, speaker
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.members import (
     KnownMembers,
@@ -30,41 +30,48 @@ from p2pgan.node.members import (
     links_workers,
     timing_of,
 )
-from p2pgan.node.receiving import Writer, of_discriminators, of_feedback, of_networks, of_updates
-from p2pgan.node.saving import NodePlace, Resumption, Sealed, positions, set_positions
+from p2pgan.node.saving import NodePlace, Resumption, SealedState, positions, set_positions
+from p2pgan.node.vectors import (
+    Attacker,
+    VectorEncoder,
+    attacker_of,
+    of_discriminators,
+    of_feedback,
+    of_networks,
+    of_updates,
+)
 from p2pgan.node.work.fl_gan import MaskedModelWork, MaskedUpdateWork, ModelWork, UpdateWork
-from p2pgan.node.work.gossip import CohortWork, Row, alone
+from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.coordinator.settings import (
     CoordinatorSettings,
-    Federated,
+    FlGan,
+    MdGan,
     Places,
     Placing,
     Selection,
-    Split,
     WorkerSettings,
 )
-from p2pgan.protocol.links.links import Identity
+from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import (
     Inspection,
     LastStepSettings,
     NodeSettings,
     OwnSettings,
-    Settings,
+    PeerSettings,
     SumSettings,
     SwapSettings,
 )
 from p2pgan.protocol.timers import DeadlineSettings
 from p2pgan.run import compatibility
-from p2pgan.run.checks import check_own_draw
+from p2pgan.run.compatibility import refuse
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.refusals import refuse
-from p2pgan.run.shared_scores import most_nodes
+from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, NETS, Net
 
@@ -84,9 +91,9 @@ class NodeParts:
     """Adds the positions of the machine's random streams to its saved state."""
     snapshot: Snapshot = field(default_factory=dict, repr=False)
     """Networks that may be sent before the first job."""
-    write: Writer
+    write: VectorEncoder
     """Encodes a network for the wire."""
-    attacker: Speaker | None = None
+    attacker: Attacker | None = None
     """Forges the vectors of a hostile peer."""
     restored: Resumption | None = None
     """The checkpoint that the node resumes from."""
@@ -99,7 +106,7 @@ class MachineInputs(NamedTuple):
     seal: Callable[[bytes], bytes] = lambda state: state
 
 
-def part_of(
+def assemble(
     experiment: RunPlan,
     overlay: Overlay,
     seat: NodePlace,
@@ -118,7 +125,7 @@ def part_of(
         listen: adapts the settings before the machine is built, as a tape or a simulator needs.
         row: a peer's row in a shared cohort; `None`: it gets a cohort of its own.
     """
-    settings, seal = told(experiment, overlay, seat, company)
+    settings, seal = machine_inputs(experiment, overlay, seat, company)
     make_work, snapshot = _work_of(experiment, seat, row)
     return NodeParts(
         machine=machine_of(listen(settings)),
@@ -126,13 +133,13 @@ def part_of(
         make_work=make_work,
         seal=seal,
         snapshot=snapshot,
-        write=Writer(experiment),
-        attacker=speaker(experiment, seat.node),
+        write=VectorEncoder(experiment),
+        attacker=attacker_of(experiment, seat.node),
         restored=seat.resumption,
     )
 
 
-def told(
+def machine_inputs(
     experiment: RunPlan, overlay: Overlay, seat: NodePlace, company: KnownMembers | None = None
 ) -> MachineInputs:
     """The settings of a node's machine. They need no images, so a replay can rebuild them."""
@@ -148,7 +155,7 @@ def _work_of(
 ) -> tuple[Callable[[], NodeWork], Snapshot]:
     system = _system_of(plan)
     if system is None:
-        return lambda: CohortWork(plan, place, row or alone(_with_data(plan), place.node)), {}
+        return lambda: CohortWork(plan, place, row or own_cohort(_with_data(plan), place.node)), {}
     sides = system(_with_data(plan), place)
     return sides.coordinator_work() if place.node == COORDINATOR else (sides.worker_work, {})
 
@@ -201,7 +208,7 @@ def whole_overlay(design: RunPlan) -> Overlay:
 
 
 def _seal(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
-    return Sealed(machine=state, draws=positions(streams)).encode()
+    return SealedState(machine=state, draws=positions(streams)).encode()
 
 
 def _identity(plan: RunPlan, place: NodePlace) -> Identity:
@@ -259,7 +266,9 @@ def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
     return draws
 
 
-def peer_settings(design: RunPlan, overlay: Overlay, seat: NodePlace, draws: PeerDraws) -> Settings:
+def peer_settings(
+    design: RunPlan, overlay: Overlay, seat: NodePlace, draws: PeerDraws
+) -> PeerSettings:
     """The settings of a peer's machine, without membership."""
     config, exchange = design.config, design.config.exchange
     rng, resumption = draws.targets, seat.resumption
@@ -267,7 +276,7 @@ def peer_settings(design: RunPlan, overlay: Overlay, seat: NodePlace, draws: Pee
     def draw(ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
         return push_targets(ready, exchange.fanout, rng, exchange.probability, taken)
 
-    return Settings(
+    return PeerSettings(
         identity=_identity(design, seat),
         neighbors=neighbors_of(design, overlay, seat.node),
         groups=design.algorithm.groups,
@@ -375,12 +384,12 @@ class _FlGan:
         self.experiment, self.place = experiment, place
         self._config = experiment.config.fl
 
-    def sizes(self) -> Federated:
+    def sizes(self) -> FlGan:
         model_bytes = sum(codec.bytes for codec in self.experiment.codecs.values())
         if not self._config.secure:
-            return Federated(model_bytes=model_bytes)
+            return FlGan(model_bytes=model_bytes)
         workers = self.experiment.round_nodes
-        return Federated(
+        return FlGan(
             model_bytes=model_bytes, masks_bytes=most_bytes(workers), least=least_of(workers)
         )
 
@@ -419,10 +428,10 @@ class _MdGan:
         self.experiment, self.place = experiment, place
         self._parties = Parties(experiment)
 
-    def sizes(self) -> Split:
+    def sizes(self) -> MdGan:
         parties, config = self._parties, self.experiment.config
         payloads, kinds = Payloads.of(parties), range(len(parties.kinds))
-        return Split(
+        return MdGan(
             batches_bytes=payloads.batches_bytes,
             feedback_bytes=payloads.feedback_bytes,
             move_bytes=tuple(discriminator_bytes(parties, kind) for kind in kinds),

@@ -11,13 +11,13 @@ import msgspec
 import numpy as np
 from torch import Tensor
 
-from p2pgan.data.picture import png_sheet
+from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError
 from p2pgan.files import Reached, unwatched, write_atomic
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
 from p2pgan.gan.privacy import Spending, epsilon
-from p2pgan.node.sending import Keys as Keys
+from p2pgan.node.wire import NodeKeys
 from p2pgan.record.schema import SamplesSaved
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
@@ -26,7 +26,7 @@ from p2pgan.seeds import go_to, position
 # -- resuming --------------------------------------------------------------------------------------
 
 
-class Sealed(msgspec.Struct, frozen=True, kw_only=True):
+class SealedState(msgspec.Struct, frozen=True, kw_only=True):
     """The loop's part of a checkpoint: the machine's state and its streams' positions."""
 
     machine: bytes
@@ -36,7 +36,7 @@ class Sealed(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.msgpack.encode(self)
 
 
-class Kept(msgspec.Struct, frozen=True, kw_only=True):
+class WorkState(msgspec.Struct, frozen=True, kw_only=True):
     """The work's part of a checkpoint: its streams' positions and its counters."""
 
     sealed: bytes
@@ -58,8 +58,8 @@ class Resumption:
 
     path: Path
     checkpoint: Checkpoint
-    kept: Kept
-    sealed: Sealed
+    kept: WorkState
+    sealed: SealedState
     passed_over: str = ""
     """Why the newest checkpoint was skipped, if it was."""
 
@@ -97,8 +97,8 @@ class Resumption:
             CheckpointError: if it holds no node's state.
         """
         try:
-            kept = msgspec.msgpack.decode(checkpoint.state, type=Kept)
-            sealed = msgspec.msgpack.decode(kept.sealed, type=Sealed)
+            kept = msgspec.msgpack.decode(checkpoint.state, type=WorkState)
+            sealed = msgspec.msgpack.decode(kept.sealed, type=SealedState)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise CheckpointError(
                 expected="a checkpoint to go on from",
@@ -216,7 +216,7 @@ class Ledger:
         """
         self._path, self._delta = path, experiment.config.privacy.delta
         self._price, self._shard = experiment.price, len(experiment.shards[node])
-        self._before = read(path)
+        self._before = read_ledger(path)
         self._used = self._booked = 0
 
     def spend(self, iterations: int) -> None:
@@ -259,7 +259,7 @@ def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
     return Ledger(design, node, ledger_beside(checkpoint))
 
 
-def read(path: Path) -> list[Spending]:
+def read_ledger(path: Path) -> list[Spending]:
     """The entries of a ledger; empty if the file is missing.
 
     Raises:
@@ -300,7 +300,7 @@ class NodePlace:
     """`None` for a fresh start."""
     random: Callable[[int], bytes] = urandom
     """The source of secret bytes; all members know the run's seed."""
-    keys: Keys | None = None
+    keys: NodeKeys | None = None
     """`None`: nodes trust the ids that callers claim."""
     write: Callable[[Path, bytes], None] = write_checkpoint
     """Writes a file atomically, or raises `CheckpointError`."""

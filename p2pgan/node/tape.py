@@ -22,20 +22,20 @@ import msgspec
 
 from p2pgan.config.toml import without_places
 from p2pgan.errors import P2PGanError
-from p2pgan.node.host import Machinery
+from p2pgan.node.host import EventHandler
 from p2pgan.node.members import KnownMembers
 from p2pgan.node.saving import NodePlace
-from p2pgan.overlay import nodelink
+from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.settings import Arrivals, CoordinatorSettings
+from p2pgan.protocol.coordinator.settings import CoordinatorSettings, JoinSettings
 from p2pgan.protocol.frames import Arrival, Digest
 from p2pgan.protocol.messages import MAX_VECTOR_BYTES, Member
 from p2pgan.protocol.settings import Masks, NodeSettings
 from p2pgan.protocol.structs import Value
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.summary import versions
+from p2pgan.run.start import versions
 
 Plain = Sequence[Any]
 """An event or instruction as a list: its class name, then its fields in order."""
@@ -152,7 +152,7 @@ Ask = Callable[[str, Callable[[], Any]], Any]
 """Intercepts a named callback of a machine: runs and records it, or returns a recorded result."""
 
 
-class Known(msgspec.Struct, frozen=True, kw_only=True):
+class TapedMembers(msgspec.Struct, frozen=True, kw_only=True):
     """A node's `KnownMembers` at its start."""
 
     base: str
@@ -165,7 +165,7 @@ class Known(msgspec.Struct, frozen=True, kw_only=True):
     anchors: tuple[str, ...] = ()
 
 
-class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
+class TapeHeader(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="birth"):
     """The first part of a tape, from which its machine can be rebuilt."""
 
     version: int = VERSION
@@ -179,7 +179,7 @@ class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="bir
     """Name of the data set."""
     overlay: str
     """As node-link JSON; with a coordinator, that is one of its nodes."""
-    known: Known | None
+    known: TapedMembers | None
     sealed: bytes | None
     """The saved state that the machine resumed from, if any."""
     gives_sums: bool | None = None
@@ -188,11 +188,11 @@ class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="bir
     @classmethod
     def of(
         cls, experiment: Experiment, overlay: Overlay, seat: NodePlace, company: KnownMembers | None
-    ) -> "Birth":
+    ) -> "TapeHeader":
         text = nodelink.render(overlay).decode()
         known = None
         if company is not None:
-            known = Known(
+            known = TapedMembers(
                 base=nodelink.render(company.base).decode(),
                 config=company.config,
                 members=company.members,
@@ -215,7 +215,7 @@ class Birth(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="bir
         )
 
 
-class Step(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="step"):
+class TapeStep(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="step"):
     """One call of `Machine.handle`."""
 
     now: float
@@ -235,7 +235,7 @@ class End(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag="end")
     reason: str
 
 
-Part = Birth | Step | End
+TapePart = TapeHeader | TapeStep | End
 
 
 def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
@@ -251,7 +251,7 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
     if heard.common is not None:
         masks = _Masks(heard.common.masks, ask)
         heard = replace(heard, common=replace(heard.common, masks=masks))
-    if isinstance(heard, CoordinatorSettings) and isinstance(heard.arrivals, Arrivals):
+    if isinstance(heard, CoordinatorSettings) and isinstance(heard.arrivals, JoinSettings):
         arrivals = heard.arrivals
 
         def is_let_in(node: str) -> bool:
@@ -331,11 +331,11 @@ class Tape:
         most_bytes: the size limit; 0 turns recording off.
     """
 
-    def __init__(self, folder: Path, birth: Callable[[], Birth], most_bytes: int) -> None:
+    def __init__(self, folder: Path, birth: Callable[[], TapeHeader], most_bytes: int) -> None:
         self._folder, self._birth, self._most_bytes = folder, birth, most_bytes
         self._spool: Spool | None = None
         self._asked: list[tuple[str, Any]] = []
-        self._machine: Machinery | None = None
+        self._machine: EventHandler | None = None
 
     def __enter__(self) -> Self:
         if self._most_bytes:
@@ -356,7 +356,7 @@ class Tape:
         """Wraps a machine's settings, to record its callbacks."""
         return listening(settings, self._ask) if self._most_bytes else settings
 
-    def through(self, machine: Machinery) -> Machinery:
+    def through(self, machine: EventHandler) -> EventHandler:
         """Wraps a machine, to record its events and instructions."""
         self._machine = machine
         return self if self._most_bytes else machine
@@ -383,12 +383,14 @@ class Tape:
     ) -> None:
         if self._spool is not None and not self._spool.problem:
             told = [plain(answer) for answer in answers]
-            step = Step(now=now, event=plain(event), asked=self._asked, answers=told, error=error)
+            step = TapeStep(
+                now=now, event=plain(event), asked=self._asked, answers=told, error=error
+            )
             self._spool.add(step)
 
 
 def told_of(error: Exception) -> str:
-    """An exception as `Step.error` holds it."""
+    """An exception as `TapeStep.error` holds it."""
     return f"{type(error).__name__}: {error}"
 
 
@@ -406,7 +408,7 @@ class Spool:
         self._thread = threading.Thread(target=self._write, name="tape", daemon=True)
         self._thread.start()
 
-    def add(self, part: Part) -> None:
+    def add(self, part: TapePart) -> None:
         """Takes the next part, unless the tape is over."""
         data = self._framed(part)
         with self._lock:
@@ -424,7 +426,7 @@ class Spool:
         self._is_closing.set()
         self._thread.join(CLOSE_S)
 
-    def _framed(self, part: Part) -> bytes:
+    def _framed(self, part: TapePart) -> bytes:
         data = self._encoder.encode(part)
         return len(data).to_bytes(LENGTH_BYTES) + data
 

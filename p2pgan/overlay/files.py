@@ -11,10 +11,9 @@ from typing import Any
 
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.files import write_atomic
-from p2pgan.overlay import cytoscape, dot, edgelist, nodelink, xml
-from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.nodelink import to_node_link
-from p2pgan.overlay.parts import NUMERIC, EdgePart, Parts, assemble, composed
+from p2pgan.overlay.formats import cytoscape, dot, edgelist, nodelink, xml
+from p2pgan.overlay.formats.nodelink import to_node_link
+from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
 from p2pgan.text.decoding import unicode_encoding
 from p2pgan.text.numbers import Notation
 
@@ -39,7 +38,7 @@ class Format:
 
     suffixes: tuple[str, ...]
     render: Callable[[Overlay], bytes]
-    parse: Callable[[bytes, str], Parts] | None
+    parse: Callable[[bytes, str], RawGraph] | None
 
 
 FORMATS: Mapping[str, Format] = {
@@ -52,7 +51,7 @@ FORMATS: Mapping[str, Format] = {
 }
 """Every format by the name that `--format` takes."""
 
-_ONLY_READ: Mapping[str, Callable[[bytes, str], Parts]] = {
+_ONLY_READ: Mapping[str, Callable[[bytes, str], RawGraph]] = {
     **dict.fromkeys((".csv", ".tsv", ".ncol", ".mtx"), edgelist.parse),
     ".adjlist": edgelist.parse_adjacency,
     ".graphmlz": xml.parse_graphml,
@@ -91,7 +90,7 @@ def read(path: str | os.PathLike[str], *, undirected: bool = False) -> Overlay:
     return _overlay(parts if _is_of_run(path) else _normalised(parts), plain.stem, str(path))
 
 
-def _parser(suffix: str, at: str) -> Callable[[bytes, str], Parts]:
+def _parser(suffix: str, at: str) -> Callable[[bytes, str], RawGraph]:
     parsers = {suffix: form.parse for suffix, form in _by_suffix().items()} | {**_ONLY_READ}
     if suffix in (".xlsx", ".xls", ".ods", ".numbers"):
         hint = "save the sheet as CSV"
@@ -116,7 +115,7 @@ def _is_of_run(path: Path) -> bool:
     return path.name == "overlay.json" and any(map(Path.exists, beside))
 
 
-def _normalised(parts: Parts) -> Parts:
+def _normalised(parts: RawGraph) -> RawGraph:
     """Normalizes ids to NFC, and parses numeric attributes stored as text."""
     nodes = [
         replace(node, id=composed(node.id)) if isinstance(node.id, str) else node
@@ -126,7 +125,7 @@ def _normalised(parts: Parts) -> Parts:
     return replace(parts, nodes=nodes, edges=map(_with_numbers, parts.edges), attributes=about)
 
 
-def _with_numbers(edge: EdgePart) -> EdgePart:
+def _with_numbers(edge: RawEdge) -> RawEdge:
     numbers = {
         name: number
         for name, text in edge.attributes.items()
@@ -237,7 +236,7 @@ def _unusable(error: OSError, expected: str, path: Path) -> OverlayError:
     return OverlayError(expected=expected, got=error.strerror or str(error), at=str(path))
 
 
-def _overlay(parts: Parts, name: str, at: str) -> Overlay:
+def _overlay(parts: RawGraph, name: str, at: str) -> Overlay:
     graph = assemble(parts, at)
     given: Any = graph.graph.get("name")
     return Overlay(given if isinstance(given, str) and given else name, graph)

@@ -22,7 +22,7 @@ from p2pgan.overlay.graph import DEFAULT_NODES, Overlay
 
 
 @dataclass(frozen=True)
-class Spec:
+class FamilySpec:
     """A specification for a number of nodes."""
 
     text: str
@@ -102,13 +102,13 @@ and Rényi 1960); 3 leaves about one draw in n² disconnected, at few nodes too.
 
 
 @dataclass(frozen=True)
-class Family:
+class OverlayFamily:
     """A family of overlays, as `p2pgan overlay list` shows it."""
 
     name: str
     parameters: tuple[str, ...]
     description: str
-    draw: Callable[[Spec, np.random.Generator], Drawn]
+    draw: Callable[[FamilySpec, np.random.Generator], Drawn]
     aliases: tuple[str, ...] = ()
 
     @property
@@ -117,12 +117,12 @@ class Family:
         return self.name + (":" + ",".join(self.parameters) if self.parameters else "")
 
 
-def families() -> list[Family]:
+def families() -> list[OverlayFamily]:
     """All families, in the order of the listing."""
     return list(_FAMILIES)
 
 
-def names() -> dict[str, Family]:
+def names() -> dict[str, OverlayFamily]:
     """Every family by its name and its aliases."""
     return {name: family for family in _FAMILIES for name in (family.name, *family.aliases)}
 
@@ -136,7 +136,7 @@ def generate(spec: str, nodes: int, rng: np.random.Generator) -> Overlay:
     Raises:
         OverlayError: for an unknown family, or values that so many nodes cannot meet.
     """
-    asked = Spec(spec, nodes)
+    asked = FamilySpec(spec, nodes)
     family = names().get(asked.family)
     if family is None:
         raise unknown_name(OverlayError, "a family of overlays", asked.family, names(), "overlay")
@@ -154,26 +154,26 @@ def generate(spec: str, nodes: int, rng: np.random.Generator) -> Overlay:
 
 def default_nodes(spec: str) -> int:
     """The default node count: the product of a grid's sides if given, else 10."""
-    asked = Spec(spec, DEFAULT_NODES)
+    asked = FamilySpec(spec, DEFAULT_NODES)
     if asked.family in ("grid", "torus") and len(asked.arguments) == 2:
         return math.prod(_sides_given(asked, least=1) or (DEFAULT_NODES,))
     return DEFAULT_NODES
 
 
-def _complete(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _complete(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     return nx.complete_graph(spec.nodes), ()
 
 
-def _ring(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _ring(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     # networkx closes a ring of one node with a self loop.
     return nx.cycle_graph(spec.nodes) if spec.nodes > 1 else nx.empty_graph(1), ()
 
 
-def _star(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _star(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     return nx.star_graph(spec.nodes - 1), ()
 
 
-def _grid(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _grid(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     rows, columns = _sides(spec, least=1) or _squarest(spec.nodes)
     return nx.convert_node_labels_to_integers(nx.grid_2d_graph(rows, columns)), (rows, columns)
 
@@ -182,7 +182,7 @@ TORUS_SIDE_MIN = 3
 """With a side of 2, the edge around and the edge across would join the same two nodes."""
 
 
-def _torus(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _torus(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     rows, columns = _sides(spec, least=TORUS_SIDE_MIN) or _squarest(spec.nodes)
     if rows < TORUS_SIDE_MIN:
         raise spec.error(
@@ -200,7 +200,7 @@ def _torus_sizes_near(nodes: int) -> str:
     return " or ".join(map(str, below + above))
 
 
-def _sides(spec: Spec, least: int) -> tuple[int, int] | None:
+def _sides(spec: FamilySpec, least: int) -> tuple[int, int] | None:
     sides = _sides_given(spec, least)
     if sides is not None and math.prod(sides) != spec.nodes:
         rows, columns = sides
@@ -212,7 +212,7 @@ def _sides(spec: Spec, least: int) -> tuple[int, int] | None:
     return sides
 
 
-def _sides_given(spec: Spec, least: int) -> tuple[int, int] | None:
+def _sides_given(spec: FamilySpec, least: int) -> tuple[int, int] | None:
     side_max = 1_000_000
     rows = spec.whole(0, "ROWS", least=least, most=side_max)
     columns = spec.whole(1, "COLS", least=least, most=side_max)
@@ -227,7 +227,7 @@ def _squarest(nodes: int) -> tuple[int, int]:
     return rows, nodes // rows
 
 
-def _random_regular(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _random_regular(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     degree = spec.whole(0, "DEGREE", least=1, most=spec.nodes - 1)
     if degree is None:
         degree = min(REGULAR_DEGREE, spec.nodes - 1)
@@ -241,7 +241,7 @@ def _random_regular(spec: Spec, rng: np.random.Generator) -> Drawn:
     return nx.random_regular_graph(degree, spec.nodes, seed=_seed(rng)), (degree,)
 
 
-def _erdos_renyi(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _erdos_renyi(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     probability = spec.probability(0, "P, the probability of an edge")
     if probability is None:
         usual = ERDOS_RENYI_FACTOR * math.log(spec.nodes) / spec.nodes
@@ -249,7 +249,7 @@ def _erdos_renyi(spec: Spec, rng: np.random.Generator) -> Drawn:
     return nx.gnp_random_graph(spec.nodes, probability, seed=_seed(rng)), (probability,)
 
 
-def _watts_strogatz(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _watts_strogatz(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     degree = spec.whole(0, "K, the neighbors before rewiring", least=2, most=spec.nodes - 1)
     rewiring = spec.probability(1, "P, the probability of rewiring an edge")
     rewiring = SMALL_WORLD_REWIRING if rewiring is None else rewiring
@@ -267,7 +267,7 @@ def _watts_strogatz(spec: Spec, rng: np.random.Generator) -> Drawn:
     return drawn, (degree, rewiring)
 
 
-def _barabasi_albert(spec: Spec, rng: np.random.Generator) -> Drawn:
+def _barabasi_albert(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     edges = spec.whole(0, "M, the edges that each new node brings", least=1, most=spec.nodes - 1)
     if edges is None:
         edges = min(ATTACHED_EDGES, max(1, spec.nodes - 1))
@@ -281,41 +281,41 @@ def _seed(rng: np.random.Generator) -> int:
 
 
 _FAMILIES = (
-    Family("complete", (), "Everybody is everybody's neighbor.", _complete),
-    Family("ring", (), "Each node has the two neighbors beside it.", _ring),
-    Family("star", (), "Node 0 is everybody's only neighbor.", _star),
-    Family(
+    OverlayFamily("complete", (), "Everybody is everybody's neighbor.", _complete),
+    OverlayFamily("ring", (), "Each node has the two neighbors beside it.", _ring),
+    OverlayFamily("star", (), "Node 0 is everybody's only neighbor.", _star),
+    OverlayFamily(
         "grid",
         ("ROWS", "COLS"),
         "Neighbors above, below, left and right; by default as square as can be.",
         _grid,
     ),
-    Family(
+    OverlayFamily(
         "torus",
         ("ROWS", "COLS"),
         "A grid whose borders are joined, both sides at least 3.",
         _torus,
     ),
-    Family(
+    OverlayFamily(
         "random-regular",
         ("DEGREE",),
         "Random, with DEGREE neighbors for everybody (4, fewer if nodes are few).",
         _random_regular,
     ),
-    Family(
+    OverlayFamily(
         "erdos-renyi",
         ("P",),
         "Each pair is joined with probability P (3 ln(n)/n, at most 1).",
         _erdos_renyi,
     ),
-    Family(
+    OverlayFamily(
         "watts-strogatz",
         ("K", "P"),
         "Small world: a ring of K neighbors (4), each edge rewired with probability P (0.1).",
         _watts_strogatz,
         aliases=("small-world",),
     ),
-    Family(
+    OverlayFamily(
         "barabasi-albert",
         ("M",),
         "Scale free: each new node joins M others (2), likelier those with many neighbors.",

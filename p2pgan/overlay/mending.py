@@ -19,8 +19,7 @@ from typing import Final
 
 import networkx as nx
 
-from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.parts import is_id
+from p2pgan.overlay.graph import Overlay, is_id
 
 LINKS_MIN: Final = 2
 """Fewest links of a newcomer: with one, a single departure would isolate it."""

@@ -1,11 +1,85 @@
 """Resolves a family, a ready name, a path or a networkx graph to an overlay."""
 
+import hashlib
+import json
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import networkx as nx
 import numpy as np
+from platformdirs import user_cache_path
 
 from p2pgan.errors import OverlayError, unknown_name
+from p2pgan.files import write_atomic
 from p2pgan.overlay import files, generate
-from p2pgan.overlay.given import file_of
+from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
+
+# Overlays from networkx graphs that a Python program passes in.
+#
+# Settings name it `graph:NAME-DIGEST`. It is kept in the user's cache, so that another process can
+# replay its run, or go on with its comparison.
+
+
+def overlay_of_graph(graph: object) -> Overlay:
+    """A serializable copy of a graph.
+
+    The grid node `(0, 1)` becomes `0-1`. Attributes without a JSON form, such as sets, are dropped.
+
+    Raises:
+        OverlayError: if it is no graph, two nodes get one id, or as `Overlay`.
+    """
+    if not isinstance(graph, nx.Graph):
+        expected = "a networkx graph, a family or a path"
+        raise OverlayError(expected=expected, got=f"`{type(graph).__name__}`", at="overlay")
+    copy = type(graph)()
+    copy.graph.update(_plain(graph.graph))
+    for node, about in graph.nodes(data=True):
+        if _id(node) in copy:
+            got = f"`{_id(node)}` twice"
+            raise OverlayError(expected="ids that differ as text", got=got, at="overlay")
+        copy.add_nodes_from([(_id(node), _plain(about))])
+    copy.add_edges_from((_id(a), _id(b), _plain(about)) for a, b, about in graph.edges(data=True))
+    return Overlay(str(graph.name or "graph"), copy)
+
+
+def keep(overlay: Overlay) -> str:
+    """Stores an overlay in the user's cache and returns its name for settings.
+
+    Raises:
+        OSError, OverlayError: if the disk refuses.
+    """
+    content = nodelink.render(overlay)
+    label = re.sub(r"\W+", "_", overlay.name, flags=re.ASCII)[:32]
+    digest = hashlib.blake2b(content, digest_size=5).hexdigest()
+    spec = f"graph:{digest}" if label == "graph" else f"graph:{label}-{digest}"
+    path = Path(file_of(spec))
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_atomic(path, content, OverlayError)
+    return spec
+
+
+def file_of(spec: str) -> str:
+    """The path of a graph that `keep` has named; any other specification as it is."""
+    if (found := re.fullmatch(r"graph:([\w-]+)", spec)) is None:
+        return spec
+    return str(user_cache_path("p2pgan", appauthor=False) / "overlays" / f"{found[1]}.json")
+
+
+def _id(node: object) -> str:
+    return "-".join(map(_id, node)) if isinstance(node, tuple) else str(node)
+
+
+def _plain(attributes: Mapping[Any, Any]) -> dict[str, Any]:
+    kept = {}
+    for name, value in attributes.items():
+        with suppress(TypeError):
+            is_numpy = isinstance(value, np.generic | np.ndarray)
+            kept[str(name)] = json.loads(json.dumps(value.tolist() if is_numpy else value))
+    return kept
 
 
 def resolve(

@@ -2,14 +2,14 @@
 
 from typing import Any
 
-from p2pgan.protocol.coordinator.fl_gan import FederatedCoordinator, FederatedWorker
+from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker
 from p2pgan.protocol.coordinator.fl_gan_masked import MaskedCoordinator, MaskedWorker
-from p2pgan.protocol.coordinator.md_gan import SplitCoordinator
-from p2pgan.protocol.coordinator.md_gan_worker import SplitWorker
-from p2pgan.protocol.coordinator.settings import CoordinatorSettings, Federated, WorkerSettings
+from p2pgan.protocol.coordinator.md_gan import MdGanCoordinator
+from p2pgan.protocol.coordinator.md_gan_worker import MdGanWorker
+from p2pgan.protocol.coordinator.settings import CoordinatorSettings, FlGan, WorkerSettings
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.machine import Machine
-from p2pgan.protocol.settings import NodeSettings, Settings
+from p2pgan.protocol.settings import NodeSettings, PeerSettings
 from p2pgan.protocol.sharing.machines import sharing
 
 
@@ -28,18 +28,18 @@ def _kind_of(settings: NodeSettings) -> type[Machine]:
             return _coordinator(settings)
         case WorkerSettings():
             return _worker(settings)
-        case Settings():
+        case PeerSettings():
             return PeerMachine
     raise AssertionError(f"settings without a machine: {type(settings).__name__}")
 
 
 def _coordinator(settings: CoordinatorSettings) -> type[Machine]:
-    if not isinstance(settings.system, Federated):
-        return SplitCoordinator
-    return MaskedCoordinator if settings.system.masks_bytes > 0 else FederatedCoordinator
+    if not isinstance(settings.system, FlGan):
+        return MdGanCoordinator
+    return MaskedCoordinator if settings.system.masks_bytes > 0 else FlGanCoordinator
 
 
 def _worker(settings: WorkerSettings) -> type[Machine]:
-    if not isinstance(settings.system, Federated):
-        return SplitWorker
-    return MaskedWorker if settings.system.masks_bytes > 0 else FederatedWorker
+    if not isinstance(settings.system, FlGan):
+        return MdGanWorker
+    return MaskedWorker if settings.system.masks_bytes > 0 else FlGanWorker

@@ -3,8 +3,8 @@
 from typing import Any
 
 from p2pgan.protocol.instructions import Instruction, Record
-from p2pgan.protocol.links.links import Identity
-from p2pgan.protocol.settings import MAX_CLOCK_JUMP, NodeSettings, View
+from p2pgan.protocol.links.handshake import Identity
+from p2pgan.protocol.settings import MAX_CLOCK_JUMP, NodeSettings, OverlayView
 from p2pgan.record.schema import Body
 
 
@@ -17,7 +17,7 @@ class Core:
         self.settings = settings
         self.clock = 0
         self.now = 0.0
-        self.view: View | None = None
+        self.view: OverlayView | None = None
         """The overlay of the live members; `None` without membership."""
         self._instructions: list[Instruction] = []
 

@@ -154,7 +154,7 @@ def digest_of(data: bytes | memoryview) -> bytes:
     return xxhash.xxh3_128_digest(data)
 
 
-class Order(Protocol):
+class VectorHeader(Protocol):
     """The header fields of a vector to be sent; `SendVector` has them."""
 
     @property
@@ -186,7 +186,7 @@ class Splitter:
 
     __slots__ = ("_data", "_digest", "_order", "_sent")
 
-    def __init__(self, data: bytes, order: Order) -> None:
+    def __init__(self, data: bytes, order: VectorHeader) -> None:
         self._data, self._order = memoryview(data), order
         self._digest = b""
         self._sent = 0
@@ -229,7 +229,9 @@ class Splitter:
         return head, self._data[begin : self._sent]
 
 
-def split(data: bytes, order: Order, *, chunk_bytes: int) -> Iterator[tuple[Chunk, memoryview]]:
+def split(
+    data: bytes, order: VectorHeader, *, chunk_bytes: int
+) -> Iterator[tuple[Chunk, memoryview]]:
     """Cuts a whole vector into chunks of one size."""
     splitter = Splitter(data, order)
     while splitter.left:

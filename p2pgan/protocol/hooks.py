@@ -3,7 +3,7 @@
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Total
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Message
 from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.vectors.exchanges import Outgoing

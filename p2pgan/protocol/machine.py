@@ -18,13 +18,14 @@ from typing import ClassVar, Final
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.checkpoints import FINAL_TRIES, CheckpointSchedule
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.hooks import Hooks
-from p2pgan.protocol.links.attachment import Attachment
-from p2pgan.protocol.links.links import Link, Outward
+from p2pgan.protocol.links.handshake import Link, Outward
 from p2pgan.protocol.links.neighborhood import GREET_TIMER, Neighborhood
-from p2pgan.protocol.membership.membership import TIMERS
+from p2pgan.protocol.links.rewiring import Rewiring
+from p2pgan.protocol.membership.swim import TIMERS
 from p2pgan.protocol.messages import (
     Ask,
     Chunk,
@@ -44,10 +45,10 @@ from p2pgan.protocol.messages import (
     Welcome,
 )
 from p2pgan.protocol.phases import Cause, Phase
-from p2pgan.protocol.saves import FINAL_TRIES, Saves
 from p2pgan.protocol.settings import NodeSettings
-from p2pgan.protocol.statistics import FAULTS, PeerMachineStatistics, PeerStatistics
-from p2pgan.protocol.vectors.exchanges import UNDECIDED, Exchanges, Gate
+from p2pgan.protocol.statistics import PeerMachineStatistics, PeerStatistics
+from p2pgan.protocol.vectors.exchanges import UNDECIDED, Admission, Exchanges
+from p2pgan.protocol.vectors.gate import FAULTS
 from p2pgan.record import schema
 
 GATHER_TIMER: Final = "gather"
@@ -79,17 +80,17 @@ class Machine(Hooks, ABC):
                  "_reason", "_round", "_saves", "_seen_clock", "_started_s", "_story", "_tries",
                  "phase")  # fmt: skip
 
-    def __init__(self, settings: NodeSettings, gate: Gate) -> None:
+    def __init__(self, settings: NodeSettings, gate: Admission) -> None:
         self._core = Core(settings)
         self._neighborhood = Neighborhood(self._core)
         self._round = 0
         looks = self._unwanted, lambda came: settings.inspect(came, self._round)
         self._exchanges = Exchanges(self._core, gate, *looks)
-        self._attachment: Attachment | None = None
+        self._attachment: Rewiring | None = None
         if settings.around is not None:
             parts = self._neighborhood, self._exchanges
-            self._attachment = Attachment(self._core, settings.around, *parts)
-        self._saves = Saves(settings.checkpoint_every, settings.checkpoint_s)
+            self._attachment = Rewiring(self._core, settings.around, *parts)
+        self._saves = CheckpointSchedule(settings.checkpoint_every, settings.checkpoint_s)
         self.phase = Phase.IDLE
         self._iterations = 0
         self._awaiting: set[str] = set()

@@ -114,10 +114,10 @@ _STOPS: Final[Mapping[Cause, Phase]] = {Cause.HALTED: Phase.SAVING}
 _WORKS: Final[Mapping[Cause, Phase]] = {Cause.HALTED: Phase.SAVING, Cause.FAILED: Phase.LEAVING}
 """The exits that every working phase has; a waiting phase has `_STOPS`."""
 
-Table = Mapping[Phase, Mapping[Cause, Phase]]
+Transitions = Mapping[Phase, Mapping[Cause, Phase]]
 
 
-def _table(rows: Table) -> Table:
+def _table(rows: Transitions) -> Transitions:
     """Completes a table with the shutdown, and an abort from every phase."""
     forced = {Cause.ABORTED: Phase.CLOSED}
     lived = {phase: MappingProxyType({**row, **forced}) for phase, row in {**rows, **_ENDS}.items()}
@@ -189,12 +189,12 @@ TRANSITIONS: Final = _table(
 )
 
 
-def _with(table: Table, phase: Phase, exits: Mapping[Cause, Phase]) -> Table:
+def _with(table: Transitions, phase: Phase, exits: Mapping[Cause, Phase]) -> Transitions:
     """A copy of a table with more exits from one phase."""
     return MappingProxyType({**table, phase: MappingProxyType({**exits, **table[phase]})})
 
 
-_AFTER_A_ROUND: Final[Table] = {
+_AFTER_A_ROUND: Final[Transitions] = {
     Phase.SCORING: {
         Cause.SCORED: Phase.ASSEMBLING,
         Cause.KEEP_DUE: Phase.KEEPING,
@@ -299,7 +299,7 @@ SPLIT_WORKER: Final = _table(
     }
 )
 
-TABLES: Final[Mapping[str, Table]] = MappingProxyType(
+TABLES: Final[Mapping[str, Transitions]] = MappingProxyType(
     {
         "peer": TRANSITIONS,
         "FL-GAN's coordinator": FEDERATED_COORDINATOR,
@@ -312,7 +312,7 @@ TABLES: Final[Mapping[str, Table]] = MappingProxyType(
 )
 
 
-def diagram(table: Table = TRANSITIONS) -> str:
+def diagram(table: Transitions = TRANSITIONS) -> str:
     """A table as a Mermaid state diagram, without the aborts."""
     lines = ["stateDiagram-v2", f"    [*] --> {Phase.IDLE.value}"]
     for start, exits in table.items():

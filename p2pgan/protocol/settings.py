@@ -9,7 +9,7 @@ import msgspec
 
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.frames import Arrival, Digest, new_digest
-from p2pgan.protocol.links.links import Identity, Link
+from p2pgan.protocol.links.handshake import Identity, Link
 from p2pgan.protocol.messages import (
     MAX_VECTOR_BYTES,
     NET_WORD_BYTES,
@@ -78,7 +78,7 @@ class MembershipSettings:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class View:
+class OverlayView:
     """The overlay of the live members, computed by the shell."""
 
     neighbors: Mapping[str, Collection[str]]
@@ -88,11 +88,11 @@ class View:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Around:
+class OverlaySettings:
     """The settings for an overlay whose members change."""
 
     membership: MembershipSettings
-    overlay_of: Callable[[Sequence[Member]], View]
+    overlay_of: Callable[[Sequence[Member]], OverlayView]
     """Computes the overlay from all rows, including dead and departed members."""
     charter: Callable[[Sequence[Member]], bytes] = lambda members: b""
     """Encodes the charter for newcomers (`links.charter`); empty: the run is closed."""
@@ -275,7 +275,7 @@ class NodeSettings:
     """Longest wait for the peers before we close."""
     is_again: bool = False
     """Whether this is a restart, so that peers may still know our previous boot."""
-    around: Around | None = None
+    around: OverlaySettings | None = None
     """`None`: no membership. Then no node joins, and only neighbors notice a loss."""
     checkpoint_every: int = 0
     """Rounds between two checkpoints; 0: rounds do not count."""
@@ -317,13 +317,13 @@ class OwnSettings:
     overlay: Adjacency
     """The overlay at the start of the run."""
     draw: Callable[[int, Nets, Sequence[str], Adjacency], Sequence[str]] | None
-    """Targets by round, networks, ready peers and overlay; `None`: those of `Settings.draw`."""
+    """Targets by round, networks, ready peers and overlay; `None`: those of `PeerSettings.draw`."""
     mixes: bool
     """Whether it has a mixer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Settings(NodeSettings):
+class PeerSettings(NodeSettings):
     """The settings of a peer."""
 
     groups: tuple[Nets, ...]

@@ -7,17 +7,13 @@ from typing import Literal
 import msgspec
 
 from p2pgan.protocol.events import ScoringDone
-from p2pgan.protocol.links.links import Link
-from p2pgan.protocol.vectors.gate import ACCIDENTS as ACCIDENTS
-from p2pgan.protocol.vectors.gate import FAULTS as FAULTS
-from p2pgan.protocol.vectors.gate import MEANINGS as MEANINGS
-from p2pgan.protocol.vectors.gate import OTHER as OTHER
-from p2pgan.protocol.vectors.gate import reason_of as reason_of
+from p2pgan.protocol.links.handshake import Link
+from p2pgan.protocol.vectors.gate import reason_of
 from p2pgan.record.schema import Scores
 
 
 @dataclass(slots=True, kw_only=True)
-class Traffic:
+class VectorCounts:
     """The vectors exchanged with one peer since the start."""
 
     sent: int = 0
@@ -57,7 +53,7 @@ class PeerStatistics:
     """Counts by `gate.reason_of`."""
 
     @classmethod
-    def of(cls, link: Link, traffic: Traffic, believed: str = "") -> "PeerStatistics":
+    def of(cls, link: Link, traffic: VectorCounts, believed: str = "") -> "PeerStatistics":
         return cls(
             peer=link.peer,
             state="left" if link.left else believed or link.outward.value,

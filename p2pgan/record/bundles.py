@@ -17,8 +17,8 @@ from typing import Any, Final
 
 from p2pgan.errors import RecordError
 from p2pgan.record import reader
+from p2pgan.record.parts import BROKEN, members_of
 from p2pgan.record.schema import Record, encode
-from p2pgan.record.unpacking import BROKEN, members_of
 
 UNPACKED_BYTES_MAX: Final = 4 * 1024**3
 MEMBERS_MAX: Final = 200_000

@@ -90,7 +90,7 @@ class _Log:
         return taken
 
 
-class Order:
+class LogMerger:
     """Merges several logs, at once or poll by poll.
 
     Args:

@@ -11,8 +11,8 @@ from unicodedata import normalize
 import msgspec
 
 from p2pgan.errors import RecordError
-from p2pgan.record.order import Gulps, Order, in_time
-from p2pgan.record.parts import SEAM, Chunk, Lines, is_there, old_parts
+from p2pgan.record.order import Gulps, LogMerger, in_time
+from p2pgan.record.parts import SEAM, LineBlock, Lines, is_there, old_parts
 from p2pgan.record.schema import KINDS, LINES, SCHEMA, AnyBody, Envelope, Record, Unknown
 from p2pgan.text import decoding
 from p2pgan.text.notes import note
@@ -54,7 +54,7 @@ def read(path: Path) -> Iterator[Record]:
 
 
 def merged(paths: Iterable[Path]) -> Iterator[Record]:
-    """The records of several logs, in the order of `Order`.
+    """The records of several logs, in the order of `LogMerger`.
 
     Each node keeps its own order, even where its wall clock was set back on the way.
 
@@ -157,7 +157,7 @@ class _OneRun:
 def _merged(paths: Iterable[Path], decode: Decode) -> Gulps:
     names: set[str] = set()
     logs = {path: _present(path, decode, _OneRun(names)) for path in paths}
-    return next(iter(logs.values())) if len(logs) == 1 else iter(Order().merge(logs))
+    return next(iter(logs.values())) if len(logs) == 1 else iter(LogMerger().merge(logs))
 
 
 def _present(path: Path, decode: Decode, run: _OneRun) -> Gulps:
@@ -184,7 +184,7 @@ def _unreadable(path: Path, what: str) -> RecordError:
     )
 
 
-def _decoded(chunk: Chunk, decode: Decode, run: _OneRun | None) -> Iterable[Record]:
+def _decoded(chunk: LineBlock, decode: Decode, run: _OneRun | None) -> Iterable[Record]:
     """All lines at once, if nothing is wrong or unknown; else line by line."""
     try:
         records = decode(chunk.lines)
@@ -198,7 +198,7 @@ def _decoded(chunk: Chunk, decode: Decode, run: _OneRun | None) -> Iterable[Reco
     return _line_by_line(chunk, run)
 
 
-def _line_by_line(chunk: Chunk, run: _OneRun | None) -> Iterator[Record]:
+def _line_by_line(chunk: LineBlock, run: _OneRun | None) -> Iterator[Record]:
     for number, line in enumerate(chunk.lines.split(b"\n"), chunk.first):
         for data in filter(None, SEAM.split(line.strip(_BLANK))):
             record = _record(_in_utf8(data, chunk.path), chunk.path, number)

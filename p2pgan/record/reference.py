@@ -10,7 +10,7 @@ _HEAD = """\
 # Records
 
 One JSON object a line, in `RUN/events.jsonl` (simulator) or `RUN/nodes/<id>/events.jsonl`
-(daemons), and in old parts beside them (`docs/concepts/log.md`). Schema `{version}`. A reader
+(daemons), and in old parts beside them (`docs/guides/inspecting.md`). Schema `{version}`. A reader
 ignores fields and kinds that it does not know, refuses another major version, and leaves out a last
 line that was cut short. Fields that do not apply are left out; a number that is not finite is
 `null`.

@@ -3,17 +3,136 @@
 A private batch carries its clipping and noise terms, so no training step can bypass them.
 """
 
-from collections.abc import Iterator, Sequence
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
+import msgspec
 import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.data.batches import BatchSampler
+from p2pgan.config.run import RunConfig
+from p2pgan.config.training import PrivacyConfig
+from p2pgan.data.batches import BatchSampler, PoissonSampler
 from p2pgan.data.datasets import Dataset, scaled
 from p2pgan.gan.blocks import Batch
 from p2pgan.gan.latents import GPU_AT_ONCE, to_device
-from p2pgan.run.private_data import PrivateBatches
+from p2pgan.gan.privacy import PrivacyTerms, Spending, epsilon, noise_for
+from p2pgan.run.systems import system_of
+from p2pgan.seeds import stream
+
+
+class PrivateBatches:
+    """Poisson-sampled batches of some nodes, with their DP-SGD terms."""
+
+    STATE = ("streams",)
+
+    def __init__(
+        self,
+        config: RunConfig,
+        dataset: Dataset,
+        shards: Mapping[str, np.ndarray],
+        seed: int,
+        device: torch.device,
+    ) -> None:
+        """`seed` draws batches and noise; an attacker who guesses it can subtract the noise."""
+        assert config.batch_size is not None
+        self._privacy, self._batch = config.privacy, config.batch_size
+        self._images = torch.from_numpy(dataset.images).to(device)
+        self._labels = torch.from_numpy(dataset.labels).to(device)
+        self.streams = [
+            [stream(seed, node, "privacy-batches"), stream(seed, node, "privacy-noise")]
+            for node in shards
+        ]
+        """Each node's streams of batches and noise. Only simulations, with a public seed, save
+        them."""
+        self.samplers = [
+            PoissonSampler(shard, self._batch, rng)
+            for shard, (rng, _) in zip(shards.values(), self.streams, strict=True)
+        ]
+        self._noise = [noise for _, noise in self.streams]
+
+    def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
+        """`count` batches of each of these nodes (by index), as wide as the largest among them."""
+        for _ in range(count):
+            drawn = [self.samplers[node].next() for node in nodes]
+            index_NB = np.full((len(drawn), max(map(len, drawn))), -1)
+            for row_B, own in zip(index_NB, drawn, strict=True):
+                row_B[: len(own)] = own
+            yield self._gather(torch.from_numpy(index_NB).to(self._images.device), nodes)
+
+    def _gather(self, index_NB: torch.Tensor, nodes: Sequence[int]) -> Batch:
+        somewhere = index_NB.clamp(min=0)  # where there is no image, any will do
+        privacy = self._privacy
+        terms = PrivacyTerms(
+            present_NB=(index_NB >= 0).float(),
+            streams=[self._noise[node] for node in nodes],
+            clip=privacy.clip,
+            noise=privacy.noise,
+            batch=self._batch,
+        )
+        return Batch(scaled(self._images[somewhere].float()), self._labels[somewhere], terms)
+
+
+@dataclass(frozen=True)
+class PrivacyCost:
+    """The privacy cost of a run's iterations, by the size of a shard."""
+
+    privacy: PrivacyConfig
+    batch: int
+    steps: int
+    """L: discriminator steps of an iteration."""
+    is_split: bool
+    """Whether they all see the same batch, as in MD-GAN."""
+
+    @classmethod
+    def of(cls, config: RunConfig, *, is_split: bool | None = None) -> "PrivacyCost":
+        """The cost for a configuration whose batch size is resolved."""
+        assert config.batch_size is not None
+        if is_split is None:
+            is_split = system_of(config).steps_per_batch > 1
+        return cls(config.privacy, config.batch_size, config.train.discriminator_steps, is_split)
+
+    def spending(self, shard: int, iterations: int) -> Spending:
+        """So many iterations on a shard of so many images.
+
+        L steps on one sample tell as much as one with a noise of `σ / √L`: their mean has it.
+        """
+        noise, rate = self.privacy.noise, self.batch / shard
+        if self.is_split:
+            return Spending(noise=noise / math.sqrt(self.steps), rate=rate, steps=iterations)
+        return Spending(noise=noise, rate=rate, steps=iterations * self.steps)
+
+    def epsilon(self, shard: int, iterations: int) -> float:
+        return epsilon([self.spending(shard, iterations)], self.privacy.delta)
+
+    def noise(self, shard: int, iterations: int) -> float:
+        """σ with which so many iterations cost `privacy.epsilon`."""
+        assert self.privacy.epsilon is not None
+        rate, delta = self.batch / shard, self.privacy.delta
+        if self.is_split:
+            found = noise_for(self.privacy.epsilon, delta, rate, iterations)
+            return found * math.sqrt(self.steps)
+        return noise_for(self.privacy.epsilon, delta, rate, iterations * self.steps)
+
+
+def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -> RunConfig:
+    """Replaces `privacy.epsilon`, if it is set, by the noise that achieves it.
+
+    Args:
+        config: its batch size is resolved.
+        shard: the size of the smallest shard.
+        is_split: as in `PrivacyCost`; `None`: as the algorithm has it.
+    Raises:
+        ConfigError: if no noise is enough.
+    """
+    if config.privacy.epsilon is None:
+        return config
+    noise = PrivacyCost.of(config, is_split=is_split).noise(shard, config.iterations)
+    privacy = msgspec.structs.replace(config.privacy, noise=noise, epsilon=None)
+    return msgspec.structs.replace(config, privacy=privacy)
+
 
 BATCHES_AT_ONCE = 200
 """Bounds the memory of a long round's indices; what is drawn does not depend on it."""

@@ -1,7 +1,7 @@
 """The best known settings, for the keys that the user of a new run leaves open.
 
 `RunConfig` has the plain values, which stored runs, recipes and handshakes rest on. These are laid
-over it before a run begins, and `run.toml` keeps the result. `docs/results/defaults.md` has what
+over it before a run begins, and `run.toml` keeps the result. `docs/results/quality.md` has what
 was measured.
 """
 
@@ -23,8 +23,8 @@ from p2pgan.config.toml import (
 )
 from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
 from p2pgan.data.folder import class_names
+from p2pgan.data.images.sources import usual_shape
 from p2pgan.data.own import site_places
-from p2pgan.data.sizes import usual_shape
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.models import MODELS, RESIDUAL, fitting_model, model
 from p2pgan.mixing.algorithms import algorithm

@@ -21,26 +21,20 @@ from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
 from p2pgan.errors import CheckpointError
-from p2pgan.gan.asking import Asking
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs
+from p2pgan.gan.hardware import Hardware
+from p2pgan.gan.judges import Asking
 from p2pgan.gan.latents import LatentSource, LatentStreams
-from p2pgan.gan.machine import Machine
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.stores import Rule, Store, Stores, origin_of
-from p2pgan.run.batches import RealBatches, ShardBatches
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.private_data import Price, PrivateBatches
-from p2pgan.run.scoring import JUDGED_IMAGES as JUDGED_IMAGES
-from p2pgan.run.scoring import TRAINING_AT_ONCE as TRAINING_AT_ONCE
-from p2pgan.run.scoring import Scoring
-from p2pgan.run.scoring import sample_noise as sample_noise
-from p2pgan.run.scoring import spread_out as spread_out
-from p2pgan.run.shared_scores import (
+from p2pgan.gan.scoring.sums import (
     SharedReference,
     everybody,
 )
-from p2pgan.run.systems import OWN_WITH_COORDINATOR as OWN_WITH_COORDINATOR
+from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
+from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
+from p2pgan.run.plan import RunPlan
+from p2pgan.run.scoring import Scoring
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity, is_own
@@ -115,10 +109,10 @@ class Experiment(RunPlan):
         return torch.device(self.config.device)
 
     @property
-    def machine(self) -> Machine:
+    def machine(self) -> Hardware:
         """The hardware that a simulation may use."""
         engine = self.config.engine
-        return Machine(
+        return Hardware(
             threads=self.threads,
             block_nodes=engine.block_nodes,
             share=self.round_nodes / len(self.nodes),
@@ -253,7 +247,7 @@ class Experiment(RunPlan):
             )
             for node in nodes
         ]
-        rule = Rule(images=images, share=replay.share, passes_on=replay.alone > 0)
+        rule = StoreSettings(images=images, share=replay.share, passes_on=replay.alone > 0)
         return Stores(self.model, rule, stores, is_conditional=config.train.conditional)
 
     @cached_property
@@ -300,9 +294,9 @@ class Experiment(RunPlan):
         return len(self.shards[node]) if is_known else None
 
     @property
-    def price(self) -> Price:
+    def price(self) -> PrivacyCost:
         """The privacy cost of iterations."""
-        return Price.of(self.config)
+        return PrivacyCost.of(self.config)
 
     def latents(self, nodes: Sequence[str]) -> LatentSource:
         """Latents of these nodes, each one's streams at their start."""

@@ -14,13 +14,13 @@ import numpy as np
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import FOLDER, MEMORY, OWN, SITES, Dataset, kind_of, load
-from p2pgan.data.folder import Reading
-from p2pgan.data.memory import Held, held, is_held
-from p2pgan.data.own import Own, Wanted, read_own, read_sites, site_places
-from p2pgan.data.partition import Indices
-from p2pgan.data.private_store import usual_store
+from p2pgan.data.folder import ReadOptions
+from p2pgan.data.images.cache import usual_store
+from p2pgan.data.memory import MemoryImages, held, is_held
+from p2pgan.data.own import ImageSpec, OwnImages, read_own, read_sites, site_places
+from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, DataError
-from p2pgan.overlay.parts import composed
+from p2pgan.overlay.graph import composed
 from p2pgan.seeds import EVERYONE, stream
 
 BY_HEART: Final = 200
@@ -55,7 +55,7 @@ def has_own(config: RunConfig) -> bool:
     return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
 
 
-def held_images(config: RunConfig) -> Held | None:
+def held_images(config: RunConfig) -> MemoryImages | None:
     """The images of a run, if a program has handed them over.
 
     Raises:
@@ -78,7 +78,7 @@ def shared_images(
         found = _one_held(config, held(config.dataset), _wanted(config, shape), unheard)
         whole, classes = replace(found.whole, name=MEMORY), found.classes
     else:
-        reading = Reading(classes=config.classes, store=usual_store(), say=say)
+        reading = ReadOptions(classes=config.classes, store=usual_store(), say=say)
         whole = load(config.dataset, data_dir, image_shape=shape, seed=config.seed, reading=reading)
     if whole.note:
         say(f"data: {whole.note}")
@@ -160,8 +160,8 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
     )
 
 
-def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> Wanted:
-    return Wanted(
+def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> ImageSpec:
+    return ImageSpec(
         shape=shape,
         classes=config.classes,
         together=config.site.together,
@@ -169,13 +169,13 @@ def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> Wanted:
     )
 
 
-def _one_held(config: RunConfig, given: Held, wanted: Wanted, say: Say) -> RunImages:
+def _one_held(config: RunConfig, given: MemoryImages, wanted: ImageSpec, say: Say) -> RunImages:
     (own,) = given.read(wanted, say).values()
     _check_classes(config, own)
     return RunImages(own.dataset, own.dataset, own.classes)
 
 
-def _joined(config: RunConfig, sites: Mapping[str, Own]) -> RunImages:
+def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
     """Images of all sites one after the other."""
     owns = list(sites.values())
     classes = max((own.classes for own in owns), key=len)
@@ -277,7 +277,7 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
         )
 
 
-def _check_classes(config: RunConfig, own: Own) -> None:
+def _check_classes(config: RunConfig, own: OwnImages) -> None:
     if config.train.conditional and not own.classes:
         labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
         raise ConfigError(

@@ -19,6 +19,7 @@ from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.attacks import Liar, attackers
@@ -26,7 +27,6 @@ from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
-from p2pgan.run.shared_scores import SharedReference
 from p2pgan.run.systems import System, system_of
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net

@@ -14,19 +14,13 @@ from p2pgan.data.partition import check_shards, partition
 from p2pgan.errors import ConfigError
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
-from p2pgan.gan.scoring.sums import bytes_of, images_min
+from p2pgan.gan.scoring.sums import bytes_of, images_min, most_nodes
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
-from p2pgan.run.checks import (
-    check_enough,
-    check_fits,
-    check_privacy,
-    check_scorer,
-    check_secure,
-    check_settings,
-)
+from p2pgan.run.batches import with_noise
+from p2pgan.run.compatibility import refuse
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
     RunImages,
@@ -43,10 +37,15 @@ from p2pgan.run.images import (
     without_images,
 )
 from p2pgan.run.plan import classes_of, model_of, overlay_of
-from p2pgan.run.private_data import with_noise
-from p2pgan.run.refusals import refuse
-from p2pgan.run.shared_scores import most_nodes
 from p2pgan.run.systems import system_of
+from p2pgan.run.validation import (
+    check_enough,
+    check_fits,
+    check_privacy,
+    check_scorer,
+    check_secure,
+    check_settings,
+)
 from p2pgan.seeds import EVERYONE, stream
 
 

@@ -17,24 +17,25 @@ import torch
 from torch import Tensor
 
 from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
+from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import images
-from p2pgan.gan.machine import products_in
 from p2pgan.gan.models import Model
-from p2pgan.gan.scoring import glance
+from p2pgan.gan.scoring import merit as glance
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import Reference, Scores, reference, score
-from p2pgan.gan.scoring.sums import bytes_of, images_min
-from p2pgan.record import schema
-from p2pgan.run.plan import RunPlan
-from p2pgan.run.shared_scores import (
+from p2pgan.gan.scoring.sums import (
     MOST_IMAGES,
-    Guard,
+    PrivacyBudget,
     SharedReference,
+    bytes_of,
     everybody,
+    images_min,
     most_nodes,
     sums_of,
 )
+from p2pgan.record import schema
+from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, SUMMANDS_MIN, Net
 
@@ -173,7 +174,7 @@ class Scoring:
         chosen = stream(self._seed, node, "test-images").permutation(self.tests[node])[:MOST_IMAGES]
         parts = _float_parts(self.dataset.test_images[np.sort(chosen)])
         epsilon = self.plan.epsilon(config.iterations, node)
-        guard = None if epsilon is None else Guard(epsilon, config.privacy.delta)
+        guard = None if epsilon is None else PrivacyBudget(epsilon, config.privacy.delta)
         return sums_of(self.scorer, parts, guard, stream(self.privacy_seed, node, "privacy-sums"))
 
     @cached_property

@@ -10,10 +10,9 @@ from typing import ClassVar, Final, NamedTuple, TypeVar
 from p2pgan.compression import codec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
-from p2pgan.inspect.traffic import vectors_of
+from p2pgan.inspect.vectors.traffic import vectors_of
 from p2pgan.mixing import fl_gan, md_gan
-from p2pgan.mixing.algorithms import Algorithm, algorithm
-from p2pgan.mixing.families import Family
+from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.record.schema import Tally

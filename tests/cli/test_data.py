@@ -66,7 +66,7 @@ def test_downloaded_files_are_printed(monkeypatch: pytest.MonkeyPatch, tmp_path:
         progress("file.gz", 10, 100)
         return [folder / name / "file.gz"]
 
-    monkeypatch.setattr("p2pgan.data.download.download", fake)
+    monkeypatch.setattr("p2pgan.data.benchmarks.download.download", fake)
     assert run("download", "mnist") == f"{tmp_path / 'data' / 'mnist' / 'file.gz'}\n"
 
 

@@ -12,8 +12,7 @@ import typer
 from torch import Tensor
 from typer.testing import CliRunner, Result
 
-from p2pgan.cli.export import export
-from p2pgan.cli.results import sample
+from p2pgan.cli.results import export, sample
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.exports import KINDS

@@ -18,8 +18,8 @@ from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.inspect.summary import summarise
 from p2pgan.pixels import to_uint8
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.saved import Run
-from p2pgan.sim.run import simulate
+from p2pgan.run.results.saved import Run
+from p2pgan.sim.lockstep.run import simulate
 
 from .saved_runs import CLASSES, initial, save_run
 

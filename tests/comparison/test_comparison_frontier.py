@@ -9,7 +9,7 @@ from matplotlib.text import Annotation, Text
 
 from p2pgan.comparison.curves import Curve, Point
 from p2pgan.comparison.directory import ComparisonDirectory
-from p2pgan.comparison.panels import Drawn
+from p2pgan.comparison.panels import FigureInputs
 from p2pgan.comparison.pictures import best, frontier
 from p2pgan.comparison.read import read
 from tests.comparison.test_pictures import Add, summary
@@ -44,7 +44,7 @@ def test_names_of_methods_at_one_place_do_not_cover_each_other(
         add(method, 2, summary=summary(50.0))
     found = read(comparison)
     curves = {group.key: [sent(0.0 if group.nodes == 1 else 5.0)] for group in found.groups}
-    assert frontier(Drawn(found, curves, Path()), {}) == Path("frontier.png")
+    assert frontier(FigureInputs(found, curves, Path()), {}) == Path("frontier.png")
     [figure] = figures
     [axes] = figure.axes
     names = [text for text in axes.texts if isinstance(text, Annotation)]
@@ -67,5 +67,5 @@ def test_one_method_that_sends_makes_no_frontier(
         add(method, nodes, summary=summary(50.0))
     found = read(comparison)
     curves = {group.key: [sent(5.0 if group.name == "gossip" else 0.0)] for group in found.groups}
-    assert frontier(Drawn(found, curves, Path()), {}) is None
+    assert frontier(FigureInputs(found, curves, Path()), {}) is None
     assert not figures

@@ -8,7 +8,7 @@ import pytest
 from p2pgan.comparison.costs import costs_document, costs_of, costs_text, goal_of
 from p2pgan.comparison.curves import Curve, Point
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
-from p2pgan.comparison.read import Comparison, read
+from p2pgan.comparison.read import GridResults, read
 
 Add = Callable[..., Cell]
 
@@ -30,7 +30,7 @@ def test_costs_are_those_of_the_first_scores_that_are_low_enough() -> None:
 
 
 @pytest.fixture
-def several(comparison: ComparisonDirectory, add: Add) -> Comparison:
+def several(comparison: ComparisonDirectory, add: Add) -> GridResults:
     """`gossip` with three seeds, beside a GAN with all the data."""
     add("centralised", 1, summary={})
     for seed in range(3):
@@ -38,7 +38,7 @@ def several(comparison: ComparisonDirectory, add: Add) -> Comparison:
     return read(comparison)
 
 
-def curves_of(comparison: Comparison, gossip: list[Curve]) -> dict[str, Any]:
+def curves_of(comparison: GridResults, gossip: list[Curve]) -> dict[str, Any]:
     keys = {group.name: group.key for group in comparison.groups}
     return {keys["centralised"]: [curve(500, 100)], keys["gossip"]: gossip}
 
@@ -56,7 +56,7 @@ def curves_of(comparison: Comparison, gossip: list[Curve]) -> dict[str, Any]:
     ],
 )
 def test_who_never_comes_so_far_is_infinitely_dear(
-    several: Comparison, gossip: list[Curve], row: str
+    several: GridResults, gossip: list[Curve], row: str
 ) -> None:
     text = costs_text(several, curves_of(several, gossip))
     assert row in text
@@ -64,14 +64,14 @@ def test_who_never_comes_so_far_is_infinitely_dear(
     assert "| centralised" not in text
 
 
-def test_json_says_what_each_seed_has_cost(several: Comparison) -> None:
+def test_json_says_what_each_seed_has_cost(several: GridResults) -> None:
     [row] = costs_document(several, curves_of(several, [curve(900, 100)]))
     assert (row["method"], row["nodes"], row["centralised_fid"]) == ("gossip", 2, 100)
     assert list(row["costs"][0]["bytes_per_node"]) == [2000]
 
 
 def test_without_a_gan_with_all_the_data_there_is_nothing_to_hold_others_against(
-    several: Comparison,
+    several: GridResults,
 ) -> None:
     curves = curves_of(several, [curve(100)])
     curves = {key: [] if "centralised" in key else found for key, found in curves.items()}

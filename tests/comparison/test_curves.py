@@ -10,7 +10,7 @@ import pytest
 from p2pgan.comparison.curves import (
     Curve,
     Point,
-    Seen,
+    SeedRange,
     after_last_step,
     iterations,
     over_seeds,
@@ -123,7 +123,7 @@ def test_what_a_last_step_left_is_where_the_training_ended() -> None:
     ]
     for axis, place in ((iterations, 20.0), (rounds, 2.0), (lambda p: p.bytes_per_node, 6.0)):
         seen = after_last_step([*runs, curve(8.0)], axis, lambda point: point.fid)
-        assert seen == Seen(x=place, low=1.0, middle=2.0, high=3.0)
+        assert seen == SeedRange(x=place, low=1.0, middle=2.0, high=3.0)
     assert after_last_step([curve(8.0)], iterations, lambda point: point.fid) is None
 
 

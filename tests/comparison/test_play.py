@@ -16,15 +16,15 @@ import pytest
 
 from p2pgan.comparison import play as compare_module
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
-from p2pgan.comparison.grid import Grid, Planned, irrelevant, varied
+from p2pgan.comparison.grid import Grid, PlannedRun, irrelevant, varied
 from p2pgan.comparison.play import LOCK, compare
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, ScoreConfig
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.sim.lockstep.gossip import Lockstep
+from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.run import simulate
 
 BASE = RunConfig(
     iterations=4, exchange_every=2, device="cpu", score=ScoreConfig(samples=20, every=0)
@@ -45,7 +45,7 @@ class Log:
         self.was_started: list[str] = []
         self.was_ended: list[str] = []
 
-    def planned(self, todo: Sequence[Planned], finished: int) -> None:
+    def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
         self.todo, self.finished = [planned.cell.run for planned in todo], finished
 
     def mixed(self, runs: Sequence[str]) -> None:
@@ -54,13 +54,13 @@ class Log:
     def replaced(self, cell: Cell) -> None:
         self.was_replaced.append(cell.run)
 
-    def started(self, planned: Planned) -> None:
+    def started(self, planned: PlannedRun) -> None:
         self.was_started.append(planned.cell.run)
 
     def on_interrupt(self) -> None:
         raise AssertionError("nobody sent a signal")
 
-    def ended(self, planned: Planned, summary: Mapping[str, Any]) -> None:
+    def ended(self, planned: PlannedRun, summary: Mapping[str, Any]) -> None:
         self.was_ended.append(summary["run"])
 
 
@@ -326,7 +326,7 @@ def test_a_signal_after_the_last_round_of_a_run_ends_it_too(
 
 def test_an_interrupt_between_runs_ends_it_too(out: Path) -> None:
     class Impatient(Log):
-        def started(self, planned: Planned) -> None:
+        def started(self, planned: PlannedRun) -> None:
             raise KeyboardInterrupt
 
     assert compare(BASE, GRID, ComparisonDirectory(out), Path(), Impatient())

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory
-from p2pgan.comparison.read import Comparison, Group, fits, read
+from p2pgan.comparison.read import GridResults, Group, fits, read
 from p2pgan.comparison.tables import to_markdown
 from p2pgan.errors import RecordError
 
@@ -27,7 +27,7 @@ def summary(fid: float | None, **more: Any) -> dict[str, Any]:
     }
 
 
-def only(comparison: Comparison) -> Group:
+def only(comparison: GridResults) -> Group:
     [group] = comparison.groups
     return group
 

@@ -13,7 +13,6 @@ from p2pgan.config.daemon import DaemonConfig, MembershipConfig
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig, SwapConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
-from p2pgan.config.site import SiteConfig
 from p2pgan.config.toml import config_from, keys, merge, read_settings, read_tables, to_toml
 from p2pgan.config.training import (
     EngineConfig,
@@ -22,6 +21,7 @@ from p2pgan.config.training import (
     ReplayConfig,
     SamplesConfig,
     ScoreConfig,
+    SiteConfig,
     TrainConfig,
 )
 from p2pgan.config.virtual import VirtualConfig

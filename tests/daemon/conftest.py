@@ -96,4 +96,4 @@ def closed_address():
 @pytest.fixture
 def alert_supervisor(monkeypatch):
     """A supervisor that reports progress often, so that short runs can be disturbed in time."""
-    monkeypatch.setattr("p2pgan.daemon.up.family.WATCH_S", 0.03)
+    monkeypatch.setattr("p2pgan.daemon.up.processes.WATCH_S", 0.03)

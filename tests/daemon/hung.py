@@ -15,7 +15,7 @@ run_child = children.run_child
 """Before somebody puts `run_hung` in its place."""
 
 
-def run_hung(post: children.Post) -> None:
+def run_hung(post: children.ChildPlan) -> None:
     """As `run_child`, but one node hangs once it trains."""
     if post.plan.node == HUNG:
         log = post.stderr.with_name("events.jsonl")

@@ -19,14 +19,13 @@ from p2pgan.config.training import JudgesConfig, ScoreConfig
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.trainer import Trainer
-from p2pgan.daemon.up import children, restarts, supervisor
-from p2pgan.daemon.up.family import Progress
-from p2pgan.daemon.up.restarts import RestartPolicy
+from p2pgan.daemon.up import children, processes, supervisor
+from p2pgan.daemon.up.processes import Progress, RestartPolicy
 from p2pgan.daemon.up.supervisor import UpOptions, reserve_ports
 from p2pgan.daemon.up.supervisor import config_of as config_of_run
 from p2pgan.inspect.summary import unaccounted
 from p2pgan.node.host import Ended
-from p2pgan.node.roles import part_of, whole_overlay
+from p2pgan.node.roles import assemble, whole_overlay
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory, records_of
@@ -42,7 +41,7 @@ from p2pgan.record.schema import (
     VectorMixed,
 )
 from p2pgan.run.prepare import prepare
-from p2pgan.run.saved import Run
+from p2pgan.run.results.saved import Run
 from tests.daemon.forked import node_start
 from tests.daemon.logs import bodies, is_gone, kill, pid_of
 from tests.node.seats import seat_of
@@ -163,7 +162,7 @@ def test_daemons_compute_what_the_simulator_computes(
     """Discriminator by discriminator, as daemons do: in larger blocks sums round otherwise, which
     a long training amplifies."""
     from p2pgan.config.training import EngineConfig
-    from p2pgan.sim.run import simulate
+    from p2pgan.sim.lockstep.run import simulate
 
     engine = EngineConfig(block_nodes=1)
     config = config_of(
@@ -314,7 +313,7 @@ def test_a_coordinator_that_was_killed_goes_on_from_its_checkpoint(tmp_path, res
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 def test_a_supervisor_can_start_a_killed_coordinator_again(tmp_path, monkeypatch, algorithm):
     """Workers wait for it, and no round is left out."""
-    monkeypatch.setattr(restarts, "BACKOFF_S", 0.0)
+    monkeypatch.setattr(processes, "BACKOFF_S", 0.0)
     out = tmp_path / "run"
     config = config_of(algorithm=algorithm, nodes=2, iterations=200, exchange_every=10)
     killing = Once(50, lambda: kill(out, HUB))
@@ -404,7 +403,7 @@ class Node:
     def __init__(self, config: RunConfig, node: str, addresses: dict[str, str], out: Path) -> None:
         experiment = prepare(config, out)
         seat = seat_of(node, out / node / "checkpoint.safetensors")
-        part = part_of(experiment, whole_overlay(experiment), seat)
+        part = assemble(experiment, whole_overlay(experiment), seat)
         self.transport = Transport(addresses[node], {n: addresses[n] for n in part.neighbors})
         self.trainer = Trainer(part.make_work, self.transport.wake)
         self.records: list[Record] = []

@@ -1,5 +1,8 @@
 """Run directories are found again by what they hold, not by what they would be called today."""
 
+import os
+import signal
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -11,13 +14,17 @@ from p2pgan.config.training import ScoreConfig, TrainConfig
 from p2pgan.daemon.directory import (
     find_run,
     name_of,
+    node_lock,
     resumed_config,
     run_name,
     share_directory,
 )
+from p2pgan.daemon.up.forks import warm_up
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import NodeStarted
+from p2pgan.record.writer import RecordWriter
 from p2pgan.run.prepare import prepare
 from tests.daemon.test_process import addressed, experiment_of
 
@@ -195,3 +202,73 @@ def test_an_address_that_was_changed_in_the_overlay_file_counts(tmp_path):
     moved = addressed(tmp_path, **{"1": "ipc://moved"})
     directory = share_directory(moved, tmp_path / "run", "r", "0")
     assert overlay_files.read(directory.overlay_json).address("1") == "ipc://moved"
+
+
+pytest.importorskip("fcntl")
+
+
+def hold_lock(directory, pipe):
+    with node_lock(directory, "0"):
+        pipe.send("held")
+        pipe.recv()
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> RunDirectory:
+    return RunDirectory(tmp_path)
+
+
+@pytest.fixture
+def other(directory: RunDirectory):
+    """A process that holds node `0`."""
+    context = warm_up()
+    ours, theirs = context.Pipe()
+    started = context.Process(target=hold_lock, args=(directory, theirs))
+    with ours:
+        with theirs:
+            started.start()
+        assert ours.recv() == "held"
+        yield started
+        started.kill()
+        started.join()
+
+
+def log_start(directory: RunDirectory, pid: int) -> None:
+    with RecordWriter(
+        directory.node_events("0"), "run", "0", wall=lambda: datetime.now(UTC), time_s=lambda: 0.0
+    ) as writer:
+        writer.write(NodeStarted(pid=pid, address="tcp://a:1", control="ipc://c"))
+
+
+def test_a_frozen_process_is_named_and_a_killed_one_is_gone(directory: RunDirectory, other) -> None:
+    log_start(directory, 1)
+    log_start(directory, other.pid)
+    os.kill(other.pid, signal.SIGSTOP)
+    told = f"process {other.pid} - at .*0 .hint: stop it first"
+    with pytest.raises(RecordError, match=told), node_lock(directory, "0"):
+        pytest.fail("two are one node")
+    other.kill()
+    other.join()
+    with node_lock(directory, "0"):
+        pass
+
+
+def test_other_nodes_of_the_run_do_not_matter(directory: RunDirectory, other) -> None:
+    with node_lock(directory, "1"):
+        pass
+    with pytest.raises(RecordError, match="got one - at"), node_lock(directory, "0"):
+        pytest.fail("two are one node")
+
+
+def test_whoever_lets_go_leaves_nothing(directory: RunDirectory) -> None:
+    for _ in range(2):
+        with node_lock(directory, "0"):
+            pass
+    assert list(directory.node_events("0").parent.iterdir()) == []
+
+
+def test_where_nothing_can_be_locked_nothing_is_held(tmp_path: Path) -> None:
+    """Whoever writes there next says what is wrong."""
+    (tmp_path / "file").touch()
+    with node_lock(RunDirectory(tmp_path / "file"), "0"):
+        pass

@@ -14,11 +14,11 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
 from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.up.family import Family
+from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.daemon.up.supervisor import UpOptions, gathered, reserve_ports
 from p2pgan.errors import ConfigError, OverlayError, TransportError
 from p2pgan.overlay import files as overlay_files
-from p2pgan.overlay import nodelink
+from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
@@ -142,7 +142,7 @@ def test_nobody_answers() -> None:
 
 
 @pytest.fixture
-def family(tmp_path: Path, until: Until) -> Iterator[Family]:
+def family(tmp_path: Path, until: Until) -> Iterator[NodeProcesses]:
     """Three daemons that train and have exchanged."""
     with gathered(CONFIG, tmp_path, tmp_path / "run", UpOptions()) as found:
         found.start()
@@ -157,7 +157,9 @@ def newcomer(member, run, out, *more):
 
 
 @pytest.mark.timeout(180)
-def test_a_node_comes_to_daemons_that_run(family: Family, tmp_path: Path, until: Until) -> None:
+def test_a_node_comes_to_daemons_that_run(
+    family: NodeProcesses, tmp_path: Path, until: Until
+) -> None:
     """It is told of the run, given networks, and joined with others, who hear of it. They let it in
     since its key has been put beside theirs."""
     member = bodies(family.directory, NodeStarted)[0].address

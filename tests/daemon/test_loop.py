@@ -9,7 +9,7 @@ import pytest
 import zmq
 
 from p2pgan.daemon import control
-from p2pgan.daemon.desk import ask
+from p2pgan.daemon.control_socket import ask
 from p2pgan.daemon.health import Health
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.network.intake import RUBBISH_MAX
@@ -22,8 +22,8 @@ from p2pgan.node.host import Ended
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.instructions import Record
-from p2pgan.protocol.links.links import Identity
-from p2pgan.protocol.settings import LastStepSettings, Settings
+from p2pgan.protocol.links.handshake import Identity
+from p2pgan.protocol.settings import LastStepSettings, PeerSettings
 
 Until = Callable[[Callable[[], Any]], Any]
 
@@ -51,7 +51,7 @@ class Node:
             if changes.get(own) is not None:
                 changes[own] = changes[own](name)
         fields: dict[str, Any] = {"iterations": 60, "exchange_every": 2, "drain_s": 30.0}
-        settings = Settings(
+        settings = PeerSettings(
             identity=identity,
             neighbors=neighbors,
             groups=(("G", "D"),),

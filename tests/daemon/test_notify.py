@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.cli import start
+from p2pgan.cli import node
 from p2pgan.daemon.watchers import Notifier
 from tests.daemon.test_health import health_of
 
@@ -117,5 +117,5 @@ def test_a_start_that_gets_on_asks_for_time(
     systemd: Systemd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", systemd.variables["NOTIFY_SOCKET"])
-    start._report_start("read 400 of 10,000 images, about 4 min left")
+    node._report_start("read 400 of 10,000 images, about 4 min left")
     assert systemd.heard() == [["EXTEND_TIMEOUT_USEC=120000000"]]

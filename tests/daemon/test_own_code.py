@@ -11,7 +11,7 @@ import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.daemon import joining
 from p2pgan.gan.models import OWN_MODELS
-from p2pgan.run.saved import Run
+from p2pgan.run.results.saved import Run
 from tests.library.given import QUICK, pair
 from tests.library.test_node import ANY, graph  # noqa: F401
 

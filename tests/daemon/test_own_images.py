@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from p2pgan.daemon.up.supervisor import reserve_ports
-from p2pgan.data.own import Wanted, read_own
+from p2pgan.data.own import ImageSpec, read_own
 from p2pgan.pixels import to_float
 from p2pgan.run.images import unheard
 from tests.daemon.forked import node_start
@@ -104,7 +104,7 @@ def test_nothing_of_the_images_is_heard_or_logged(tmp_path: Path, taps: dict[str
         assert word not in heard
         assert word not in logged
     for node in NODES:
-        wanted = Wanted(shape=(1, 8, 8))
+        wanted = ImageSpec(shape=(1, 8, 8))
         own = read_own(tmp_path / f"machine-{node}/private-scans", wanted, store=None, say=unheard)
         for image in np.concatenate([own.dataset.images, own.dataset.test_images]):
             assert image.tobytes() not in heard

@@ -22,8 +22,8 @@ from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig, ScoreConfig
 from p2pgan.daemon import process
+from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.sole import sole
 from p2pgan.errors import CheckpointError, P2PGanError, RecordError, TransportError
 from p2pgan.node import roles
 from p2pgan.node.work.gossip import CohortWork
@@ -216,7 +216,7 @@ def test_who_is_there_already_is_not_started_beside_itself(tmp_path: Path) -> No
     experiment = experiment_of(tmp_path)
     plan = plan_of(experiment, tmp_path)
     part = RunDirectory(tmp_path).checkpoint("0").with_name(".checkpoint.1.part")
-    with sole(RunDirectory(tmp_path), "0"):
+    with node_lock(RunDirectory(tmp_path), "0"):
         part.touch()
         with pytest.raises(RecordError, match="no other process that is node `0`"):
             process.run_node(plan, lambda line: None, experiment)

@@ -3,19 +3,25 @@
 import random
 import threading
 import zlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from p2pgan.daemon.remote_logs import PLAIN_BYTES, READERS_MAX, Librarian
-from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, ReadLog, Refuse
+from p2pgan.daemon import remote_logs as module
+from p2pgan.daemon.remote_logs import PLAIN_BYTES, READERS_MAX, LogServer, Mirror
+from p2pgan.errors import P2PGanError, RecordError, RemoteProtocolError, TransportError
+from p2pgan.protocol.links.charter import Charter
+from p2pgan.protocol.messages import MAX_LOG_BYTES, LogPart, Member, Message, ReadLog, Refuse
 
 
-def librarian(log: Path, *readers: str, woken: threading.Event | None = None) -> Librarian:
-    return Librarian(log, "a", "r", readers, (woken or threading.Event()).set)
+def librarian(log: Path, *readers: str, woken: threading.Event | None = None) -> LogServer:
+    return LogServer(log, "a", "r", readers, (woken or threading.Event()).set)
 
 
-def whole(lends: Librarian, begin: int = 0) -> bytes:
+def whole(lends: LogServer, begin: int = 0) -> bytes:
     """All from there on, as a reader puts it together."""
     found = b""
     while True:
@@ -97,3 +103,160 @@ def test_only_who_is_meant_to_reads(
     assert route == b"route"
     assert isinstance(answer, LogPart if may_read else Refuse)
     lends.close()
+
+
+OVERLAY = '{"nodes": [{"id": "a"}, {"id": "b"}], "edges": [{"source": "a", "target": "b"}]}'
+
+
+class Elsewhere:
+    """Nodes by address; what they answer can be changed."""
+
+    def __init__(self, folder: Path) -> None:
+        self.logs = {f"tcp://{node}:1": folder / node / "events.jsonl" for node in "ab"}
+        for node, log in zip("ab", self.logs.values(), strict=True):
+            log.parent.mkdir()
+            log.write_text(f'{{"node":"{node}"}}\n' * 5000)
+        self.answers: dict[str, Callable[[Message], Message]] = {
+            address: self._lending(log) for address, log in self.logs.items()
+        }
+        self.tells = True
+
+    @staticmethod
+    def _lending(log: Path) -> Callable[[Message], Message]:
+        lends = LogServer(log, log.parent.name, "demo", (), lambda: None)
+
+        def say(message: Message) -> Message:
+            assert isinstance(message, ReadLog)
+            begin, data = lends.part(message.begin)
+            return LogPart(clock=0, node=log.parent.name, run="demo", begin=begin, data=data)
+
+        return say
+
+    @contextmanager
+    def conversation(self, address: str, *_: Any) -> Iterator[Callable[[Message], Message]]:
+        if address not in self.answers:
+            raise _nobody(address)
+        yield self.answers[address]
+
+    def ask(self, address: str, *_: Any) -> Charter:
+        if not self.tells:
+            raise _nobody(address)
+        members = tuple(Member(node=where[6], address=where) for where in self.logs)
+        return Charter(run="demo", config="nodes = 2\n", overlay=OVERLAY, members=members)
+
+
+def _nobody(address: str) -> P2PGanError:
+    return TransportError(expected="an answer", got="none", at=address)
+
+
+@pytest.fixture
+def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Elsewhere:
+    there = tmp_path / "there"
+    there.mkdir()
+    nodes = Elsewhere(there)
+    monkeypatch.setattr(module, "conversation", nodes.conversation)
+    monkeypatch.setattr("p2pgan.daemon.joining.ask", nodes.ask)
+    return nodes
+
+
+def copied(out: Path, *addresses: str, told: list[str] | None = None) -> dict[str, str]:
+    """The logs in a copy, by node."""
+    lines = [] if told is None else told
+    directory = Mirror(addresses or ["tcp://a:1"], None, lines.append).copy(out)
+    return {path.parent.name: path.read_text() for path in directory.event_files()}
+
+
+def test_one_member_leads_to_all(elsewhere: Elsewhere, tmp_path: Path) -> None:
+    found = copied(tmp_path / "copy")
+    assert found == {log.parent.name: log.read_text() for log in elsewhere.logs.values()}
+    assert (tmp_path / "copy" / "overlay.json").read_text() == OVERLAY
+    assert 'name = "demo"' in (tmp_path / "copy" / "run.toml").read_text()
+
+
+def test_a_copy_goes_on_where_it_ended(elsewhere: Elsewhere, tmp_path: Path) -> None:
+    copied(tmp_path / "copy")
+    with elsewhere.logs["tcp://b:1"].open("a") as file:
+        file.write("more\n")
+    assert copied(tmp_path / "copy")["b"] == elsewhere.logs["tcp://b:1"].read_text()
+
+
+def test_without_a_word_of_the_others_those_named_are_copied(
+    elsewhere: Elsewhere, tmp_path: Path
+) -> None:
+    elsewhere.tells = False
+    assert copied(tmp_path / "one").keys() == {"a"}
+    assert copied(tmp_path / "both", *elsewhere.logs).keys() == {"a", "b"}
+
+
+def test_who_is_not_there_is_told_of_unless_it_was_named(
+    elsewhere: Elsewhere, tmp_path: Path
+) -> None:
+    del elsewhere.answers["tcp://b:1"]
+    told: list[str] = []
+    assert copied(tmp_path / "copy", told=told).keys() == {"a"}
+    assert len(told) == 1
+    with pytest.raises(TransportError):
+        copied(tmp_path / "other", *elsewhere.logs)
+
+
+def test_a_folder_with_other_things_is_left_alone(elsewhere: Elsewhere, tmp_path: Path) -> None:
+    """A node of this machine may write there."""
+    with pytest.raises(RecordError, match="an earlier copy"):
+        copied(tmp_path / "there")
+
+
+def part(**fields: Any) -> LogPart:
+    said: dict[str, Any] = {"clock": 0, "node": "a", "run": "demo", "begin": 0, "data": b""}
+    return LogPart(**(said | fields))
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        Refuse(clock=0, node="a", code="log", text="lends it to others only"),
+        part(data=b"no zlib"),
+        part(data=zlib.compress(b"x" * 10**8)),
+        part(data=zlib.compress(b"cut")[:-3]),
+        part(node="../../x", data=zlib.compress(b"x")),
+    ],
+    ids=["refusal", "rubbish", "bomb", "cut", "path"],
+)
+def test_a_member_may_say_anything(elsewhere: Elsewhere, tmp_path: Path, answer: Message) -> None:
+    elsewhere.answers["tcp://a:1"] = lambda _: answer
+    with pytest.raises((RemoteProtocolError, RecordError)):
+        copied(tmp_path / "copy")
+    assert not list(tmp_path.glob("copy/nodes/*/events.jsonl"))
+    assert not (tmp_path / "x").exists()
+
+
+def test_a_member_speaks_for_itself_alone(elsewhere: Elsewhere, tmp_path: Path) -> None:
+    lines = zlib.compress(b"made up")
+    elsewhere.answers["tcp://b:1"] = lambda _: part(node="a", data=lines)
+    told: list[str] = []
+    assert copied(tmp_path / "copy", told=told)["a"] == elsewhere.logs["tcp://a:1"].read_text()
+    assert "one that says it is `a`" in told[0]
+
+
+def test_who_is_read_twice_at_a_time_is_copied_once(elsewhere: Elsewhere, tmp_path: Path) -> None:
+    """By another name of its machine, say, or by another process."""
+    alone, is_nested = elsewhere.answers["tcp://a:1"], False
+
+    def say(message: Message) -> Message:
+        nonlocal is_nested
+        answer = alone(message)
+        if not is_nested and (tmp_path / "copy" / "nodes").exists():
+            is_nested = True
+            copied(tmp_path / "copy")
+        return answer
+
+    elsewhere.answers["tcp://a:1"] = say
+    assert copied(tmp_path / "copy")["a"] == elsewhere.logs["tcp://a:1"].read_text()
+    assert is_nested
+
+
+def test_a_log_that_began_anew_is_no_continuation(elsewhere: Elsewhere, tmp_path: Path) -> None:
+    copied(tmp_path / "copy")
+    elsewhere.logs["tcp://a:1"].write_text("{}\n")
+    elsewhere.answers["tcp://a:1"] = elsewhere._lending(elsewhere.logs["tcp://a:1"])
+    with pytest.raises(RemoteProtocolError, match="a shorter one"):
+        copied(tmp_path / "copy")

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from p2pgan.dashboard.server import Dashboard, is_loopback, listen, serve, watched
-from p2pgan.dashboard.watched import WatchedRun
+from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import RecordError, TransportError
 from p2pgan.record.schema import NodeStarted, SamplesSaved, Scores
 

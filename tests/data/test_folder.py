@@ -8,7 +8,7 @@ import pytest
 from PIL import Image
 
 from p2pgan.data.datasets import FOLDER_SHAPE, load
-from p2pgan.data.folder import IMAGES_MIN, Reading, read_folder
+from p2pgan.data.folder import IMAGES_MIN, ReadOptions, read_folder
 from p2pgan.errors import DataError
 
 SHAPE = (3, 8, 8)
@@ -201,5 +201,5 @@ def test_other_data_sets_are_as_they_were(write_mnist: Callable[..., Path]) -> N
 def test_agreed_names_decide_the_labels(tmp_path):
     for number in range(4):
         paint(tmp_path / "malignant" / f"{number}.png", (99, 99, 99))
-    found = read_folder(tmp_path, SHAPE, rng(), Reading(classes=("benign", "malignant")))
+    found = read_folder(tmp_path, SHAPE, rng(), ReadOptions(classes=("benign", "malignant")))
     assert (found.labels.tolist(), found.classes) == ([1] * 4, 2)

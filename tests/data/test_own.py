@@ -12,13 +12,19 @@ from hypothesis import strategies as st
 from PIL import Image
 
 from p2pgan.data import own
-from p2pgan.data.cut import Origin, chosen_for_tests
-from p2pgan.data.own import Own, Wanted, read_own, read_sites
-from p2pgan.data.sources import TEST_MIN
-from p2pgan.data.tree import Tree, images_below
+from p2pgan.data.images.sources import TEST_MIN
+from p2pgan.data.images.tree import ImageTree, images_below
+from p2pgan.data.own import (
+    ImageOrigin,
+    ImageSpec,
+    OwnImages,
+    chosen_for_tests,
+    read_own,
+    read_sites,
+)
 from p2pgan.errors import DataError
 
-WANTED = Wanted(shape=(1, 8, 8))
+WANTED = ImageSpec(shape=(1, 8, 8))
 
 
 def paint(path: Path, grey: int) -> None:
@@ -34,11 +40,11 @@ def scans(tmp_path: Path) -> Path:
     return tmp_path / "scans"
 
 
-def read(path: Path, wanted: Wanted = WANTED, store: Path | None = None) -> Own:
+def read(path: Path, wanted: ImageSpec = WANTED, store: Path | None = None) -> OwnImages:
     return read_own(path, wanted, store=store, say=lambda line: None)
 
 
-def told(path: Path, wanted: Wanted = WANTED, store: Path | None = None) -> str:
+def told(path: Path, wanted: ImageSpec = WANTED, store: Path | None = None) -> str:
     lines: list[str] = []
     read_own(path, wanted, store=store, say=lines.append)
     return "\n".join(lines)
@@ -60,11 +66,11 @@ def test_every_image_is_in_one_part(scans: Path) -> None:
 
 def test_a_label_is_the_place_of_an_agreed_name(scans: Path) -> None:
     agreed = ("unclear", "normal", "covid")
-    own = read(scans, Wanted(shape=(1, 8, 8), classes=agreed))
+    own = read(scans, ImageSpec(shape=(1, 8, 8), classes=agreed))
     assert own.classes == agreed
     assert set(own.dataset.labels.tolist()) == {1, 2}
     with pytest.raises(DataError, match="got `covid`"):
-        read(scans, Wanted(shape=(1, 8, 8), classes=("normal", "Covid")))
+        read(scans, ImageSpec(shape=(1, 8, 8), classes=("normal", "Covid")))
 
 
 @pytest.mark.parametrize("is_kept", [False, True])
@@ -89,7 +95,7 @@ def test_each_subfolder_is_a_node(scans: Path) -> None:
 
 
 def test_the_cut_is_the_same_whatever_the_images_are_fitted_to(scans: Path) -> None:
-    small, large = (read(scans, Wanted(shape=shape)) for shape in ((1, 4, 4), (3, 8, 8)))
+    small, large = (read(scans, ImageSpec(shape=shape)) for shape in ((1, 4, 4), (3, 8, 8)))
     assert greys(small.dataset.test_images) == greys(large.dataset.test_images)
 
 
@@ -98,7 +104,7 @@ def test_images_of_a_patient_stay_together(tmp_path: Path) -> None:
         paint(tmp_path / "files" / f"p{number // 3}_{number % 3}.png", number * 4)
         paint(tmp_path / "folders" / f"p{number // 3}" / "a" / f"{number % 3}.png", number * 4)
     for folder, together, classes in (("files", "name:_", ()), ("folders", "folder", ("a",))):
-        wanted = Wanted(shape=(1, 8, 8), together=together, classes=classes)
+        wanted = ImageSpec(shape=(1, 8, 8), together=together, classes=classes)
         data = read(tmp_path / folder, wanted).dataset
         patients = [set(images[:, 0, 0, 0] // 12) for images in (data.images, data.test_images)]
         assert not patients[0] & patients[1]
@@ -129,7 +135,7 @@ def test_few_damaged_images_are_left_out_and_named(scans: Path) -> None:
 def test_a_folder_that_goes_away_is_told_of(scans: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Such as a disk that is pulled out after the files were listed."""
 
-    def listed(root: Path) -> Tree:
+    def listed(root: Path) -> ImageTree:
         tree = images_below(root)
         shutil.rmtree(root)
         return tree
@@ -191,7 +197,7 @@ def test_a_stack_that_is_cut_off_is_a_damaged_image(scans: Path) -> None:
 def test_names_in_another_encoding_are_read(scans: Path) -> None:
     paint(scans / "covid" / os.fsdecode(b"M\xfcller_1.png"), 250)
     for _ in range(2):
-        wanted = Wanted(shape=(1, 8, 8), together="name:_")
+        wanted = ImageSpec(shape=(1, 8, 8), together="name:_")
         assert "`covid` 21" in told(scans, wanted, scans.parent / "store")
 
 
@@ -205,7 +211,7 @@ def test_sites_that_write_a_class_in_two_ways_are_refused(scans: Path, name: str
 def test_the_folder_to_rename_is_that_of_the_class(tmp_path: Path) -> None:
     paint(tmp_path / "p7" / "Covid" / "0.png", 0)
     with pytest.raises(DataError, match=r"got `Covid` - at .*p7.Covid .*it means `covid`"):
-        read(tmp_path, Wanted(shape=(1, 8, 8), classes=("covid",)))
+        read(tmp_path, ImageSpec(shape=(1, 8, 8), classes=("covid",)))
 
 
 def test_a_class_on_a_disk_that_is_gone_is_named(scans: Path) -> None:
@@ -233,25 +239,25 @@ def test_one_stack_is_enough(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("together", ["folder", "name:_"])
 def test_a_rule_that_keeps_nothing_together_is_told_of(scans: Path, together: str) -> None:
-    assert "no images that belong" in told(scans, Wanted(shape=(1, 8, 8), together=together))
+    assert "no images that belong" in told(scans, ImageSpec(shape=(1, 8, 8), together=together))
     assert "warning" not in told(scans)
 
 
 def test_a_patient_in_both_given_parts_is_told_of(tmp_path: Path) -> None:
     for grey, name in enumerate(("train/a_0", "train/b_0", "val/b_1", "val/c_0")):
         paint(tmp_path / f"{name}.png", grey)
-    assert "divide 1 of the groups" in told(tmp_path, Wanted(shape=(1, 8, 8), together="name:_"))
+    assert "divide 1 of the groups" in told(tmp_path, ImageSpec(shape=(1, 8, 8), together="name:_"))
 
 
 def test_groups_of_arrays_that_are_not_heeded_are_told_of(scans: Path) -> None:
     path = scans.parent / "scans.npz"
     np.savez(path, images=read(scans).dataset.images[:20], patients=np.arange(20) // 2)
     assert "stay together only with" in told(path)
-    assert "warning" not in told(path, Wanted(shape=(1, 8, 8), together="folder"))
+    assert "warning" not in told(path, ImageSpec(shape=(1, 8, 8), together="folder"))
 
 
 def test_another_share_counts_for_images_that_were_read_before(scans: Path) -> None:
-    store, more = scans.parent / "store", Wanted(shape=(1, 8, 8), test_share=0.4)
+    store, more = scans.parent / "store", ImageSpec(shape=(1, 8, 8), test_share=0.4)
     read(scans, store=store)
     assert "chosen anew" in told(scans, more, store)
     kept, fresh = (read(scans, more, each).dataset for each in (store, None))
@@ -261,16 +267,16 @@ def test_another_share_counts_for_images_that_were_read_before(scans: Path) -> N
 contents = st.binary(min_size=3, max_size=3)
 
 
-def alone(keys: list[bytes]) -> list[Origin]:
-    return [Origin(key, key) for key in keys]
+def alone(keys: list[bytes]) -> list[ImageOrigin]:
+    return [ImageOrigin(key, key) for key in keys]
 
 
-def for_tests(origins: list[Origin], known: dict[bytes, bool]) -> set[bytes]:
+def for_tests(origins: list[ImageOrigin], known: dict[bytes, bool]) -> set[bytes]:
     is_test = chosen_for_tests(origins, 0.1, known)
     return {origin.key for origin, each in zip(origins, is_test, strict=True) if each}
 
 
-def ledger(origins: list[Origin], tests: set[bytes]) -> dict[bytes, bool]:
+def ledger(origins: list[ImageOrigin], tests: set[bytes]) -> dict[bytes, bool]:
     return {origin.key: origin.key in tests for origin in origins}
 
 
@@ -305,7 +311,7 @@ def test_copies_are_in_one_part_and_do_not_change_how_likely_it_is() -> None:
     """A blank page that is there a hundred times is no likelier for tests than any other image."""
     shares = []
     for blank in range(300):
-        copies = [Origin(bytes([blank % 256, blank // 256, n]), b"blank") for n in range(100)]
+        copies = [ImageOrigin(bytes([blank % 256, blank // 256, n]), b"blank") for n in range(100)]
         is_test = chosen_for_tests([*copies, *alone([b"%d" % n for n in range(300)])], 0.1, {})[
             :100
         ]
@@ -315,16 +321,16 @@ def test_copies_are_in_one_part_and_do_not_change_how_likely_it_is() -> None:
 
 
 def test_images_of_a_group_stay_together() -> None:
-    origins = [Origin(b"%d" % n, b"%d" % n, group=f"patient{n % 30}") for n in range(600)]
+    origins = [ImageOrigin(b"%d" % n, b"%d" % n, group=f"patient{n % 30}") for n in range(600)]
     is_test = chosen_for_tests(origins, 0.1, {})
     by_group = is_test.reshape(20, 30)
     assert (by_group == by_group[0]).all()
     assert 0 < is_test.sum() <= 300
-    later = [*origins, Origin(b"new", b"new", group="patient7")]
+    later = [*origins, ImageOrigin(b"new", b"new", group="patient7")]
     assert chosen_for_tests(later, 0.1, {})[-1] == by_group[0, 7]
 
 
 def test_a_group_that_is_most_images_is_not_for_tests() -> None:
-    large = [Origin(b"%d" % n, b"%d" % n, group="large") for n in range(90)]
-    small = [Origin(b"s%d" % n, b"s%d" % n, group="small") for n in range(10)]
+    large = [ImageOrigin(b"%d" % n, b"%d" % n, group="large") for n in range(90)]
+    small = [ImageOrigin(b"s%d" % n, b"s%d" % n, group="small") for n in range(10)]
     assert chosen_for_tests([*large, *small], 0.1, {}).tolist() == [False] * 90 + [True] * 10

@@ -6,8 +6,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from p2pgan.data.picture import png_sheet
-from p2pgan.data.sheets import rearranged
+from p2pgan.data.sheets import png_sheet, rearranged
 
 SHEET = png_sheet(np.linspace(-1, 1, 6, dtype="f4").repeat(64).reshape(6, 1, 8, 8), 3)
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 import torch
 
-from p2pgan.run.admission import admit
-from p2pgan.run.saved import Run
+from p2pgan.run.own_code.loading import admit
+from p2pgan.run.results.saved import Run
 from tests.daemon.forked import Forked
 from tests.docs.pages import FENCE, GUIDES, INDENTED, blocks, files, prompts
 from tests.docs.terminal import NOT_RUN, Terminal, done, follow

@@ -22,7 +22,7 @@ ROW: Final = re.compile(r"\| .+? \| ([\d.,]+)[^|]* \| .+ \| `([a-z_.]+)\.([A-Z_]
 ROWS: Final = [row.groups() for line in PAGE.splitlines() if (row := ROW.fullmatch(line))]
 """Value, module and name of every limit."""
 
-FACING: Final = ("protocol/**/*.py", "node/sending.py", "daemon/desk.py")
+FACING: Final = ("protocol/**/*.py", "node/wire.py", "daemon/control_socket.py")
 """Modules that handle input from peers."""
 
 OWN: Final = {"MAX_TIMES", "MAX_HERD", "MAX_FACTOR", "HEALTH_MAX", "COPIES_MAX"}

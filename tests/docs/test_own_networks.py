@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.run.admission import admit
-from p2pgan.run.saved import Run
+from p2pgan.run.own_code.loading import admit
+from p2pgan.run.results.saved import Run
 from tests.docs.pages import files
 from tests.docs.terminal import done, p2pgan, write_files
 

@@ -8,9 +8,9 @@ from torch import Tensor, nn
 
 from p2pgan.gan import layers
 from p2pgan.gan.convolutions import THIN, Conv, Deconv
+from p2pgan.gan.layers import Residual
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.networks import Network
-from p2pgan.gan.residual import Residual
 
 DIGITS = model("mlp-digits")
 

@@ -20,9 +20,9 @@ from torch.nn import functional
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.blocks import Batch
 from p2pgan.gan.cohort import Cohort, Inputs, Losses
+from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import Latents, LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES
-from p2pgan.gan.machine import Machine
 from p2pgan.gan.models import MODELS, Model, model
 from p2pgan.types import NETS, Net
 from tests.gan.pairs import CONV, DIGITS, fill, flatten, modules_of, narrowed
@@ -93,7 +93,7 @@ def make_cohort(
     nodes: Sequence[int],
     *,
     precise: bool = False,
-    machine: Machine = Machine(),  # noqa: B008
+    machine: Hardware = Hardware(),  # noqa: B008
     replay: Callable[[Data], Replay] = Replay,
 ) -> Cohort:
     """A cohort of some of the nodes, each with its own start, streams and share of the data."""
@@ -305,7 +305,7 @@ def test_a_gpu_computes_what_a_cpu_does(pair: Model) -> None:
             LatentSource(streams(range(4)), pair.latent, classes=classes, device=device),
             data[0][0].shape[1],
         ),
-        Machine(is_gpu=True),
+        Hardware(is_gpu=True),
     )
     vectors_after(on_gpu, 3)
     wanted = vectors_after(make_cohort(pair, config, data, range(4)), 3)
@@ -428,12 +428,12 @@ def test_the_result_does_not_depend_on_how_nodes_are_cut(pair: Model, block_node
     """The same vectors and losses as of all nodes in one block."""
     data = some_data(pair, 7, 6)
 
-    def trained(machine: Machine) -> tuple[Cohort, list[Losses]]:
+    def trained(machine: Hardware) -> tuple[Cohort, list[Losses]]:
         cohort = make_cohort(pair, TrainConfig(), data, range(7), precise=True, machine=machine)
         return cohort, [cohort.train(2), cohort.train(4)]
 
-    cut, cut_losses = trained(Machine(block_nodes=block_nodes))
-    whole, whole_losses = trained(Machine(block_nodes=7))
+    cut, cut_losses = trained(Hardware(block_nodes=block_nodes))
+    whole, whole_losses = trained(Hardware(block_nodes=7))
     assert len(cut.blocks) > 1
     assert len(whole.blocks) == 1
     for net in NETS:
@@ -455,7 +455,7 @@ def test_some_nodes_train_as_if_the_others_were_not_there(
 ) -> None:
     """Against cohorts of one, each with its own count of steps; who stands still stays as it is."""
     config, data = TrainConfig(loss=loss, ema=ema), some_data(pair, 5, 10)
-    machine = Machine(block_nodes=block_nodes)
+    machine = Hardware(block_nodes=block_nodes)
     cohort = make_cohort(pair, config, data, range(5), precise=True, machine=machine)
     alone = [make_cohort(pair, config, data, [node], precise=True) for node in range(5)]
     for chosen in SOME:
@@ -496,7 +496,7 @@ def test_after_an_error_the_networks_are_still_there_and_finite() -> None:
 
     data = some_data(DIGITS, 3, 2)
     cohort = make_cohort(
-        DIGITS, TrainConfig(), data, range(3), machine=Machine(block_nodes=2), replay=Failing
+        DIGITS, TrainConfig(), data, range(3), machine=Hardware(block_nodes=2), replay=Failing
     )
     with pytest.raises(KeyboardInterrupt):
         cohort.train(5)
@@ -538,7 +538,7 @@ def test_conditional_training_with_latents_without_classes_is_our_own_mistake() 
             config,
             initial(CONV, [0]),
             Inputs(Replay(some_data(CONV, 1, 1)), LatentSource(streams([0]), CONV.latent), batch=5),
-            Machine(),
+            Hardware(),
         )
 
 

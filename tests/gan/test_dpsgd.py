@@ -13,7 +13,7 @@ from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import MODELS, Model, model
 from p2pgan.gan.players import Adam, Player
-from p2pgan.gan.privacy import Terms
+from p2pgan.gan.privacy import PrivacyTerms
 from tests.gan.pairs import narrowed
 
 NODES, DRAWN, BATCH = 2, 3, 4
@@ -47,12 +47,12 @@ class Step:
         )
         self.present_NB = torch.tensor([[1.0, 1, 1], [1, 0, 0]]).double()
 
-    def terms(self, clip: float, noise: float = 0.0) -> Terms:
+    def terms(self, clip: float, noise: float = 0.0) -> PrivacyTerms:
         streams = [np.random.default_rng(seed) for seed in range(NODES)]
-        return Terms(self.present_NB, streams, clip, noise, BATCH)
+        return PrivacyTerms(self.present_NB, streams, clip, noise, BATCH)
 
     @torch.inference_mode()
-    def gradient(self, terms: Terms | None) -> Tensor:
+    def gradient(self, terms: PrivacyTerms | None) -> Tensor:
         """What Adam was given, `(N, P)`."""
         self.player.load()
         batch = Batch(self.real, self.real_labels, terms)
@@ -136,7 +136,7 @@ def test_without_noise_and_clipping_it_is_the_plain_step() -> None:
     step.present_NB = torch.ones(NODES, DRAWN).double()
     for one in (step, plain):  # as many real images as generated ones
         one.fake, one.fake_labels = one.fake[:, :DRAWN], one.fake_labels[:, :DRAWN]
-    terms = Terms(step.present_NB, step.terms(1.0).streams, 1e12, 0.0, DRAWN)
+    terms = PrivacyTerms(step.present_NB, step.terms(1.0).streams, 1e12, 0.0, DRAWN)
     torch.testing.assert_close(step.gradient(terms), plain.gradient(None))
 
 

@@ -6,11 +6,13 @@ mix; a test of its own makes sure of it to the bit.
 
 from collections.abc import Callable, Sequence
 
+import numpy as np
 import pytest
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from p2pgan.gan.convolutions import Conv
 from p2pgan.gan.layers import (
     BATCH_NORM_MOMENTUM,
     BatchNorm,
@@ -18,10 +20,12 @@ from p2pgan.gan.layers import (
     Linear,
     MinibatchDiscrimination,
     Reshape,
+    Residual,
     leaky_relu,
     relu,
     tanh,
 )
+from p2pgan.gan.networks import Network
 
 NODES, BATCH = 3, 4
 
@@ -308,3 +312,27 @@ def test_activations_compare_and_print_by_name() -> None:
     assert leaky_relu() == leaky_relu()
     assert leaky_relu() != relu()
     assert repr(leaky_relu()) == "Activation(name='leaky-relu')"
+
+
+BLOCK = Residual((Conv(6, 5, 3, 1, 1), leaky_relu(), Conv(5, 6, 1)))
+
+
+def test_a_new_block_is_the_identity():
+    network, x = Network((BLOCK,)), torch.linspace(-1, 1, 192).view(1, 2, 6, 4, 4)
+    views = network.views(network.initial_vector(np.random.default_rng(0), "he")[None])
+    assert views[0].any()
+    assert torch.equal(network.apply(views, x, training=True), x)
+
+
+def test_values_and_gradients_are_those_of_pytorch():
+    rng = np.random.default_rng(1)
+    shapes = [(3, 6, 4, 4)] * 2 + [slot.shape for slot in BLOCK.slots()]
+    above, x, *tensors = (torch.from_numpy(rng.normal(size=(2, *shape))) for shape in shapes)
+    y, pullback = BLOCK.vjp(tensors, x)
+    pulled, gradients = pullback(above.clone(), inputs=True, parameters=True)
+    for node in range(2):
+        own = [tensor[node].clone().requires_grad_() for tensor in (x, *tensors)]
+        inner = functional.leaky_relu(functional.conv2d(*own[:3], padding=1), 0.2)
+        plain = own[0] + functional.conv2d(inner, *own[3:])
+        wanted = [plain, *torch.autograd.grad(plain, own, above[node])]
+        torch.testing.assert_close([found[node] for found in (y, pulled, *gradients)], wanted)

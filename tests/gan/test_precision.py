@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from p2pgan.gan.machine import Precision, products_in
+from p2pgan.gan.hardware import Precision, products_in
 
 
 @pytest.fixture(autouse=True)

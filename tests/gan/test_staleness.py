@@ -9,7 +9,7 @@ from torch import Tensor
 
 from p2pgan.gan.layers import Linear, leaky_relu
 from p2pgan.gan.networks import Network
-from p2pgan.gan.players import Adam, Player, Reading, Rule, Staleness
+from p2pgan.gan.players import Adam, Player, Staleness, StalenessRule, UpdateCounts
 
 RATE = 0.1
 SIZES = [(1, 7, 3), (1, 5)]
@@ -19,7 +19,7 @@ SIZES = [(1, 7, 3), (1, 5)]
 class Server:
     """Plain descent of some tensors under a rule, and the same in numpy, counted naively."""
 
-    def __init__(self, rule: Rule) -> None:
+    def __init__(self, rule: StalenessRule) -> None:
         self.rule = rule
         self.tensors = [torch.zeros(size, dtype=torch.float64) for size in SIZES]
         self.staleness = Staleness(rule, self.tensors)
@@ -27,11 +27,11 @@ class Server:
         self.updates: list[list[np.ndarray]] = []
         """For every update so far and each tensor, which values it changed."""
 
-    def read(self) -> tuple[Reading, int]:
+    def read(self) -> tuple[UpdateCounts, int]:
         """The staleness's reading, and the update that the naive count goes from."""
         return self.staleness.reading(), len(self.updates)
 
-    def apply(self, gradients: list[np.ndarray], since: tuple[Reading, int]) -> None:
+    def apply(self, gradients: list[np.ndarray], since: tuple[UpdateCounts, int]) -> None:
         self.staleness.begin(since[0])
         for place in reversed(range(len(SIZES))):  # layer by layer, the last one first
             gradient = torch.from_numpy(gradients[place])
@@ -66,7 +66,7 @@ def sparse_gradients(rng: np.random.Generator) -> list[np.ndarray]:
 
 
 @pytest.mark.parametrize("rule", ["none", "delay", "parameter"])
-def test_steps_are_divided_as_a_naive_count_says(rule: Rule) -> None:
+def test_steps_are_divided_as_a_naive_count_says(rule: StalenessRule) -> None:
     """Sixty updates of workers that have read up to a dozen updates ago."""
     rng = np.random.default_rng(3)
     server = Server(rule)
@@ -122,7 +122,7 @@ def test_only_the_rule_per_parameter_keeps_counts() -> None:
 NETWORK = Network((Linear(4, 6), leaky_relu(), Linear(6, 3)))
 
 
-def trained(rule: Rule | None, late: int = 0) -> Tensor:
+def trained(rule: StalenessRule | None, late: int = 0) -> Tensor:
     """A network after eight steps of Adam, whose gradients are so many updates late."""
     vector_1P = NETWORK.initial_vector(np.random.default_rng(0), "he")[None].clone()
     player = Player(NETWORK, vector_1P, Adam(1e-2, 0.5, 0.999))

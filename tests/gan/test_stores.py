@@ -9,14 +9,14 @@ from torch import Tensor
 
 from p2pgan.gan.blocks import Batch
 from p2pgan.gan.latents import images
-from p2pgan.gan.stores import ORIGINS_MAX, Rule, Store, Stores, origin_of, packet_bytes
+from p2pgan.gan.stores import ORIGINS_MAX, Store, Stores, StoreSettings, origin_of, packet_bytes
 from p2pgan.pixels import scaled, to_uint8
 from tests.gan.pairs import CONV, DIGITS
 
 BATCH = 40
 
 
-def stores(rule: Rule, nodes: int = 2, classes: Sequence[int] = (1, 2)) -> Stores:
+def stores(rule: StoreSettings, nodes: int = 2, classes: Sequence[int] = (1, 2)) -> Stores:
     """Those of nodes `0`, `1` and so on, whose shards have these classes."""
     own = [
         Store(origin_of(str(node)), np.array(classes), np.random.default_rng(node))
@@ -49,7 +49,7 @@ def shown(found: Stores, count: int, node: int = 0) -> Tensor:
 
 
 def test_replay_shows_the_own_generator_at_the_wanted_share() -> None:
-    found = stores(Rule(images=6, share=0.3))
+    found = stores(StoreSettings(images=6, share=0.3))
     found.replay(0, generator(0))
     (store, _) = found._stores
     (packet,) = store.packets.values()
@@ -69,7 +69,7 @@ def test_replay_shows_the_own_generator_at_the_wanted_share() -> None:
 def test_images_are_those_of_the_generator_as_it_is() -> None:
     """Without classes the latents are those that `sampling.images` draws."""
     store = Store(origin_of("0"), np.zeros(1, np.int64), np.random.default_rng(3))
-    found = Stores(DIGITS, Rule(images=5, share=0.5), [store])
+    found = Stores(DIGITS, StoreSettings(images=5, share=0.5), [store])
     vector_P = DIGITS.generator.initial_vector(np.random.default_rng(0), "he")
     found.replay(0, vector_P)
     wanted = images(DIGITS, vector_P, 5, np.random.default_rng(3))
@@ -78,14 +78,14 @@ def test_images_are_those_of_the_generator_as_it_is() -> None:
 
 
 def test_generators_are_asked_for_what_their_node_knows() -> None:
-    found = stores(Rule(images=50, share=None), classes=(0, 2, 2, 2))
+    found = stores(StoreSettings(images=50, share=None), classes=(0, 2, 2, 2))
     labels = np.frombuffer(found.pack(0, generator(0), 1), np.uint8, 50, offset=8)
     assert set(labels) == {0, 2}
     assert (labels == 2).sum() > (labels == 0).sum()
 
 
 def test_each_origin_counts_as_much_as_the_own_shard() -> None:
-    found = stores(Rule(images=4, share=None))
+    found = stores(StoreSettings(images=4, share=None))
     for node, value in (("1", 10), ("2", 20), ("3", 30)):
         found.take(0, packed(node, value))
     pixels = to_uint8(shown(found, 100).numpy())  # 5 is white, and more
@@ -95,7 +95,7 @@ def test_each_origin_counts_as_much_as_the_own_shard() -> None:
 
 
 def test_what_is_shown_does_not_depend_on_how_much_is_taken_at_a_time() -> None:
-    whole, parts = (stores(Rule(images=4, share=0.5)) for _ in "ab")
+    whole, parts = (stores(StoreSettings(images=4, share=0.5)) for _ in "ab")
     for found in (whole, parts):
         found.take(0, packed("1", 10))
         found.take(0, packed("2", 20))
@@ -104,7 +104,7 @@ def test_what_is_shown_does_not_depend_on_how_much_is_taken_at_a_time() -> None:
 
 
 def test_newer_images_of_an_origin_replace_older_ones_and_the_own_are_not_taken() -> None:
-    found = stores(Rule(images=4, share=0.9))
+    found = stores(StoreSettings(images=4, share=0.9))
     found.take(0, packed("0", 50))
     assert (shown(found, 2) == 5).all()
     found.take(0, packed("1", 10))
@@ -114,7 +114,7 @@ def test_newer_images_of_an_origin_replace_older_ones_and_the_own_are_not_taken(
 
 
 def test_whoever_invents_origins_fills_no_memory() -> None:
-    found = stores(Rule(images=4, share=None, passes_on=True))
+    found = stores(StoreSettings(images=4, share=None, passes_on=True))
     for number in range(ORIGINS_MAX + 20):
         found.take(0, packed(f"liar {number}", 1))
         found.pack(0, generator(0), number + 1)
@@ -124,7 +124,7 @@ def test_whoever_invents_origins_fills_no_memory() -> None:
 
 
 def test_images_are_made_once_and_passed_on_in_turn() -> None:
-    found = stores(Rule(images=4, share=None, passes_on=True))
+    found = stores(StoreSettings(images=4, share=None, passes_on=True))
     own = found.pack(0, generator(0), 1)
     assert found.pack(0, generator(1), 2) == own, "the generator has moved on, its images have not"
     others = [packed("1", 10), packed("2", 20)]
@@ -135,7 +135,7 @@ def test_images_are_made_once_and_passed_on_in_turn() -> None:
 
 
 def test_or_made_anew_in_each_round_and_no_others_are_sent() -> None:
-    found = stores(Rule(images=4, share=None))
+    found = stores(StoreSettings(images=4, share=None))
     found.take(0, packed("1", 10))
     first, again, later = (found.pack(0, generator(0), round_) for round_ in (1, 1, 2))
     assert first == again != later
@@ -144,26 +144,26 @@ def test_or_made_anew_in_each_round_and_no_others_are_sent() -> None:
 
 
 def test_a_class_that_there_is_not_does_no_harm() -> None:
-    found = stores(Rule(images=3, share=0.9))
+    found = stores(StoreSettings(images=3, share=0.9))
     found.take(0, packed("1", 10, images=3, label=200))
     (batch,) = found.mixed(grey(1), [0, 1], (1, BATCH))
     assert set(batch.labels_NB[0].tolist()) <= {CONV.classes - 1, 7}
 
 
 def test_a_share_of_nothing_is_nothing() -> None:
-    found = stores(Rule(images=4, share=0.0))
+    found = stores(StoreSettings(images=4, share=0.0))
     found.take(0, packed("1", 10))
     assert (shown(found, 2) == 5).all()
 
 
 def test_a_generator_that_has_diverged_makes_grey_images() -> None:
-    found = stores(Rule(images=4, share=0.5))
+    found = stores(StoreSettings(images=4, share=0.5))
     data = found.pack(0, torch.full_like(generator(0), torch.nan), 1)
     assert set(data[12:]) == {128}
 
 
 def test_a_store_goes_on_where_another_stood() -> None:
-    first, second = (stores(Rule(images=4, share=None, passes_on=True)) for _ in "ab")
+    first, second = (stores(StoreSettings(images=4, share=None, passes_on=True)) for _ in "ab")
     first.take(0, packed("1", 10))
     first.pack(0, generator(0), 1)
     shown(first, 3)
@@ -177,4 +177,4 @@ def test_a_store_goes_on_where_another_stood() -> None:
 
 def test_what_is_of_another_size_is_refused() -> None:
     with pytest.raises(ValueError, match="bytes of images"):
-        stores(Rule(images=4, share=None)).take(0, packed("1", 10, images=5))
+        stores(StoreSettings(images=4, share=None)).take(0, packed("1", 10, images=5))

@@ -10,7 +10,7 @@ import numpy.typing as npt
 import pytest
 from PIL import Image
 
-from p2pgan.data.picture import png_sheet
+from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import RecordError
 from p2pgan.inspect.pictures import (
     image_grid,

@@ -3,8 +3,7 @@
 import pytest
 
 from p2pgan.inspect import scores
-from p2pgan.inspect.latest_scores import LatestScores
-from p2pgan.inspect.scores import ScoreCurve
+from p2pgan.inspect.scores import LatestScores, ScoreCurve
 from p2pgan.record import schema
 from p2pgan.record.reader import read
 from p2pgan.record.schema import Scores

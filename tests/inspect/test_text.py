@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.inspect.text import (
-    Clock,
+    RecordClock,
     bytes_text,
     count_text,
     duration_text,
@@ -105,7 +105,7 @@ def record(after_s: float, body: Any) -> Record:
 
 
 def test_the_time_of_day() -> None:
-    clock, late = Clock(), record(2.0, PeerJoined(peer="a"))
+    clock, late = RecordClock(), record(2.0, PeerJoined(peer="a"))
     clock.see(record(0.0, RunStarted(config={}, versions={})))
     clock.see(late)
     assert (clock.text(late), clock.since_s(late)) == ("00:00:00.500", 2.0)
@@ -113,7 +113,7 @@ def test_the_time_of_day() -> None:
 
 
 def test_virtual_seconds() -> None:
-    clock, late = Clock(), record(2.0, PeerJoined(peer="a"))
+    clock, late = RecordClock(), record(2.0, PeerJoined(peer="a"))
     clock.see(record(0.0, RunStarted(config={}, versions={}, time="virtual")))
     clock.see(late)
     assert (clock.text(late).strip(), clock.since_s(late)) == ("200.000 s", 200.0)

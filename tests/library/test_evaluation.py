@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 import p2pgan
-from p2pgan.data.private_store import remember
+from p2pgan.data.images.cache import remember
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.record.rundir import to_json
 from tests.cli.saved_runs import CLASSES, initial, save_run

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from p2pgan.comparison.grid import Grid, Planned, plan
+from p2pgan.comparison.grid import Grid, PlannedRun, plan
 from p2pgan.config.run import RunConfig
 from p2pgan.library.grid_progress import GOES_ON, GridProgress, grid_progress
 
@@ -31,7 +31,7 @@ def progress(text: io.StringIO, monkeypatch: pytest.MonkeyPatch) -> GridProgress
     return GridProgress(Console(file=text, width=200))
 
 
-def play(progress: GridProgress, planned: Planned, told: dict[str, Any]) -> None:
+def play(progress: GridProgress, planned: PlannedRun, told: dict[str, Any]) -> None:
     progress.started(planned)
     progress.ended(planned, told)
 

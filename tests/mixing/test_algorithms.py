@@ -7,10 +7,14 @@ from scipy.sparse import csr_array
 from torch import Tensor
 
 from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError
-from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
+from p2pgan.mixing.algorithms import ALGORITHMS, OPTIONAL, TRAITS, Algorithm, algorithm
+from p2pgan.mixing.averaging import consensus_distance, mix, mixing_rows, unique_rows
 from p2pgan.mixing.draws import Neighbors
-from p2pgan.mixing.rules import consensus_distance, mix, mixing_rows, unique_rows
+from p2pgan.mixing.own import Algorithm as OwnAlgorithm
+from p2pgan.run.own_code.loading import admit
 from p2pgan.types import NETS, Net
 
 COMPLETE = [[j for j in range(8) if j != i] for i in range(8)]
@@ -177,3 +181,19 @@ def test_pairs_are_drawn_in_lockstep_and_asked_elsewhere() -> None:
     assert all(list(drawn[partner]) == [node] for node, (partner,) in enumerate(drawn))
     pushed = algorithm("ad-psgd").draw(ExchangeConfig(), lockstep=False)
     assert sum(map(len, pushed(COMPLETE, stream))) == len(COMPLETE)
+
+
+def test_every_family_has_an_algorithm():
+    assert {one.family for one in ALGORITHMS.values()} == TRAITS.keys()
+
+
+def test_traits_name_one_key_or_a_whole_table():
+    for name in {*OPTIONAL, *(name for traits in TRAITS.values() for name in traits.reads)}:
+        meant = [key for key in keys() if key.startswith(name)]
+        assert meant if name.endswith(".") else meant == [name], name
+
+
+def test_a_users_draw_leaves_the_keys_of_built_in_draws_to_the_last_step():
+    mine = algorithm(admit("algorithm", OwnAlgorithm(lambda at: [])))
+    assert "exchange.fanout" in mine.unread(RunConfig())
+    assert "exchange.fanout" not in mine.unread(RunConfig(final="average"))

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from torch import Tensor
 
+from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.mixing.draws import everyone
 from p2pgan.mixing.fl_gan import Server, asked, count, mean, mean_rows, select, shares
-from p2pgan.mixing.rules import mix, mixing_rows
 from p2pgan.seeds import EVERYONE, stream
 
 SIZE = 9

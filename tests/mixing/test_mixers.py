@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from torch import Tensor
 
 from p2pgan.config.robust import RobustConfig
+from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.mixers import Choosing, ClippedGossip, mixer
 from p2pgan.mixing.robust import Median, aggregate
-from p2pgan.mixing.rules import Incoming, merge
 
 SIZE = 40
 CLIPPED = RobustConfig(generator="clipped-gossip", discriminator="clipped-gossip:0.5")

@@ -25,7 +25,7 @@ from p2pgan.mixing.secure_sum import (
     SEALED_BYTES,
     Identity,
     Masker,
-    Terms,
+    SumTerms,
     Unmasker,
     least_of,
     most_bytes,
@@ -43,7 +43,7 @@ WORDS: Final = 5
 class Played:
     """A sum, and all that came to its coordinator."""
 
-    terms: Terms
+    terms: SumTerms
     introductions: dict[int, bytes] = field(default_factory=dict)
     sealed: dict[int, bytes] = field(default_factory=dict)
     words: dict[int, np.ndarray] = field(default_factory=dict)
@@ -60,7 +60,7 @@ class Played:
 
 def play(
     values: Mapping[int, np.ndarray],
-    terms: Terms,
+    terms: SumTerms,
     drops: Mapping[int, int] | None = None,
     randoms: Mapping[int, Callable[[int], bytes]] | None = None,
 ) -> Played:
@@ -116,7 +116,7 @@ def total(values: Mapping[int, np.ndarray], places: Sequence[int]) -> np.ndarray
 @pytest.mark.parametrize("drops", [*product((1, 2, 3, NEVER), repeat=3)], ids=str)
 def test_masks_cancel_whoever_drops_out_and_when(drops: tuple[int, ...]) -> None:
     """To the bit, down to the threshold; below it there is no sum."""
-    values, terms = values_of(3), Terms(occasion=b"", least=2, most=3)
+    values, terms = values_of(3), SumTerms(occasion=b"", least=2, most=3)
     named = dict(enumerate(drops, 1))
     if sum(question == NEVER for question in drops) < terms.least:
         with pytest.raises(RemoteProtocolError, match="expected 2 to 3 workers"):
@@ -129,7 +129,7 @@ def test_masks_cancel_whoever_drops_out_and_when(drops: tuple[int, ...]) -> None
 
 @pytest.mark.parametrize("lost", [*combinations(range(1, 8), 2)][::4], ids=str)
 def test_seven_may_lose_two(lost: tuple[int, int]) -> None:
-    values, terms = values_of(7), Terms(occasion=b"", least=least_of(7), most=7)
+    values, terms = values_of(7), SumTerms(occasion=b"", least=least_of(7), most=7)
     played = play(values, terms, {lost[0]: 2, lost[1]: 3})
     assert np.array_equal(played.sum_P, total(values, played.came))
     assert len(played.came) == 6
@@ -191,7 +191,7 @@ def exposed(played: Played) -> set[int]:
     }
 
 
-FIVE: Final = Terms(occasion=b"", least=4, most=5)
+FIVE: Final = SumTerms(occasion=b"", least=4, most=5)
 
 
 def test_no_worker_is_exposed_late_ones_neither() -> None:
@@ -313,8 +313,8 @@ def test_another_sum_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
 # -- who breaks the rules --------------------------------------------------------------------------
 
 
-def circle(count: int = 3) -> tuple[Terms, dict[int, Masker], Unmasker]:
-    terms = Terms(occasion=b"run 1", least=count, most=count)
+def circle(count: int = 3) -> tuple[SumTerms, dict[int, Masker], Unmasker]:
+    terms = SumTerms(occasion=b"run 1", least=count, most=count)
     return terms, {p: Masker(p, terms, urandom) for p in range(1, count + 1)}, Unmasker(terms)
 
 
@@ -358,7 +358,7 @@ def known(keys: Sequence[KeyPair], secrets: Sequence[bytes]) -> dict[int, Identi
 
 def test_workers_that_know_each_other_are_not_taken_in() -> None:
     """A coordinator that plays the others itself gets a sum of one; not of who knows better."""
-    terms = Terms(occasion=b"", least=3, most=3)
+    terms = SumTerms(occasion=b"", least=3, most=3)
     secrets = [urandom(32) for _ in range(3)]
     identities = known([KeyPair(secret) for secret in secrets], secrets)
     for identity, is_taken_in in ((None, True), (identities[1], False)):
@@ -376,7 +376,7 @@ def test_workers_that_know_each_other_are_not_taken_in() -> None:
 
 
 def test_workers_that_know_each_other_have_their_sum() -> None:
-    terms, secrets = Terms(occasion=b"", least=3, most=3), [urandom(32) for _ in range(3)]
+    terms, secrets = SumTerms(occasion=b"", least=3, most=3), [urandom(32) for _ in range(3)]
     identities = known([KeyPair(secret) for secret in secrets], secrets)
     workers = {p: Masker(p, terms, urandom, identities[p]) for p in (1, 2, 3)}
     coordinator = Unmasker(terms)
@@ -429,7 +429,7 @@ def test_a_wrong_share_costs_the_round_and_not_the_model(
 
 
 def test_who_says_what_makes_no_sense_is_left_out() -> None:
-    terms = Terms(occasion=b"", least=2, most=4)
+    terms = SumTerms(occasion=b"", least=2, most=4)
     workers, coordinator = {p: Masker(p, terms, urandom) for p in range(1, 5)}, Unmasker(terms)
     introductions = {p: worker.introduce() for p, worker in workers.items()}
     rosters = coordinator.introduce({**introductions, 4: b"?"})

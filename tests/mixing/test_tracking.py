@@ -6,8 +6,8 @@ import torch
 from hypothesis import given
 from hypothesis import strategies as st
 
+from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.mixing.drift import Tracking
-from p2pgan.mixing.rules import mix, mixing_rows
 
 NODES, SIZE, MOMENTS = 5, 7, 2
 

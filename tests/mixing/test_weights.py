@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.mixing.averaging import shares
 from p2pgan.mixing.draws import push
-from p2pgan.mixing.rules import shares
 from p2pgan.mixing.weights import (
     MOST_TIMES,
     Averaging,

@@ -8,9 +8,9 @@ import msgspec
 from torch import Tensor
 
 from p2pgan.gan.models import Model
-from p2pgan.node.saving import NodePlace, Resumption, Sealed
+from p2pgan.node.saving import NodePlace, Resumption, SealedState
 
-SEALED: Final = Sealed(machine=b"", draws=()).encode()
+SEALED: Final = SealedState(machine=b"", draws=()).encode()
 """The state of a machine that remembers nothing."""
 
 

@@ -8,7 +8,7 @@ import pytest
 from p2pgan.errors import CheckpointError
 from p2pgan.node.host import Ended, Host, Surroundings
 from p2pgan.node.jobs import Job, JobDone
-from p2pgan.node.sending import Tallies
+from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival

@@ -8,7 +8,7 @@ import pytest
 from p2pgan.errors import TransportError
 from p2pgan.node.host import REDIAL, REDIAL_S, Ended, Host, Surroundings
 from p2pgan.node.jobs import JobDone
-from p2pgan.node.sending import Tallies, counted
+from p2pgan.node.wire import Tallies, counted
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Credit, Leave, Message, VectorAck

@@ -17,7 +17,7 @@ from p2pgan.node import members as around
 from p2pgan.node.members import KnownMembers, Views, timing_of
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.mending import overlay_now
-from p2pgan.protocol.coordinator.settings import Arrivals
+from p2pgan.protocol.coordinator.settings import JoinSettings
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member, MemberState
 from p2pgan.protocol.settings import PRESETS
@@ -71,7 +71,7 @@ def company(**changes: Any) -> KnownMembers:
     return KnownMembers(**{"base": star, "config": "seed = 1", **changes})
 
 
-def arrivals(tmp_path: Path, known: KnownMembers | None, **settings: Any) -> Arrivals | str:
+def arrivals(tmp_path: Path, known: KnownMembers | None, **settings: Any) -> JoinSettings | str:
     usual: dict[str, Any] = {"algorithm": "fl-gan", "nodes": 6, "device": "cpu"}
     experiment = prepare(RunConfig(**usual | settings), tmp_path)
     return around.arrivals_of(experiment, seat_of("coordinator", tmp_path), known)
@@ -82,7 +82,7 @@ def test_workers_may_come_and_are_told_what_run_it_is(
     tmp_path: Path, algorithm: str, are_told: bool
 ) -> None:
     found = arrivals(tmp_path, company(), algorithm=algorithm)
-    assert isinstance(found, Arrivals)
+    assert isinstance(found, JoinSettings)
     assert [row.node for row in found.workers] == [*RING.nodes]
     assert found.workers[0].address == "tcp://0.test:5550"
     assert found.are_told == are_told

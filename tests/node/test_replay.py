@@ -15,11 +15,11 @@ from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import CheckFailed, RecordError
 from p2pgan.node import roles
 from p2pgan.node.replay import Played, play, play_run, read
-from p2pgan.node.tape import LENGTH_BYTES, Birth, Step, Tape, tapes_of
+from p2pgan.node.tape import LENGTH_BYTES, Tape, TapeHeader, TapeStep, tapes_of
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.virtual import cast
+from p2pgan.sim.virtual import roles as cast
 from p2pgan.sim.virtual.run import simulate
 
 Taped = Callable[..., RunDirectory]
@@ -43,17 +43,17 @@ def taped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Taped]:
     """Runs a coordinator and its workers in virtual time, each with a tape as daemons have one."""
     tapes: list[Tape] = []
 
-    def part_of(experiment: Any, overlay: Any, seat: Any) -> roles.NodeParts:
-        def birth() -> Birth:
-            return Birth.of(experiment, overlay, seat, None)
+    def assemble(experiment: Any, overlay: Any, seat: Any) -> roles.NodeParts:
+        def birth() -> TapeHeader:
+            return TapeHeader.of(experiment, overlay, seat, None)
 
         tape = Tape(seat.checkpoint.parent, birth, 10**8).__enter__()
         tapes.append(tape)
-        part = roles.part_of(experiment, overlay, seat, None, tape.settings)
+        part = roles.assemble(experiment, overlay, seat, None, tape.settings)
         machine: Any = Heard(part.machine, tape)
         return replace(part, machine=machine)
 
-    monkeypatch.setattr(cast, "part_of", part_of)
+    monkeypatch.setattr(cast, "assemble", assemble)
 
     def run(made_up: dict[str, Any] | None = None, **settings: Any) -> RunDirectory:
         defaults: dict[str, Any] = {
@@ -101,7 +101,7 @@ def test_a_coordinator_that_was_started_again_has_a_second_tape(taped: Taped) ->
     tapes = tapes_of(directory.checkpoint("coordinator").parent)
     assert len(tapes) > 1
     births = [next(read(tape)) for tape in tapes]
-    assert [isinstance(birth, Birth) and birth.sealed is not None for birth in births] == [
+    assert [isinstance(birth, TapeHeader) and birth.sealed is not None for birth in births] == [
         place > 0 for place in range(len(tapes))
     ]
     assert [one.path for one in play_run(directory, "coordinator")] == tapes
@@ -117,9 +117,9 @@ def written(path: Path, parts: list[Any]) -> Path:
 def test_the_first_difference_is_shown_with_what_came_before(taped: Taped, tmp_path: Path) -> None:
     tape = taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape")
     birth, *steps = read(tape)
-    number = next(n for n, step in enumerate(steps) if isinstance(step, Step) and step.answers)
+    number = next(n for n, step in enumerate(steps) if isinstance(step, TapeStep) and step.answers)
     changed = steps[number]
-    assert isinstance(changed, Step)
+    assert isinstance(changed, TapeStep)
     answers = [["Close", "bored", "", ""], *changed.answers[1:]]
     steps[number] = msgspec.structs.replace(changed, answers=answers)
     with pytest.raises(CheckFailed) as caught:
@@ -137,9 +137,9 @@ def test_nothing_may_be_missing(taped: Taped, tmp_path: Path, what: str) -> None
     """Neither an event, nor a question to the world."""
     tape = taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape")
     birth, *steps = read(tape)
-    number = next(n for n, step in enumerate(steps) if isinstance(step, Step) and step.asked)
+    number = next(n for n, step in enumerate(steps) if isinstance(step, TapeStep) and step.asked)
     step = steps[number]
-    assert isinstance(step, Step)
+    assert isinstance(step, TapeStep)
     match what:
         case "left out":
             del steps[number]
@@ -172,7 +172,7 @@ def test_what_is_no_tape_is_one_line(tmp_path: Path, data: bytes) -> None:
 
 def test_a_tape_of_another_version_names_who_wrote_it(taped: Taped, tmp_path: Path) -> None:
     birth, *_ = read(taped(algorithm="fl-gan").checkpoint("1").with_name("machine.tape"))
-    assert isinstance(birth, Birth)
+    assert isinstance(birth, TapeHeader)
     made_by = {"p2pgan": "9.9"}
     newer = msgspec.structs.replace(birth, version=99, made_by=made_by)
     with pytest.raises(RecordError, match=r"version 1, got `99`.*play it with p2pgan 9\.9"):

@@ -28,7 +28,7 @@ from p2pgan.record.schema import (
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.run.summary import Standing
+from p2pgan.run.results.summary import Standing
 from p2pgan.types import NETS
 
 

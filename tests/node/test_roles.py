@@ -18,24 +18,24 @@ from p2pgan.mixing.md_gan import first_places, moved
 from p2pgan.mixing.weights import Averaging, SumWeights
 from p2pgan.node.roles import (
     NodeParts,
+    assemble,
     check_algorithm,
     neighbors_of,
-    part_of,
     peer_draws,
     peer_settings,
     whole_overlay,
 )
-from p2pgan.node.saving import Kept, NodePlace, Resumption, Sealed
+from p2pgan.node.saving import NodePlace, Resumption, SealedState, WorkState
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol.coordinator.coordinator import CoordinatorMachine
-from p2pgan.protocol.coordinator.fl_gan import FederatedCoordinator, FederatedWorker
-from p2pgan.protocol.coordinator.md_gan import SplitCoordinator
-from p2pgan.protocol.coordinator.md_gan_worker import SplitWorker
+from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker
+from p2pgan.protocol.coordinator.md_gan import MdGanCoordinator
+from p2pgan.protocol.coordinator.md_gan_worker import MdGanWorker
 from p2pgan.protocol.gossip.peer import PeerMachine
-from p2pgan.protocol.settings import Settings
+from p2pgan.protocol.settings import PeerSettings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.prepare import prepare
@@ -53,10 +53,10 @@ def part(experiment: Experiment, node: str, resumption: Resumption | None = None
     if experiment.algorithm.has_coordinator:
         overlay = overlay.with_hub("coordinator")
     path = Path("checkpoint.safetensors")
-    return part_of(experiment, overlay, seat_of(node, path, resumption))
+    return assemble(experiment, overlay, seat_of(node, path, resumption))
 
 
-def settings_of(experiment: Experiment, seat: NodePlace) -> Settings:
+def settings_of(experiment: Experiment, seat: NodePlace) -> PeerSettings:
     return peer_settings(experiment, experiment.overlay, seat, peer_draws(experiment, seat))
 
 
@@ -64,10 +64,10 @@ def settings_of(experiment: Experiment, seat: NodePlace) -> Settings:
     ("algorithm", "node", "machine", "work"),
     [
         ("gossip", "0", PeerMachine, CohortWork),
-        ("fl-gan", "0", FederatedWorker, UpdateWork),
-        ("fl-gan", "coordinator", FederatedCoordinator, ModelWork),
-        ("md-gan", "0", SplitWorker, CriticWork),
-        ("md-gan", "coordinator", SplitCoordinator, GeneratorWork),
+        ("fl-gan", "0", FlGanWorker, UpdateWork),
+        ("fl-gan", "coordinator", FlGanCoordinator, ModelWork),
+        ("md-gan", "0", MdGanWorker, CriticWork),
+        ("md-gan", "coordinator", MdGanCoordinator, GeneratorWork),
     ],
 )
 def test_every_node_has_its_machine_and_its_work(
@@ -171,12 +171,12 @@ def test_a_coordinator_draws_on_where_it_was_saved(tmp_path: Path) -> None:
     rule = rule_of(made)
     first = rule.moved(rule.first, WORKERS)
     sealed = made.seal(b"")
-    kept = Kept(sealed=sealed)
+    kept = WorkState(sealed=sealed)
     found = Resumption(
         path=Path("c"),
         checkpoint=Checkpoint(vectors={}, run="run", node="coordinator", iterations=1),
         kept=kept,
-        sealed=msgspec.msgpack.decode(sealed, type=Sealed),
+        sealed=msgspec.msgpack.decode(sealed, type=SealedState),
     )
     again = rule_of(part(experiment, "coordinator", found))
     for _ in range(3):

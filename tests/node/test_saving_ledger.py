@@ -8,7 +8,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.privacy import Spending, epsilon
-from p2pgan.node.saving import AHEAD, Ledger, ledger_beside, ledger_of, read
+from p2pgan.node.saving import AHEAD, Ledger, ledger_beside, ledger_of, read_ledger
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Scores
 from p2pgan.run.experiment import Experiment
@@ -23,7 +23,7 @@ def experiment() -> Experiment:
 
 
 def steps(path: Path) -> int:
-    return sum(part.steps for part in read(path))
+    return sum(part.steps for part in read_ledger(path))
 
 
 def test_steps_are_booked_before_they_are_made(experiment: Experiment, tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_nodes_at_their_own_pace_keep_ledgers(algorithm: str, tmp_path: Path) ->
     simulate(config, Path(), tmp_path / "run")
     directory = RunDirectory(tmp_path / "run")
     for node in ("0", "1"):
-        (spent,) = read(ledger_beside(directory.checkpoint(node)))
+        (spent,) = read_ledger(ledger_beside(directory.checkpoint(node)))
         assert spent == Spending(noise=2.0, rate=0.2, steps=4)
     assert directory.read_summary()["privacy"]["epsilon"] == epsilon([spent], 1e-5)
     scored = [record.body for record in records_of(directory) if isinstance(record.body, Scores)]

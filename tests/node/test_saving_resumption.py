@@ -8,7 +8,14 @@ import pytest
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.models import model
-from p2pgan.node.saving import Kept, Resumption, Sealed, positions, previous_of, set_positions
+from p2pgan.node.saving import (
+    Resumption,
+    SealedState,
+    WorkState,
+    positions,
+    previous_of,
+    set_positions,
+)
 from p2pgan.seeds import stream
 
 DIGITS = model("mlp-digits")
@@ -25,8 +32,8 @@ def saved(path: Path, state: bytes) -> Path:
 
 
 def test_what_was_kept_comes_back(tmp_path: Path) -> None:
-    sealed = Sealed(machine=b"\x00\xff", draws=("a", "b"))
-    state = Kept(sealed=sealed.encode(), streams=("c",), steps=5, rounds=2).encode()
+    sealed = SealedState(machine=b"\x00\xff", draws=("a", "b"))
+    state = WorkState(sealed=sealed.encode(), streams=("c",), steps=5, rounds=2).encode()
     found = Resumption.read(saved(tmp_path / "c", state), DIGITS)
     assert found.sealed == sealed
     assert (found.kept.streams, found.kept.steps, found.kept.rounds) == (("c",), 5, 2)
@@ -34,7 +41,7 @@ def test_what_was_kept_comes_back(tmp_path: Path) -> None:
     assert found.checkpoint.kept["G.moments"].shape == (3,)
 
 
-@pytest.mark.parametrize("state", [b"", b"garbage", Kept(sealed=b"x").encode()])
+@pytest.mark.parametrize("state", [b"", b"garbage", WorkState(sealed=b"x").encode()])
 def test_nobody_goes_on_from_a_checkpoint_without_a_state(tmp_path: Path, state: bytes) -> None:
     with pytest.raises(CheckpointError, match="a checkpoint to go on from"):
         Resumption.read(saved(tmp_path / "c", state), DIGITS)
@@ -45,7 +52,7 @@ def test_the_newest_that_can_be_read_is_taken(tmp_path: Path) -> None:
     previous = previous_of(path)
     assert previous.name == "checkpoint.previous.safetensors"
     assert Resumption.newest(path, DIGITS) is None
-    state = Kept(sealed=Sealed(machine=b"", draws=()).encode()).encode()
+    state = WorkState(sealed=SealedState(machine=b"", draws=()).encode()).encode()
     saved(previous, state)
     found = Resumption.newest(path, DIGITS)
     assert found is not None

@@ -12,11 +12,11 @@ from p2pgan.node import tape as module
 from p2pgan.node.replay import read
 from p2pgan.node.tape import (
     EVENTS,
-    Birth,
     End,
     Spool,
-    Step,
     Tape,
+    TapeHeader,
+    TapeStep,
     event_of,
     is_same,
     names_of,
@@ -29,7 +29,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Member, Ping
 
-BIRTH = Birth(
+BIRTH = TapeHeader(
     made_by={}, node="a", run="r", boot="b", config={}, data="digits", overlay="", known=None,
     sealed=None,
 )  # fmt: skip
@@ -47,8 +47,8 @@ class Machine:
         return [do.Close(reason=f"{now}")]
 
 
-def step(name: str = "x") -> Step:
-    return Step(now=1.0, event=["TimerFired", name], asked=[], answers=[])
+def step(name: str = "x") -> TapeStep:
+    return TapeStep(now=1.0, event=["TimerFired", name], asked=[], answers=[])
 
 
 def test_all_that_passes_is_written(tmp_path: Path) -> None:
@@ -63,8 +63,8 @@ def test_all_that_passes_is_written(tmp_path: Path) -> None:
     error = "LocalProtocolError: expected a, got b - at c"
     assert list(read(tmp_path / "a" / "machine.tape")) == [
         BIRTH,
-        Step(now=1.5, answers=[["Close", "1.5", "", ""]], **told),
-        Step(now=2.0, answers=[], error=error, **told),
+        TapeStep(now=1.5, answers=[["Close", "1.5", "", ""]], **told),
+        TapeStep(now=2.0, answers=[], error=error, **told),
     ]
     assert tape.problem == ""
 
@@ -82,7 +82,7 @@ def test_a_full_tape_ends_cleanly_and_says_so(tmp_path: Path) -> None:
         for _ in range(100):
             tape.through(Machine()).handle(EVENT, 1.0)
     *_, before, last = read(tmp_path / "machine.tape")
-    assert isinstance(before, Step)
+    assert isinstance(before, TapeStep)
     assert last == End(reason=tape.problem)
     assert "full" in tape.problem
     assert (tmp_path / "machine.tape").stat().st_size < 400
@@ -116,7 +116,7 @@ def test_nobody_waits_for_a_disk_that_hangs(
     assert spool.problem == "the disk could not follow"
     goes_on.set()
     spool._thread.join()
-    assert [type(part) for part in read(tmp_path / "tape")][-2:] == [Step, End]
+    assert [type(part) for part in read(tmp_path / "tape")][-2:] == [TapeStep, End]
 
 
 def test_every_start_has_a_tape_of_its_own(tmp_path: Path) -> None:

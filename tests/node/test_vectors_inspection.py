@@ -16,7 +16,7 @@ from p2pgan.config.training import JudgesConfig, TrainConfig
 from p2pgan.gan.judges import Opinion
 from p2pgan.gan.models import model
 from p2pgan.mixing.norms import norms
-from p2pgan.node.receiving import (
+from p2pgan.node.vectors import (
     NORM,
     network_parts,
     of_discriminators,
@@ -27,7 +27,7 @@ from p2pgan.node.receiving import (
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Nets, Purpose
 from p2pgan.protocol.settings import Inspection
-from p2pgan.protocol.statistics import FAULTS
+from p2pgan.protocol.vectors.gate import FAULTS
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties, Payloads, words
 from p2pgan.run.prepare import prepare

@@ -5,8 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.node.receiving import answered, is_finite, received
-from p2pgan.node.sending import Tallies
+from p2pgan.node.wire import Tallies, answered, is_finite, received
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import encode
 from p2pgan.protocol.messages import DIGEST_BYTES, Chunk, Leave, LeaveAck

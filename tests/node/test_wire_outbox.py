@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from p2pgan.node.sending import (
+from p2pgan.node.wire import (
     CONTROL_QUEUE_MAX,
     PATIENCE_S,
     START_WINDOW,

@@ -1,6 +1,6 @@
 """Messages and vectors become frames; what goes out is counted, and nothing else."""
 
-from p2pgan.node.sending import Frames, Outbox, QueuedVector, Tallies, counted, post, queued
+from p2pgan.node.wire import Frames, Outbox, QueuedVector, Tallies, counted, post, queued
 from p2pgan.protocol.frames import decode, encode
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Ask, Chunk, Leave, LeaveAck, Message, Ping, Pong, Rumors

@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from p2pgan.node.sending import Tallies, kind_of
+from p2pgan.node.wire import Tallies, kind_of
 from p2pgan.protocol.frames import encode, split
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Leave, Message, Purpose, Trained

@@ -14,8 +14,7 @@ from hypothesis import strategies as st
 from p2pgan.errors import OverlayError
 from p2pgan.overlay import files
 from p2pgan.overlay.files import FORMATS, from_node_link, read, ready, render, to_node_link, write
-from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.parts import assemble
+from p2pgan.overlay.graph import Overlay, assemble
 
 NAMES = st.from_regex(r"[a-z][a-z_]{2,9}", fullmatch=True).filter(
     # What one of the formats keeps for itself; tests of that format cover it.

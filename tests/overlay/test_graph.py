@@ -6,8 +6,15 @@ import numpy as np
 import pytest
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.parts import EdgePart, NodePart, Parts, assemble, json_text, take_apart
+from p2pgan.overlay.graph import (
+    Overlay,
+    RawEdge,
+    RawGraph,
+    RawNode,
+    assemble,
+    json_text,
+    take_apart,
+)
 
 
 @pytest.fixture
@@ -218,21 +225,21 @@ def parts(
     edges: list[tuple[Any, ...]] = [],  # noqa: B006 - never changed
     *,
     directed: bool = False,
-) -> Parts:
+) -> RawGraph:
     """Nodes as ids or (id, attributes), edges as (source, target) and maybe attributes."""
     pairs = [node if isinstance(node, tuple) else (node, {}) for node in nodes]
-    return Parts(
+    return RawGraph(
         attributes={},
-        nodes=[NodePart(node, data, f"n{i}") for i, (node, data) in enumerate(pairs)],
+        nodes=[RawNode(node, data, f"n{i}") for i, (node, data) in enumerate(pairs)],
         edges=[
-            EdgePart(edge[0], edge[1], edge[2] if len(edge) > 2 else {}, f"e{i}")
+            RawEdge(edge[0], edge[1], edge[2] if len(edge) > 2 else {}, f"e{i}")
             for i, edge in enumerate(edges)
         ],
         directed=directed,
     )
 
 
-def refused(wrong: Parts) -> OverlayError:
+def refused(wrong: RawGraph) -> OverlayError:
     with pytest.raises(OverlayError) as caught:
         assemble(wrong, "file")
     return caught.value

@@ -4,10 +4,19 @@ import pytest
 from scipy.sparse import csr_array
 
 from p2pgan.overlay import layout as stress
-from p2pgan.overlay.bends import NODE_SHARE, along, bends, curves, gap
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import Places, form_of, least_stress, positions
+from p2pgan.overlay.layout import (
+    NODE_SHARE,
+    Places,
+    along,
+    bends,
+    curves,
+    form_of,
+    gap,
+    least_stress,
+    positions,
+)
 
 
 def family(spec: str, nodes: int) -> Overlay:

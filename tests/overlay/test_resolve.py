@@ -5,9 +5,8 @@ import numpy as np
 import pytest
 
 from p2pgan.errors import OverlayError
-from p2pgan.overlay.given import keep, overlay_of_graph
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.resolve import resolve
+from p2pgan.overlay.resolve import keep, overlay_of_graph, resolve
 
 
 def resolved(

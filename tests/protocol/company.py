@@ -10,7 +10,7 @@ from p2pgan.overlay.mending import adjacency_now
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Member
-from p2pgan.protocol.settings import PRESETS, Around, MembershipSettings, View
+from p2pgan.protocol.settings import PRESETS, MembershipSettings, OverlaySettings, OverlayView
 from tests.protocol.party import Party, Step
 
 ROUND_S = 1.0
@@ -38,18 +38,18 @@ class Company(Party):
         self.side: set[str] = set()
         """One side of a partition, if there is one."""
 
-    def around(self, rows: Sequence[Member], *, is_new: bool = False) -> Around:
+    def around(self, rows: Sequence[Member], *, is_new: bool = False) -> OverlaySettings:
         """What a machine is told of others."""
         settings = MembershipSettings(
             members=tuple(rows), timing=PRESETS["lan"], order=lambda peers: peers
         )
-        return Around(membership=settings, overlay_of=self.view, is_new=is_new)
+        return OverlaySettings(membership=settings, overlay_of=self.view, is_new=is_new)
 
-    def view(self, rows: Sequence[Member]) -> View:
+    def view(self, rows: Sequence[Member]) -> OverlayView:
         joined = [(row.since, row.node) for row in rows if row.since]
         gone = [row.node for row in rows if row.state in ("dead", "left")]
         links = adjacency_now(self.base, joined, gone)
-        return View(neighbors=links, edges=sum(map(len, links.values())) // 2)
+        return OverlayView(neighbors=links, edges=sum(map(len, links.values())) // 2)
 
     def come(self, node: str, member: str, **choices: Any) -> None:
         """Somebody comes who was told of the run by a member."""

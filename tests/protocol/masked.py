@@ -5,11 +5,11 @@ from typing import Any, Final
 import numpy as np
 
 from p2pgan.mixing.secure_keys import WORD
-from p2pgan.mixing.secure_sum import Masker, Terms, Unmasker, least_of, most_bytes
+from p2pgan.mixing.secure_sum import Masker, SumTerms, Unmasker, least_of, most_bytes
 from p2pgan.node.jobs import NodeWork, perform
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.settings import Federated
+from p2pgan.protocol.coordinator.settings import FlGan
 from p2pgan.protocol.frames import Arrival
 from tests.protocol.party import Member
 from tests.protocol.star import MODEL_BYTES, Star
@@ -36,9 +36,9 @@ class MaskedStar(Star):
         """Rounds and their sums."""
         super().__init__(workers, "fl", **others)
 
-    def _system(self) -> Federated:
+    def _system(self) -> FlGan:
         masks_bytes = most_bytes(self.most)
-        return Federated(model_bytes=MODEL_BYTES, masks_bytes=masks_bytes, least=self.least)
+        return FlGan(model_bytes=MODEL_BYTES, masks_bytes=masks_bytes, least=self.least)
 
     def _finish_other(self, node: str, member: Member, work: Any) -> None:
         own = self.works.setdefault(node, Masking(self, node))
@@ -66,8 +66,8 @@ class Masking(NodeWork):
         self._masker: Masker | None = None
         self._unmasker = Unmasker(self._terms(0))
 
-    def _terms(self, round_: int) -> Terms:
-        return Terms(occasion=b"%d" % round_, least=self._star.least, most=self._star.most)
+    def _terms(self, round_: int) -> SumTerms:
+        return SumTerms(occasion=b"%d" % round_, least=self._star.least, most=self._star.most)
 
     def begin(self, round_: int) -> bytes:
         """A worker has trained."""

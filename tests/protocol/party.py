@@ -17,8 +17,8 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.frames import decode, encode, split
-from p2pgan.protocol.links.links import Identity
-from p2pgan.protocol.settings import NodeSettings, Settings
+from p2pgan.protocol.links.handshake import Identity
+from p2pgan.protocol.settings import NodeSettings, PeerSettings
 
 Frames = list[bytes | memoryview]
 Step = tuple[str, ...]
@@ -158,7 +158,7 @@ class Party:
             "net_bytes": {"G": 20, "D": 12},
             "draw": self._draw,
         }
-        settings = Settings(
+        settings = PeerSettings(
             identity=identity,
             neighbors=tuple(neighbors),
             groups=groups,

@@ -8,15 +8,15 @@ import numpy as np
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.settings import (
-    Arrivals,
     CoordinatorSettings,
-    Federated,
+    FlGan,
+    JoinSettings,
+    MdGan,
     Placing,
     Selection,
-    Split,
     WorkerSettings,
 )
-from p2pgan.protocol.links.links import Identity
+from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Member as Row
 from p2pgan.protocol.settings import NodeSettings
 from tests.protocol.party import Connection, Member, Party
@@ -60,7 +60,7 @@ class Star(Party):
         self.slots = slots or workers
         self.system: Any = self._system()
         if system != "fl":
-            self.system = Split(
+            self.system = MdGan(
                 batches_bytes=BATCHES_BYTES,
                 feedback_bytes=FEEDBACK_BYTES,
                 move_bytes=(12,) * self.slots,
@@ -83,9 +83,9 @@ class Star(Party):
                 if a != b:
                     self.connections[a, b] = Connection(a, b)
 
-    def _system(self) -> Federated:
+    def _system(self) -> FlGan:
         """FL-GAN, as both sides know it."""
-        return Federated(model_bytes=MODEL_BYTES)
+        return FlGan(model_bytes=MODEL_BYTES)
 
     def _settings(self, node: str, state: bytes = b"") -> NodeSettings:
         self.boots += 1
@@ -116,17 +116,17 @@ class Star(Party):
             **common,
         )
 
-    def _arrivals(self) -> Arrivals | str:
+    def _arrivals(self) -> JoinSettings | str:
         if isinstance(self.welcome, str):
             return self.welcome
-        return Arrivals(
+        return JoinSettings(
             workers=tuple(Row(node=name, address=address(name)) for name in self.founders),
-            are_told=not isinstance(self.system, Federated),
+            are_told=not isinstance(self.system, FlGan),
             **{"charter": lambda rows: b"the run", **self.welcome},
         )
 
     def _rule(self) -> Selection | Placing:
-        if isinstance(self.system, Federated):
+        if isinstance(self.system, FlGan):
             return Selection(**{"select": lambda ready, round_: (ready, len(ready)), **self.rule})
         choices: dict[str, Any] = {
             "first": dict(enumerate(self.names[: self.slots])),
@@ -216,7 +216,7 @@ class Star(Party):
                 data = self.feedback.get(node, words(iteration, slot, 0))
                 self.tell(node, ev.CriticismDone(data=data, loss_g=1.0, loss_d=2.0, train_s=0.1))
             case do.Pack():
-                is_model = isinstance(self.system, Federated)
+                is_model = isinstance(self.system, FlGan)
                 settings: Any = member.settings
                 model_bytes = settings.system.model_bytes if is_model else 0
                 data = bytes(model_bytes) if is_model else words(1, 2, 3)

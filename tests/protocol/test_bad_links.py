@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import decode, digest_of
-from p2pgan.protocol.links.links import MAX_FAULTS
+from p2pgan.protocol.links.handshake import MAX_FAULTS
 from p2pgan.protocol.links.neighborhood import GREET_AGAIN_MAX_S, REFUSED_S
 from p2pgan.protocol.messages import (
     PROTOCOL_VERSION,

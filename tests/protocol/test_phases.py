@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.protocol.phases import TABLES, Cause, Phase, Table, diagram
+from p2pgan.protocol.phases import TABLES, Cause, Phase, Transitions, diagram
 
 PAGE = Path(__file__).parents[2] / "docs" / "internals" / "protocol.md"
 
@@ -17,7 +17,7 @@ def test_every_phase_and_every_cause_is_used() -> None:
 
 
 @every_table
-def test_every_phase_is_reached_and_the_end_is_reached_from_everywhere(table: Table) -> None:
+def test_every_phase_is_reached_and_the_end_is_reached_from_everywhere(table: Transitions) -> None:
     reached = {Phase.IDLE} | {end for exits in table.values() for end in exits.values()}
     assert reached == set(table)
     for start in table:
@@ -30,13 +30,13 @@ def test_every_phase_is_reached_and_the_end_is_reached_from_everywhere(table: Ta
 
 
 @every_table
-def test_the_end_is_the_end_and_can_be_forced_from_everywhere_else(table: Table) -> None:
+def test_the_end_is_the_end_and_can_be_forced_from_everywhere_else(table: Transitions) -> None:
     assert not table[Phase.CLOSED]
     for phase in set(table) - {Phase.CLOSED}:
         assert table[phase][Cause.ABORTED] is Phase.CLOSED
 
 
 @every_table
-def test_the_page_shows_the_table(table: Table) -> None:
+def test_the_page_shows_the_table(table: Transitions) -> None:
     """Regenerate the picture with `p2pgan.protocol.phases.diagram(table)`."""
     assert f"```mermaid\n{diagram(table)}\n```" in PAGE.read_text(encoding="utf-8")

@@ -6,11 +6,11 @@ import pytest
 
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.core import Core
-from p2pgan.protocol.links.links import Identity
-from p2pgan.protocol.settings import MAX_CLOCK_JUMP, PRESETS, Settings, Timing
+from p2pgan.protocol.links.handshake import Identity
+from p2pgan.protocol.settings import MAX_CLOCK_JUMP, PRESETS, PeerSettings, Timing
 
 
-def settings(**changes: Any) -> Settings:
+def settings(**changes: Any) -> PeerSettings:
     identity = Identity(node=changes.pop("node", "A"), run="run", architecture="same", boot="boot")
     fields: dict[str, Any] = {
         "neighbors": ("B", "C"),
@@ -20,7 +20,7 @@ def settings(**changes: Any) -> Settings:
         "exchange_every": 2,
         "draw": lambda ready: ready[:1],
     }
-    return Settings(identity=identity, **{**fields, **changes})
+    return PeerSettings(identity=identity, **{**fields, **changes})
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.core import Core
-from p2pgan.protocol.links.links import Identity
-from p2pgan.protocol.settings import Settings
+from p2pgan.protocol.links.handshake import Identity
+from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.timers import KNOWN_MIN, REMEMBERED, Alarms, Deadline, DeadlineSettings
 
 times = st.lists(st.floats(0, 1e4), min_size=KNOWN_MIN, max_size=2 * REMEMBERED)
@@ -82,7 +82,7 @@ TIMER = "alarm"
 
 def new_core() -> Core:
     return Core(
-        Settings(
+        PeerSettings(
             identity=Identity(node="A", run="run", architecture="same", boot="boot"),
             neighbors=PEERS,
             groups=(),

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.record.order import Order, in_time
+from p2pgan.record.order import LogMerger, in_time
 from p2pgan.record.schema import PeerJoined, Record, VectorDropped, VectorReceived, VectorSent
 
 START: Final = datetime(2031, 1, 1, tzinfo=UTC)
@@ -90,7 +90,7 @@ def played(history: Iterable[Step], skew_s: Mapping[str, int]) -> Logs:
     return logs
 
 
-def merged(order: Order, logs: Mapping[Path, list[Record]]) -> list[Record]:
+def merged(order: LogMerger, logs: Mapping[Path, list[Record]]) -> list[Record]:
     """All that comes of some more of each log."""
     gulps = {
         path: iter([log[start : start + 3] for start in range(0, len(log), 3)])
@@ -120,14 +120,14 @@ def check(records: list[Record], logs: Logs) -> None:
 @given(history=st.lists(steps, max_size=30), skew_s=skews)
 def test_no_receipt_is_before_its_sending(history: list[Step], skew_s: dict[str, int]) -> None:
     logs = played(history, skew_s)
-    check(merged(Order(), logs), logs)
+    check(merged(LogMerger(), logs), logs)
 
 
 @given(history=st.lists(steps, max_size=30))
 def test_where_clocks_agree_the_order_is_that_of_time(history: list[Step]) -> None:
     """But for records of the same second, of which a sending goes ahead."""
     logs = played([step._replace(is_lost=False) for step in history], dict.fromkeys(NODES, 0))
-    records = merged(Order(), logs)
+    records = merged(LogMerger(), logs)
     assert [record.wall for record in records] == sorted(record.wall for record in records)
     if not any(isinstance(record.body, VectorReceived | VectorDropped) for record in records):
         assert records == sorted(records, key=in_time)
@@ -143,7 +143,7 @@ def test_logs_that_grow_are_put_in_order_look_by_look(
 ) -> None:
     """Each look sees more of every log, of some perhaps nothing, and none is cut at one moment."""
     logs = played(history, skew_s)
-    growing = Order(is_growing=True)
+    growing = LogMerger(is_growing=True)
     seen = dict.fromkeys(logs, 0)
     records: list[Record] = []
     for cut in (*cuts, *[dict.fromkeys(NODES, len(history) * 2)] * (len(history) + 1)):
@@ -161,7 +161,7 @@ def test_logs_that_grow_are_put_in_order_look_by_look(
 
 def test_a_sending_that_is_seen_one_look_late_still_comes_first() -> None:
     logs = played([Step("a", "b", 1, False), Step("b", "b", 1, False)], dict.fromkeys(NODES, 0))
-    growing = Order(is_growing=True)
+    growing = LogMerger(is_growing=True)
     first = played([Step("a", "a", 0, False)], dict.fromkeys(NODES, 0))[Path("a")]
     assert merged(growing, {Path("a"): first, Path("b"): []}) == first
     assert merged(growing, {Path("b"): logs[Path("b")]}) == []
@@ -177,4 +177,4 @@ def test_all_survivors_may_wait_for_a_node_that_was_killed(lines, skew_s):
     history += [Step("a", peer, 0, True) for peer in "bc"]
     history += [Step(node, node, 1, False) for node in "bc" * 40]
     logs = played(history, {"a": skew_s, "b": 0, "c": 0})
-    check(merged(Order(), logs), logs)
+    check(merged(LogMerger(), logs), logs)

@@ -24,7 +24,7 @@ from p2pgan.record.reader import merged
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import KINDS, NodeStopped
 from p2pgan.run.prepare import prepare
-from p2pgan.run.saved import Run
+from p2pgan.run.results.saved import Run
 from tools import make_released
 
 HERE = Path(__file__).parent

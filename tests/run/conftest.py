@@ -6,7 +6,7 @@ import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.sim.run import simulate
+from p2pgan.sim.lockstep.run import simulate
 from tests.run.experiments import NOWHERE
 
 

@@ -2,10 +2,14 @@
 
 import re
 
+import pytest
+
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, keys, nested
+from p2pgan.errors import ConfigError
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run import compatibility
-from p2pgan.run.refusals import Refusal, key_of
+from p2pgan.run.compatibility import Refusal, key_of, refuse
 
 ROWS = [row for rows in compatibility.TABLE.values() for row in rows]
 
@@ -26,3 +30,30 @@ def test_the_texts_of_every_row_can_be_filled_in():
 def test_the_reference_lacks_no_row():
     topics = [rows for rows in vars(compatibility).values() if isinstance(rows, tuple)]
     assert all(row in ROWS for rows in topics for row in rows if isinstance(row, Refusal))
+
+
+CONFIG = config_from({"final": "agree", "robust": {"generator": "krum: 2"}}, at="test")
+
+
+@pytest.mark.parametrize(
+    ("when", "keys"),
+    [
+        ("final", ["final"]),
+        ("seed", []),
+        ("final=average|agree", ["final"]),
+        ("final!=average|agree", []),
+        ("seed or final & fl.secure=false", ["final"]),
+        ("final or seed & fl.secure", []),
+        ("robust.generator=krum:* or robust.discriminator", ["robust.generator"]),
+    ],
+)
+def test_conditions(when, keys):
+    assert Refusal({"average"}, when, "").refused(CONFIG) == keys
+
+
+def test_a_row_holds_for_its_algorithms_alone():
+    rows = [Refusal({"apart"}, "final", "`{default}`", "not {config.final}", "{name}")]
+    refuse(rows, CONFIG, algorithm("gossip"))
+    with pytest.raises(ConfigError) as caught:
+        refuse(rows, CONFIG, algorithm("gossip-ind"))
+    assert caught.value.args == ("`none`", "`agree`", "--final, with `gossip-ind`", "not agree")

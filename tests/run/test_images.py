@@ -11,8 +11,7 @@ import torch
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
-from p2pgan.config.site import SiteConfig
-from p2pgan.config.training import PrivacyConfig, ScoreConfig, TrainConfig
+from p2pgan.config.training import PrivacyConfig, ScoreConfig, SiteConfig, TrainConfig
 from p2pgan.errors import ConfigError, DataError, P2PGanError
 from p2pgan.library.sources import Sources
 from p2pgan.overlay.files import write

@@ -12,8 +12,8 @@ from p2pgan.data.datasets import to_float
 from p2pgan.errors import DataError
 from p2pgan.gan.latents import images
 from p2pgan.gan.scoring.scores import reference
+from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.run.scoring import scores_record
-from p2pgan.run.shared_scores import SharedReference
 from p2pgan.seeds import stream
 from p2pgan.types import NETS
 from tests.run.experiments import complaint, experiment

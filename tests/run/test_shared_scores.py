@@ -10,15 +10,13 @@ import pytest
 import torch
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.site import SiteConfig
-from p2pgan.config.training import PrivacyConfig, ScoreConfig
+from p2pgan.config.training import PrivacyConfig, ScoreConfig, SiteConfig
 from p2pgan.data.datasets import Dataset, load, to_float
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import Reference, activations, score
-from p2pgan.gan.scoring.sums import Sums, images_min, noisy
+from p2pgan.gan.scoring.sums import Sums, everybody, images_min, noisy, reach
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.run.shared_scores import everybody, reach
 from p2pgan.sim.virtual.run import simulate
 from tests.protocol.sharing.test_common_sum import COMPLETE, Sharers
 from tests.sites import write_sites

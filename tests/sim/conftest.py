@@ -14,9 +14,10 @@ from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
+from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.ranks import Ranks
-from p2pgan.sim.run import Finished, simulate
 
 NOWHERE = Path("no-data-needed")
 PATIENCE_S = 60

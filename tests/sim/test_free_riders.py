@@ -13,7 +13,7 @@ from p2pgan.gan.models import model
 from p2pgan.record.reader import read
 from p2pgan.record.schema import FaultInjected, RoundFinished
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.run import Finished
+from p2pgan.sim.output import Finished
 
 Simulate = Callable[..., Finished]
 

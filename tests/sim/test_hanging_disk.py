@@ -10,7 +10,7 @@ from p2pgan.record.reader import read
 from p2pgan.record.schema import RecordsDropped, RoundFinished, VectorSent
 from p2pgan.record.writer import LogFile
 from p2pgan.sim.lockstep.simulation import Simulation
-from p2pgan.sim.run import Finished
+from p2pgan.sim.output import Finished
 
 
 def test_training_goes_on_while_the_disk_hangs(

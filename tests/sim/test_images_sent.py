@@ -13,16 +13,16 @@ from p2pgan.config.toml import config_from, read_settings
 from p2pgan.config.training import ReplayConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.inspect.traffic import measure
-from p2pgan.node.work.gossip import CohortWork, alone
+from p2pgan.inspect.vectors.traffic import measure
+from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.record.reader import read
 from p2pgan.record.schema import VectorMixed, VectorSent
-from p2pgan.run.predictions import Made, predict
 from p2pgan.run.prepare import prepare
+from p2pgan.run.traffic_formulas import RunExtent, predict
+from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel.workers import WorkerPool
-from p2pgan.sim.run import Finished
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
 
@@ -50,7 +50,7 @@ def test_images_are_sent_once_nodes_have_trained_alone(simulated: Simulate) -> N
     assert sum(isinstance(body, VectorMixed) for body in bodies) == len(sent)
     measured = measure(finished.directory)
     config = config_from(read_settings(finished.directory.run_toml), at="run")
-    made = Made(iterations=40, rounds=measured.rounds, is_networked=False)
+    made = RunExtent(iterations=40, rounds=measured.rounds, is_networked=False)
     predicted, tally = predict(config, made)["images"], measured.kinds["images"]
     assert (tally.messages, tally.payload_bytes) == (predicted.messages, predicted.payload_bytes)
 
@@ -85,7 +85,7 @@ def test_daemons_do_what_simulated_nodes_do(algorithm: str, tmp_path: Path) -> N
     experiment = prepare(config, tmp_path)
     pool = WorkerPool(experiment, experiment.nodes, 2)
     works = [
-        CohortWork(experiment, seat_of(node, tmp_path / node), alone(experiment, node))
+        CohortWork(experiment, seat_of(node, tmp_path / node), own_cohort(experiment, node))
         for node in experiment.nodes
     ]
     try:

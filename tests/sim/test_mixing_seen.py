@@ -1,4 +1,4 @@
-"""What the log says about mixing (`p2pgan.inspect.mixing`) is what the simulator has mixed."""
+"""What the log says about mixing (`inspect.vectors.mixing`) is what the simulator has mixed."""
 
 from collections.abc import Callable
 from functools import reduce
@@ -12,11 +12,11 @@ from p2pgan.config.coordinator import FederatedConfig
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.inspect.mixing import TRAINING, mixing_of
-from p2pgan.mixing.rules import Rows
-from p2pgan.sim.lockstep.hostile import OneByOne
-from p2pgan.sim.parallel.shares import Shares
-from p2pgan.sim.run import Finished
+from p2pgan.inspect.vectors.mixing import TRAINING, mixing_of
+from p2pgan.mixing.averaging import Rows
+from p2pgan.sim.lockstep.exchange import NodewiseExchange
+from p2pgan.sim.output import Finished
+from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import NETS
 
 Simulate = Callable[..., Finished]
@@ -41,13 +41,13 @@ def dense(rows: Rows) -> np.ndarray:
 def used(monkeypatch: pytest.MonkeyPatch) -> list[np.ndarray]:
     """Matrices that the simulator mixes with: in every round that of G, and then that of D."""
     found: list[np.ndarray] = []
-    mix = Shares.mix
+    mix = RankNodes.mix
 
-    def spy(self: Shares, rows: Rows, matrix: Any) -> None:
+    def spy(self: RankNodes, rows: Rows, matrix: Any) -> None:
         found.append(dense(rows))
         mix(self, rows, matrix)
 
-    monkeypatch.setattr(Shares, "mix", spy)
+    monkeypatch.setattr(RankNodes, "mix", spy)
     return found
 
 
@@ -85,13 +85,13 @@ def test_weights_that_depend_on_the_networks_are_those_of_the_log(
 ) -> None:
     """Each network has its own where they are exchanged apart."""
     found: list[np.ndarray] = []
-    mix = OneByOne.mix
+    mix = NodewiseExchange.mix
 
-    def spy(self: OneByOne, nets: Any, rows: Rows, round_: int) -> Rows:
+    def spy(self: NodewiseExchange, nets: Any, rows: Rows, round_: int) -> Rows:
         found.append(dense(mix(self, nets, rows, round_)))
         return Rows(csr_array(found[-1]), np.arange(NODES))
 
-    monkeypatch.setattr(OneByOne, "mix", spy)
+    monkeypatch.setattr(NodewiseExchange, "mix", spy)
     robust = RobustConfig(generator="clipped-gossip:0.1")
     finished = simulated(algorithm="gossip-ind", robust=robust, **COMMON)
     assert 0 < found[0][0].min(where=found[0][0] > 0, initial=1) < 0.5, "some vector was clipped"

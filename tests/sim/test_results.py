@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 import p2pgan
-from p2pgan.dashboard.moment import Frame
-from p2pgan.dashboard.timeline import Timeline
+from p2pgan.dashboard.state.frames import Frame
+from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.inspect.summary import summarise
 from p2pgan.node import roles
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import VectorSent
 from p2pgan.run.prepare import prepare
-from p2pgan.run.saved import Run
+from p2pgan.run.results.saved import Run
 
 
 @pytest.fixture

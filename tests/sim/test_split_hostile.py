@@ -18,7 +18,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.run import Finished
+from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
 from tests.node.seats import SEALED, seat_of
 

@@ -22,7 +22,7 @@ from p2pgan.record.reader import read
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import stream
-from p2pgan.sim.run import Finished
+from p2pgan.sim.output import Finished
 
 Simulate = Callable[..., Finished]
 

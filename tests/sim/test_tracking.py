@@ -18,8 +18,8 @@ from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
-from p2pgan.sim.run import Finished
 from p2pgan.types import NETS
 
 Simulate = Callable[..., Finished]

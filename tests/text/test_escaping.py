@@ -9,7 +9,7 @@ import pytest
 
 from p2pgan.errors import ConfigError
 from p2pgan.inspect.exports.tables import write_csv
-from p2pgan.overlay import dot
+from p2pgan.overlay.formats import dot
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import draw
 from p2pgan.record.schema import PeerJoined

@@ -67,7 +67,7 @@ class Stopwatch:
         setattr(owner, name, timed)
 
 
-def timed_child(post: children.Post) -> None:
+def timed_child(post: children.ChildPlan) -> None:
     """A child of the supervisor that leaves its timers beside its log."""
     watch = Stopwatch()
     watch.watch(trainer, "perform", lambda work, job: f"work {type(job).__name__}")

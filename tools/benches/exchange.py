@@ -37,8 +37,9 @@ from p2pgan.node.host import Host, Surroundings
 from p2pgan.node.jobs import Job
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.frames import Assembler, split
+from p2pgan.protocol.frames import split
 from p2pgan.protocol.messages import Chunk, Leave, VectorAck
+from p2pgan.protocol.vectors.gate import Assembler
 
 MODEL_BYTES: Final = 4 * 1_377_000
 """Both networks of the MNIST MLP, roughly."""

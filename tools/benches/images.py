@@ -42,11 +42,11 @@ def write_photos(folder: Path, photos: int, distinct: int, width: int) -> int:
 
 def start(folder: Path, store: Path, size: int) -> None:
     """One start of a node, as far as its images go; prints what it took."""
-    from p2pgan.data.own import Wanted, read_own
+    from p2pgan.data.own import ImageSpec, read_own
 
     before = _peak_bytes()
     begun = time.perf_counter()
-    wanted = Wanted(shape=(3, size, size))
+    wanted = ImageSpec(shape=(3, size, size))
     data = read_own(folder, wanted, store=store, say=lambda line: print(line, file=sys.stderr))
     took = time.perf_counter() - begun
     fitted = data.dataset.images.nbytes + data.dataset.test_images.nbytes

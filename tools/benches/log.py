@@ -129,7 +129,7 @@ def summary(directory: RunDirectory) -> Cost:
 
 def training(folder: Path, settings: Mapping[str, Any]) -> float:
     """Which share of a training's time the records take, those of its start and end apart."""
-    from p2pgan.sim.run import simulate
+    from p2pgan.sim.lockstep.run import simulate
 
     spent_s = 0.0
     depth = 0
@@ -165,7 +165,7 @@ TRAINING: Final = {
     "device": "cpu",
     "score": {"every": 0, "samples": 50},
 }
-"""W1 of `docs/performance.md`, as a run."""
+"""W1 of `docs/results/performance.md`, as a run."""
 
 
 def main() -> None:

@@ -20,9 +20,9 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.frames import split
-from p2pgan.protocol.links.links import Identity
+from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.machine import Machine
-from p2pgan.protocol.settings import Settings
+from p2pgan.protocol.settings import PeerSettings
 
 NODES: Final = 60
 ROUNDS: Final = 200
@@ -70,8 +70,8 @@ class Ring:
             for offset in offsets:
                 self._queue.append((name, ev.LinkUp(peer=names[(index + offset) % NODES])))
 
-    def _settings(self, name: str, neighbors: tuple[str, ...]) -> Settings:
-        return Settings(
+    def _settings(self, name: str, neighbors: tuple[str, ...]) -> PeerSettings:
+        return PeerSettings(
             identity=Identity(node=name, run="bench", architecture="same", boot=f"boot-of-{name}"),
             neighbors=neighbors,
             iterations=self._rounds,

@@ -21,9 +21,9 @@ from torch import Tensor
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Game, Logits
 from p2pgan.gan.cohort import Cohort, Inputs, mean_losses
+from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import loss
-from p2pgan.gan.machine import Machine
 from p2pgan.gan.md_gan import Fakes, criticise
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.networks import Network
@@ -133,7 +133,7 @@ def federated_node(workload: Workload) -> Train:
         TrainConfig(),
         {net: row(network) for net, network in pair.networks.items()},
         Inputs(batches, LatentSource([streams], pair.latent), workload.batch),
-        Machine(threads=1),
+        Hardware(threads=1),
     )
 
     def train() -> None:

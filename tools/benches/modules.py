@@ -22,7 +22,7 @@ from torch import nn
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig
 from p2pgan.pixels import to_float
-from p2pgan.run.admission import admit
+from p2pgan.run.own_code.loading import admit
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from tools.benches.plain import PlainNode

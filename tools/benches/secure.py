@@ -13,7 +13,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from p2pgan.inspect.traffic import measure, vectors_of
+from p2pgan.inspect.vectors.traffic import measure, vectors_of
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RoundFinished

@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple
 
 from p2pgan.config.toml import config_from
 from p2pgan.daemon.up import children, supervisor
-from p2pgan.daemon.up.children import Post
+from p2pgan.daemon.up.children import ChildPlan
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, RoundFinished
 from p2pgan.record.writer import RecordWriter
@@ -64,7 +64,7 @@ plain_child = children.run_child
 """What runs a node, before it is replaced."""
 
 
-def timed_child(post: Post) -> None:
+def timed_child(post: ChildPlan) -> None:
     """A child of the supervisor that leaves beside its log when its rounds were over."""
     rounds: list[tuple[int, float, float]] = []
     write = RecordWriter.write

@@ -38,9 +38,9 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.gossip import Lockstep
+from p2pgan.sim.output import RECORDS_AT_ONCE
+from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
-from p2pgan.sim.parallel.shares import Shares
-from p2pgan.sim.run import RECORDS_AT_ONCE
 from tools.benches.jobs import SEED, Ceilings, Failure, Job, Sample
 from tools.benches.plain import PlainNode, train_plain
 
@@ -159,7 +159,7 @@ def run_simulator(job: Job, tell: Tell) -> None:
         ) as records:
             Lockstep(
                 experiment=experiment,
-                shares=Shares(Ranks(Alone()), len(experiment.nodes)),
+                shares=RankNodes(Ranks(Alone()), len(experiment.nodes)),
                 directory=directory,
                 records=records,
                 time_s=time.perf_counter,

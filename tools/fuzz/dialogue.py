@@ -13,30 +13,29 @@ import msgspec
 import networkx as nx
 
 from p2pgan.node.members import Views
-from p2pgan.node.receiving import answered, received
-from p2pgan.node.sending import Tallies
+from p2pgan.node.wire import Tallies, answered, received
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.coordinator.settings import (
     CoordinatorSettings,
-    Federated,
+    FlGan,
+    MdGan,
     Placing,
     Selection,
-    Split,
     WorkerSettings,
 )
 from p2pgan.protocol.frames import digest_of, sealed
-from p2pgan.protocol.links.links import Identity
+from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Member
 from p2pgan.protocol.settings import (
     PRESETS,
-    Around,
     LastStepSettings,
     MembershipSettings,
     NodeSettings,
-    Settings,
+    OverlaySettings,
+    PeerSettings,
     SwapSettings,
 )
 from p2pgan.types import COORDINATOR
@@ -65,7 +64,7 @@ def identity(node: str) -> Identity:
 
 
 def _gossip(**choices: Any) -> NodeSettings:
-    return Settings(
+    return PeerSettings(
         identity=identity("A"),
         neighbors=PEERS,
         iterations=10**6,
@@ -87,7 +86,7 @@ def _watched() -> NodeSettings:
     watching = MembershipSettings(
         members=members, timing=PRESETS["lan"], order=lambda peers: peers, admits=True
     )
-    around = Around(
+    around = OverlaySettings(
         membership=watching, overlay_of=_views().of, charter=lambda members: bytes(9_000)
     )
     return _gossip(around=around)
@@ -109,11 +108,11 @@ def _swaps() -> NodeSettings:
 PACKED_BYTES: Final = 2 * NET_BYTES
 """The size of an update, and of a moving discriminator."""
 
-_FEDERATED: Final = Federated(model_bytes=PACKED_BYTES)
-_SPLIT: Final = Split(batches_bytes=24, feedback_bytes=12, move_bytes=(PACKED_BYTES,) * 2)
+_FEDERATED: Final = FlGan(model_bytes=PACKED_BYTES)
+_SPLIT: Final = MdGan(batches_bytes=24, feedback_bytes=12, move_bytes=(PACKED_BYTES,) * 2)
 
 
-def _worker(system: Federated | Split) -> NodeSettings:
+def _worker(system: FlGan | MdGan) -> NodeSettings:
     return WorkerSettings(
         identity=identity("A"),
         neighbors=(COORDINATOR, *PEERS),
@@ -124,9 +123,9 @@ def _worker(system: Federated | Split) -> NodeSettings:
     )
 
 
-def _coordinator(system: Federated | Split) -> NodeSettings:
+def _coordinator(system: FlGan | MdGan) -> NodeSettings:
     rule: Selection | Placing = Selection(select=lambda ready, round_: (ready, len(ready)))
-    if isinstance(system, Split):
+    if isinstance(system, MdGan):
         rule = Placing(first=dict(enumerate(PEERS)), replacement=lambda slot, places, workers: None)
     return CoordinatorSettings(
         identity=identity(COORDINATOR),

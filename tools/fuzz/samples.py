@@ -13,9 +13,10 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.daemon import control
 from p2pgan.daemon.network.keys import create
-from p2pgan.node.saving import Kept, Sealed, positions
+from p2pgan.node.saving import SealedState, WorkState, positions
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
+from p2pgan.protocol.checkpoints import PeerState
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import (
     PROTOCOL_VERSION,
@@ -46,7 +47,6 @@ from p2pgan.protocol.messages import (
     Waits,
     Welcome,
 )
-from p2pgan.protocol.saves import State
 from p2pgan.record.schema import SCHEMA
 from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR
@@ -237,11 +237,11 @@ def logs() -> list[bytes]:
 def states() -> list[bytes]:
     """What a node keeps beside its networks."""
     streams = [stream(0, "A", "draws"), stream(0, "A", "judges")]
-    sealed = Sealed(
-        machine=msgspec.msgpack.encode(State(round=1, iterations=20, clock=7)),
+    sealed = SealedState(
+        machine=msgspec.msgpack.encode(PeerState(round=1, iterations=20, clock=7)),
         draws=positions(streams),
     )
-    return [Kept(sealed=sealed.encode(), streams=positions(streams), steps=3).encode()]
+    return [WorkState(sealed=sealed.encode(), streams=positions(streams), steps=3).encode()]
 
 
 def http_requests() -> list[bytes]:

@@ -22,17 +22,16 @@ from p2pgan.gan.checkpoint import Checkpoint, encode, load
 from p2pgan.gan.layers import Linear
 from p2pgan.gan.models import Model
 from p2pgan.gan.networks import Network
-from p2pgan.node.receiving import is_finite, received, written
-from p2pgan.node.receiving import read as read_network
 from p2pgan.node.saving import Resumption, set_positions
-from p2pgan.node.sending import Tallies
+from p2pgan.node.vectors import read as read_network
+from p2pgan.node.vectors import written
+from p2pgan.node.wire import Tallies, is_finite, received
 from p2pgan.overlay import files as overlay_files
-from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.parts import assemble
+from p2pgan.overlay.graph import Overlay, assemble
 from p2pgan.protocol import frames as wire
+from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.links.charter import read as read_charter
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Inquire, Invitation
-from p2pgan.protocol.saves import State, decoded
 from p2pgan.record.reader import read as read_log
 from p2pgan.run.md_gan import Payloads
 from p2pgan.seeds import stream
@@ -191,7 +190,7 @@ def state(data: bytes) -> None:
 
     def resume() -> None:
         found = Resumption.of(Path("file"), Checkpoint(**_SAVED, state=data))
-        decoded(found.sealed.machine, State)
+        decoded(found.sealed.machine, PeerState)
         set_positions([stream(0, "A", "draws"), stream(0, "A", "judges")], found.sealed.draws)
 
     _tried(resume)

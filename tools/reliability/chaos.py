@@ -19,7 +19,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.daemon import control, trainer
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up import children
-from p2pgan.daemon.up.family import Family
+from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.daemon.up.supervisor import UpOptions, gathered
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.reader import Follower
@@ -52,7 +52,7 @@ class TooLate(Exception):  # noqa: N818 - what happened
 class Chaos:
     """A run of real daemons, and the means to disturb it. Made by `chaos`."""
 
-    def __init__(self, family: Family) -> None:
+    def __init__(self, family: NodeProcesses) -> None:
         self.family = family
         self._children = {child.node: child for child in family.children}
         self._followers = {child.node: child.follower for child in family.children}
@@ -245,7 +245,7 @@ def chaos(
     config: RunConfig,
     data_dir: Path,
     out: Path,
-    prepare: Callable[[Family], None] = lambda family: None,
+    prepare: Callable[[NodeProcesses], None] = lambda family: None,
     empty: Collection[str] = (),
 ) -> Iterator[Chaos]:
     """A run whose nodes have all finished a round (of a coordinator's: itself).
@@ -271,20 +271,20 @@ def chaos(
         children.run_child = run_plain
 
 
-def addresses(family: Family) -> dict[str, str]:
+def addresses(family: NodeProcesses) -> dict[str, str]:
     """Where each node listens."""
     overlay = overlay_files.read(family.directory.overlay_json)
     return {node: overlay.address(node) or "" for node in overlay.nodes}
 
 
-def put_beside(family: Family, node: str, name: str, text: str) -> None:
+def put_beside(family: NodeProcesses, node: str, name: str, text: str) -> None:
     """Writes a file beside a node's log, for `run_disturbed`."""
     path = family.directory.node_events(node).with_name(name)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text, encoding="utf-8")
 
 
-def run_disturbed(post: children.Post) -> None:
+def run_disturbed(post: children.ChildPlan) -> None:
     """A node as under `up`, with what the files beside its log say is wrong with it."""
     folder = post.stderr.parent
     _hang_at(folder / STUCK)

@@ -10,9 +10,9 @@ from typing import Final
 import numpy as np
 
 from p2pgan.daemon.joining import ask
-from p2pgan.daemon.network.conversation import conversation
+from p2pgan.daemon.network.client import conversation
 from p2pgan.daemon.network.keys import Keyring
-from p2pgan.daemon.up.restarts import BACKOFF_S
+from p2pgan.daemon.up.processes import BACKOFF_S
 from p2pgan.errors import TransportError
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, Refuse, Welcome
 from p2pgan.types import COORDINATOR

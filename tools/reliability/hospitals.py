@@ -34,7 +34,7 @@ from p2pgan.cli.options import data_dir
 from p2pgan.data.datasets import load, to_float
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import activations, reference, score
-from p2pgan.run.saved import Run
+from p2pgan.run.results.saved import Run
 
 GUIDE: Final = Path(__file__).parents[2] / "docs" / "guides" / "three-hospitals.md"
 
@@ -192,8 +192,8 @@ def hospitals(folder: Path, options: argparse.Namespace, seed: int) -> dict[str,
     more = f"--set seed={seed} --iterations {options.iterations}"
     with Machines((*DIGITS, "z"), folder) as machines:
         hosts = ",".join(f"10.0.0.{number}" for number in range(3, 3 + len(DIGITS)))
-        machines.run("a", f"p2pgan topology new complete --hosts {hosts} --out three.json")
-        machines.run("z", "p2pgan topology new complete --hosts 10.0.0.6 --out three.json")
+        machines.run("a", f"p2pgan overlay new complete --hosts {hosts} --out three.json")
+        machines.run("z", "p2pgan overlay new complete --hosts 10.0.0.6 --out three.json")
         for number, name in enumerate(DIGITS):
             machines.run(name, f"p2pgan keys new {number} --out keys")
         for name in (*DIGITS, "z"):

@@ -23,7 +23,8 @@ import typer
 from p2pgan.config.daemon import DaemonConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.daemon.process import NodePlan, run_node
+from p2pgan.daemon.process import run_node
+from p2pgan.daemon.startup import NodePlan
 from p2pgan.files import POINTS, Reached, unwatched
 from p2pgan.node.saving import Resumption
 from p2pgan.overlay import files as overlay_files

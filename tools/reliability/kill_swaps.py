@@ -17,7 +17,7 @@ import typer
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.inspect.holders import holders
+from p2pgan.inspect.vectors.accounts import holders
 from p2pgan.record.reader import read
 from p2pgan.seeds import EVERYONE, stream
 from tools.reliability.chaos import Chaos, chaos

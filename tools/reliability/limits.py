@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pgan.daemon import control
-from p2pgan.daemon.up.family import Family
+from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.errors import TransportError
 from tools.reliability.chaos import DESCRIPTORS, Chaos, put_beside
 from tools.reliability.runs import CONFIG, Asked, Outcome
@@ -45,7 +45,7 @@ def descriptors(asked: Asked) -> Outcome:
     )
 
 
-def _keep_short(family: Family) -> None:
+def _keep_short(family: NodeProcesses) -> None:
     put_beside(family, SHORT, DESCRIPTORS, str(LIMIT))
 
 

@@ -22,7 +22,7 @@ from typing import Final
 
 from p2pgan.daemon.network.keys import create
 from p2pgan.errors import RecordError
-from p2pgan.inspect.words import way_in_words
+from p2pgan.inspect.terminal.sentences import way_in_words
 from p2pgan.record.reader import read
 from p2pgan.record.schema import LinkChanged, NodeStarted, Record, VectorReceived
 from tools.reliability.hospitals import Machines

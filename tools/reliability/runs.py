@@ -14,7 +14,7 @@ from p2pgan.cli.options import data_dir
 from p2pgan.config.daemon import MembershipConfig, Preset
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
-from p2pgan.daemon.up.family import Family
+from p2pgan.daemon.up.processes import NodeProcesses
 from tools.reliability.chaos import Chaos, chaos
 
 ENDLESS: Final = 10**8
@@ -64,7 +64,7 @@ class Asked:
     def run(
         self,
         config: RunConfig,
-        prepare: Callable[[Family], None] = lambda family: None,
+        prepare: Callable[[NodeProcesses], None] = lambda family: None,
         empty: Collection[str] = (),
     ) -> Iterator[Chaos]:
         """A run to disturb, in a folder that goes with it, unless it is to be kept; the rest is as

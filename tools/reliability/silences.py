@@ -10,8 +10,8 @@ from typing import Final
 import torch
 
 from p2pgan.daemon import control
-from p2pgan.daemon.up.family import Family
-from p2pgan.mixing.rules import consensus_distance
+from p2pgan.daemon.up.processes import NodeProcesses
+from p2pgan.mixing.averaging import consensus_distance
 from p2pgan.node.saving import Resumption
 from p2pgan.record.schema import OverlayChanged, PeerLost
 from p2pgan.types import NETS, Net
@@ -173,7 +173,7 @@ def partition(asked: Asked) -> Outcome:
     )
 
 
-def _part(family: Family, links: FaultyLinks, between: list[Link]) -> None:
+def _part(family: NodeProcesses, links: FaultyLinks, between: list[Link]) -> None:
     """Has all that goes from one half to the other go over links, which are added to `between`."""
     places = addresses(family)
     for half in _halves(list(places)):

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from p2pgan.daemon.up.family import Family
+from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.record.schema import VectorReceived
 from tools.reliability.chaos import ROUTES, Chaos, addresses, put_beside
 from tools.reliability.faulty_link import FaultyLinks, Link
@@ -72,7 +72,7 @@ def slow(asked: Asked) -> Outcome:
     )
 
 
-def _lead_through(family: Family, links: FaultyLinks, through: list[Link]) -> None:
+def _lead_through(family: NodeProcesses, links: FaultyLinks, through: list[Link]) -> None:
     """Has all that goes to and from the last node go over links, which are added to `through`."""
     places = addresses(family)
     *others, last = places

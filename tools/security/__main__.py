@@ -3,7 +3,7 @@
     python -m tools.security --row 12
     python -m tools.security --row 14 --keys none
 
-The numbers are those of `docs/results/hostile.md`.
+The numbers are those of `docs/results/attacks.md`.
 """
 
 import sys

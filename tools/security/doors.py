@@ -16,9 +16,9 @@ import zmq
 from zmq.utils.monitor import recv_monitor_message
 
 from p2pgan.daemon.network.auth import Authenticator
-from p2pgan.daemon.network.conversation import conversation
+from p2pgan.daemon.network.client import conversation
 from p2pgan.daemon.network.keys import AUTHORIZED, KeyPair, Keyring, create, own_pair
-from p2pgan.daemon.network.sockets import Keys, call
+from p2pgan.daemon.network.sockets import CurveKeys, call
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.errors import TransportError
 from p2pgan.protocol import events as ev
@@ -155,7 +155,7 @@ def strangers(door: Door, public: str, count: int, *, is_well: bool) -> int:
         for _ in range(count):
             made = zmq.curve_keypair()
             ours = KeyPair(made[0].decode(), made[1].decode())
-            _say(context, door.address, Keys(ours, public), is_well)
+            _say(context, door.address, CurveKeys(ours, public), is_well)
         _say(context, door.address, None, is_well)
         with context.socket(zmq.DEALER) as dealer:
             dealer.setsockopt(zmq.LINGER, 0)
@@ -167,7 +167,7 @@ def strangers(door: Door, public: str, count: int, *, is_well: bool) -> int:
     return count + 2
 
 
-def _say(context: zmq.Context[Any], address: str, keys: Keys | None, is_well: bool) -> None:
+def _say(context: zmq.Context[Any], address: str, keys: CurveKeys | None, is_well: bool) -> None:
     """Connects and sends as early as possible; without a rejection, keeps trying for a while."""
     connection = call(context, NODE, address, keys)
     until_s = time.monotonic() + (DEADLINE_S if is_well else PATIENCE_S)

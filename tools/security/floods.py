@@ -11,7 +11,7 @@ from typing import Final
 import zmq
 
 from p2pgan.daemon.network.sockets import HANDSHAKE_MS
-from p2pgan.node.sending import HEARTBEAT_MS, HEARTBEAT_TIMEOUT_MS, HIGH_WATER_MARK
+from p2pgan.node.wire import HEARTBEAT_MS, HEARTBEAT_TIMEOUT_MS, HIGH_WATER_MARK
 from p2pgan.protocol.frames import encode, sealed
 from p2pgan.protocol.messages import Welcome
 from tools.fuzz import samples

@@ -22,7 +22,7 @@ from p2pgan.config.toml import config_from, merge
 from p2pgan.inspect.pictures import logarithmic
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Consensus, Scores, VectorSent
-from p2pgan.sim import run as lockstep
+from p2pgan.sim.lockstep import run as lockstep
 from p2pgan.sim.virtual import run as virtual
 
 ITERATION_S: Final = 1.0

@@ -40,9 +40,9 @@ from p2pgan.gan.md_gan import Batches
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.lockstep.md_gan import SplitRun
+from p2pgan.sim.lockstep.md_gan import MdGanLockstep
+from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
-from p2pgan.sim.parallel.shares import Shares
 from tools.studies.sent import images_of, logits, rounds_of
 
 FALSE_POSITIVES = 0.01
@@ -134,7 +134,7 @@ class Heard(NamedTuple):
     feedback: Tensor
 
 
-class Listening(SplitRun):
+class Listening(MdGanLockstep):
     """A run of MD-GAN whose coordinator keeps what it hears."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -153,7 +153,7 @@ class Listening(SplitRun):
 def in_split_runs(experiment: Experiment) -> list[Leak]:
     """From discriminators that move, and from feedback, after the last round."""
     with tempfile.TemporaryDirectory() as folder:
-        shares = Shares(Ranks(Alone()), len(experiment.nodes))
+        shares = RankNodes(Ranks(Alone()), len(experiment.nodes))
         directory = RunDirectory(Path(folder))
         run = Listening(experiment, shares, directory, None, time.monotonic, lambda _: None)
         for _ in range(experiment.rounds):

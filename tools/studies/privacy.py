@@ -19,7 +19,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, merge
 from p2pgan.inspect.pictures import logarithmic
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.run import simulate
+from p2pgan.sim.lockstep.run import simulate
 
 SETTINGS: Final[Mapping[str, Mapping[str, Any]]] = {
     "gossip": {"algorithm": "gossip", "nodes": 10, "iterations": 300, "batch_size": 32},

@@ -17,7 +17,7 @@ import typer
 from p2pgan.cli.options import data_dir
 from p2pgan.config.toml import config_from, merge, nested
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.run import simulate
+from p2pgan.sim.lockstep.run import simulate
 
 RULES: Final = (
     "mean",

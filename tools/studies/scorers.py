@@ -23,9 +23,9 @@ from p2pgan.config.scorers import RANDOM, RESNET
 from p2pgan.data.datasets import Dataset, load, to_float
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import reference, score
-from p2pgan.inspect.tables import table
-from p2pgan.run.best import taken
-from p2pgan.run.saved import Run
+from p2pgan.inspect.terminal.tables import table
+from p2pgan.run.results.best_node import taken
+from p2pgan.run.results.saved import Run
 
 SAMPLES = 500
 """As during a run."""

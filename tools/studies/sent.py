@@ -9,7 +9,7 @@ from torch import Tensor
 
 from p2pgan.data.datasets import to_float
 from p2pgan.gan.networks import Network
-from p2pgan.mixing.rules import mix, mixing_rows
+from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import Net

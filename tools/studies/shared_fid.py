@@ -31,7 +31,9 @@ def in_one_place(experiment: Experiment) -> Reference:
     """Of the features of all test images."""
     images = torch.split(torch.from_numpy(experiment.dataset.test_images), AT_ONCE)
     parts = [torch.from_numpy(to_float(part.numpy())) for part in images]
-    return Reference.of(torch.cat([activations(experiment.scorer, part)[1] for part in parts]))
+    return Reference.of(
+        torch.cat([activations(experiment.scoring.scorer, part)[1] for part in parts])
+    )
 
 
 def main() -> int:
@@ -46,7 +48,7 @@ def main() -> int:
     experiment = prepare(msgspec.structs.replace(config, dataset=dataset), Path())
     real = in_one_place(experiment)
     worst = 0.0
-    print(f"{real.samples} test images, {experiment.scorer.features} features")
+    print(f"{real.samples} test images, {experiment.scoring.scorer.features} features")
     for node in experiment.nodes:
         scored = [r.body for r in read(directory.node_events(node)) if isinstance(r.body, Scores)]
         generator = load(directory.checkpoint(node), experiment.model).generator

@@ -21,13 +21,13 @@ from torch import Tensor
 from p2pgan.cli.options import data_dir
 from p2pgan.config.toml import config_from, merge, nested
 from p2pgan.data.datasets import Dataset, load, to_float
-from p2pgan.data.own import Wanted, read_sites
-from p2pgan.gan.scoring.glance import logits
+from p2pgan.data.own import ImageSpec, read_sites
+from p2pgan.gan.scoring.merit import logits
 from p2pgan.gan.scoring.scorer import load_scorer
 from p2pgan.gan.scoring.scores import Reference, activations, scores_of
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.run.saved import Run
-from p2pgan.sim.run import simulate
+from p2pgan.run.results.saved import Run
+from p2pgan.sim.lockstep.run import simulate
 
 NAMES: Final = ("a-large", "b-middle", "c-small")
 
@@ -101,7 +101,7 @@ class Judge:
         self._scorer = load_scorer("mnist", torch.device("cpu"))
         tests = torch.from_numpy(to_float(data.test_images))
         self._real_MF = activations(self._scorer, tests)[1]
-        wanted = Wanted(shape=data.image_shape)
+        wanted = ImageSpec(shape=data.image_shape)
         own = read_sites(sites, wanted, store=None, say=lambda line: None)[NAMES[-1]]
         self._members = torch.from_numpy(to_float(own.dataset.images))
         self._others = tests[np.isin(self._labels_M, classes[-1])]

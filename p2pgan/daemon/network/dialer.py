@@ -20,8 +20,8 @@ from p2pgan.daemon.network.sockets import (
     REBUFFS,
     Connection,
     Context,
+    CurveKeys,
     Heard,
-    Keys,
     call,
     descriptor,
     has_message,
@@ -30,7 +30,7 @@ from p2pgan.daemon.network.sockets import (
     too_few,
 )
 from p2pgan.errors import TransportError
-from p2pgan.node.sending import RECONNECT_MAX_MS, RECONNECT_MS, Frames, Outbox
+from p2pgan.node.wire import RECONNECT_MAX_MS, RECONNECT_MS, Frames, Outbox
 from p2pgan.protocol import events as ev
 
 AGAIN_S: Final = 1.0
@@ -284,7 +284,7 @@ class Dialer:
                 place = self._keys.folder / f"{peer}.key"
                 self._say(f"warning: `{peer}` is not called before its public key is at {place}")
                 return
-            keys = Keys(self._keys.own, theirs)
+            keys = CurveKeys(self._keys.own, theirs)
         if not has_room(len(self.sockets) + 1, len(self.targets)):
             target.problem = "this process may open no more sockets"
             if not self._is_short:

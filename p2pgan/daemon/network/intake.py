@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pgan.daemon.network.sockets import cut, descriptors, received_bytes
-from p2pgan.node.sending import HIGH_WATER_MARK
+from p2pgan.node.wire import HIGH_WATER_MARK
 
 HELD_BYTES: Final = HIGH_WATER_MARK * 262_144
 """Bound per connection, 16 MiB: a full queue of usual chunks. An honest peer has half of it in

@@ -23,7 +23,7 @@ from zmq.utils import z85
 from p2pgan.daemon.network.names import is_loopback, look_up
 from p2pgan.errors import ConfigError
 from p2pgan.overlay.addresses import is_public_key
-from p2pgan.overlay.parts import ID_LENGTH_MAX, is_id
+from p2pgan.overlay.graph import ID_LENGTH_MAX, is_id
 from p2pgan.text.decoding import decode
 from p2pgan.text.escaping import shell_word
 

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
+from p2pgan.errors import TransportError
 from p2pgan.overlay.addresses import host_of, with_host
 
 LOOKUP_S: Final = 5.0
@@ -131,3 +132,44 @@ def _number_in(address: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | 
 
 def _found(address: str, numbers: Iterable[str], problem: str) -> Found:
     return Found(tuple(with_host(address, number) for number in numbers), problem)
+
+
+class Places(NamedTuple):
+    """The addresses to bind."""
+
+    addresses: tuple[str, ...]
+    """Numeric; those that this machine has are bound."""
+    remark: str = ""
+    """A warning, if they are not what the name suggests."""
+
+
+def places_of(address: str, *, may_be_open: bool) -> Places:
+    """Where to listen so that peers who call an address get through.
+
+    Args:
+        may_be_open: whether other machines may call the node: it has keys, or is `--insecure`.
+    Raises:
+        TransportError: if the name does not resolve.
+    """
+    name = name_in(address)
+    if name is None or name in (interface for _, interface in socket.if_nameindex()):
+        return Places((address,))
+    found = look_up(address)
+    everywhere = (with_host(address, "*"),)
+    if found.problem == SILENT and may_be_open:
+        return Places(everywhere, f"{SILENT} for `{name}`: listening on all interfaces")
+    if found.problem:
+        raise TransportError(
+            expected="an address of this machine",
+            got=f"`{name}`: {found.problem}",
+            at=f"`{address}`",
+            hint="`--address tcp://0.0.0.0:PORT` listens on all interfaces",
+        )
+    is_meant_local = "localhost" in name.lower() or name == "ip6-loopback"
+    if is_meant_local or not all(map(is_loopback, found.addresses)):
+        return Places(found.addresses)
+    # Debian's /etc/hosts has a machine's own name at 127.0.1.1.
+    hidden = f"`{name}` is a loopback address here, which other machines cannot reach"
+    if may_be_open:
+        return Places(everywhere, f"{hidden}: listening on all interfaces")
+    return Places(found.addresses, f"{hidden} (hint: with `--keys` it listens on all interfaces)")

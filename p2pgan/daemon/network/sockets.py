@@ -20,7 +20,7 @@ import zmq
 from p2pgan.daemon.network.keys import KeyPair
 from p2pgan.daemon.network.names import look_up
 from p2pgan.errors import TransportError
-from p2pgan.node.sending import (
+from p2pgan.node.wire import (
     HEARTBEAT_MS,
     HEARTBEAT_TIMEOUT_MS,
     HIGH_WATER_MARK,
@@ -148,7 +148,7 @@ def _arrivals(context: Context, bound: Socket) -> Socket:
     return watching
 
 
-class Keys(NamedTuple):
+class CurveKeys(NamedTuple):
     """The CURVE keys of an outgoing connection."""
 
     own: KeyPair
@@ -171,7 +171,7 @@ def call(
     context: Context,
     peer: str,
     address: str,
-    keys: Keys | None = None,
+    keys: CurveKeys | None = None,
     *,
     tells_retries: bool = False,
 ) -> Connection:

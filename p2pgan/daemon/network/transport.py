@@ -19,17 +19,16 @@ import zmq
 from msgspec.structs import replace
 from zmq.utils.monitor import recv_monitor_message
 
-from p2pgan.daemon.desk import Desk
+from p2pgan.daemon.control_socket import ControlSocket
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.daemon.network.auth import Authenticator
-from p2pgan.daemon.network.circuits.envelopes import is_envelope
-from p2pgan.daemon.network.circuits.handshakes import Handshakes
 from p2pgan.daemon.network.circuits.routing import Routing, Station
-from p2pgan.daemon.network.circuits.switch import End, Trunk
+from p2pgan.daemon.network.circuits.sealing import is_envelope
+from p2pgan.daemon.network.circuits.switch import End, Handshakes, Trunk
 from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.intake import Intake, Source
 from p2pgan.daemon.network.keys import Keyring
-from p2pgan.daemon.network.listening import places_of
+from p2pgan.daemon.network.names import places_of
 from p2pgan.daemon.network.sockets import (
     LINGER_MS,
     Heard,
@@ -40,8 +39,7 @@ from p2pgan.daemon.network.sockets import (
     new_context,
 )
 from p2pgan.errors import P2PGanError, RemoteProtocolError
-from p2pgan.node.receiving import answered, received
-from p2pgan.node.sending import Frames, Outbox, Tallies, post, queued
+from p2pgan.node.wire import Frames, Outbox, Tallies, answered, post, queued, received
 from p2pgan.overlay.addresses import check_address
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import encode
@@ -89,7 +87,7 @@ class Transport:
         keys: Keyring | None = None,
         station: Station | None = None,
     ) -> None:
-        self._control = Desk()
+        self._control = ControlSocket()
         self._clock = clock
         self._context = new_context()
         self._poller = zmq.Poller()

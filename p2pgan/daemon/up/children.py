@@ -27,10 +27,11 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Final
 
-from p2pgan.daemon.process import NodePlan, run_node
+from p2pgan.daemon.process import run_node
+from p2pgan.daemon.startup import NodePlan
 from p2pgan.daemon.up.forks import listen
 from p2pgan.errors import P2PGanError
-from p2pgan.run.admission import admit
+from p2pgan.run.own_code.loading import admit
 
 STOP_EXTRA_S: Final = 10.0
 """On top of `daemon.drain_s`: time to end a slice of training and to save, before a kill."""
@@ -43,7 +44,7 @@ PR_SET_PDEATHSIG: Final = 1
 
 
 @dataclass(frozen=True, kw_only=True)
-class Post:
+class ChildPlan:
     """The arguments of a child process; plain data but for the pipe."""
 
     plan: NodePlan
@@ -60,7 +61,7 @@ def grace_s(drain_s: float) -> float:
     return drain_s + STOP_EXTRA_S
 
 
-def run_child(post: Post) -> None:
+def run_child(post: ChildPlan) -> None:
     """Runs one node, with its output redirected to a file."""
     gc.freeze()  # a collection would touch, and so copy, all pages of the imported modules
     # In its own process group, a terminal's Ctrl-C reaches only the supervisor, which forwards it.

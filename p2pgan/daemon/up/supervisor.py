@@ -20,23 +20,21 @@ from typing import Any
 import msgspec
 
 from p2pgan.config.run import RunConfig
-from p2pgan.daemon.directory import name_of, resumed_config
+from p2pgan.daemon.directory import name_of, node_lock, resumed_config
 from p2pgan.daemon.network.keys import provide
-from p2pgan.daemon.process import undaunted
-from p2pgan.daemon.sole import sole
-from p2pgan.daemon.up.family import Family, Progress
+from p2pgan.daemon.process import ignoring_os_errors
 from p2pgan.daemon.up.forks import UNHEARD, warm_up
-from p2pgan.daemon.up.restarts import RestartPolicy
+from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy
 from p2pgan.errors import P2PGanError, RecordError, TransportError
-from p2pgan.inspect.words import MergedView
+from p2pgan.inspect.terminal.sentences import MergedView
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.extension import extend_daemons
 from p2pgan.run.prepare import prepare, prepare_all
-from p2pgan.run.summary import begin
+from p2pgan.run.resume import extend_daemons
+from p2pgan.run.start import begin
 
 # -- ports -----------------------------------------------------------------------------------------
 
@@ -171,7 +169,7 @@ def up(
     """
     start_s = time.monotonic()
     warm_up()
-    on_progress, say = undaunted(on_progress), undaunted(say)
+    on_progress, say = ignoring_os_errors(on_progress), ignoring_os_errors(say)
     with gathered(config, data_dir, out, options) as family, _signals(family):
         family.start()
         family.watch(on_progress, MergedView(say, warnings_only=not options.logs), say)
@@ -203,7 +201,7 @@ def up(
 @contextmanager
 def gathered(
     config: RunConfig, data_dir: Path, out: Path | None, options: UpOptions
-) -> Iterator[Family]:
+) -> Iterator[NodeProcesses]:
     """Prepares directory, ports and keys as `up` does, and yields the unstarted processes. None
     outlives the context.
 
@@ -217,11 +215,11 @@ def gathered(
         else:
             experiment, directory = resumed(config, data_dir, options.resume), options.resume
             for node, port in ports_of(directory).items():
-                with sole(directory, node):  # else its port is taken, which says less
+                with node_lock(directory, node):  # else its port is taken, which says less
                     held.append(hold_port(port, at=f"node `{node}` of {directory}"))
             extend_daemons(experiment, directory)
         provide(config.keys, directory.keys, whole_overlay(experiment).nodes)
-        family = Family(
+        family = NodeProcesses(
             experiment=experiment,
             directory=directory,
             run=name_of(directory),
@@ -259,7 +257,7 @@ def _begun(
     return experiment, begin(experiment, out, overlay.with_addresses(addresses))
 
 
-def _nothing_logged(family: Family, directory: RunDirectory) -> BaseException:
+def _nothing_logged(family: NodeProcesses, directory: RunDirectory) -> BaseException:
     """The exception for a run in which no node got as far as its log."""
     if family.is_interrupted:
         return KeyboardInterrupt()
@@ -268,7 +266,7 @@ def _nothing_logged(family: Family, directory: RunDirectory) -> BaseException:
 
 
 @contextmanager
-def _signals(family: Family) -> Iterator[None]:
+def _signals(family: NodeProcesses) -> Iterator[None]:
     """SIGINT, SIGTERM and SIGHUP stop all nodes gracefully; a second Ctrl-C aborts them. Under
     `nohup`, SIGHUP stays ignored."""
     before: dict[signal.Signals, Any] = {}

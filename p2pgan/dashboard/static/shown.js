@@ -1,5 +1,5 @@
 /**
- * What a card shows, as the parts of `dashboard/parts.py`.
+ * What a card shows, as the parts of `dashboard/cards/saving.py`.
  * Tables, lists and pictures are read from the page;
  * any other element has a function `saved` that returns its part.
  */

@@ -18,8 +18,15 @@ from torch.func import functional_call
 
 from p2pgan.gan.layers import Layer, Pullback, Slot
 from p2pgan.gan.modules.chain import Chain
-from p2pgan.gan.modules.spectral import renewed
-from p2pgan.gan.modules.state import EXCLUSIVE, Entry, copied, entries_of, seeded, tensors_of
+from p2pgan.gan.modules.state import (
+    EXCLUSIVE,
+    Entry,
+    copied,
+    entries_of,
+    renewed,
+    seeded,
+    tensors_of,
+)
 from p2pgan.user_code import blamed
 
 SEED_VALUES: Final = 256
@@ -27,7 +34,7 @@ SEED_VALUES: Final = 256
 
 
 @dataclass(frozen=True, kw_only=True)
-class Traits:
+class ModuleTraits:
     """How a module behaves in training. The defaults are right for any, and slowest."""
 
     is_random: bool = True
@@ -46,7 +53,7 @@ class ModuleLayer(Layer):
     """On the CPU, in float32 and in the modes that it trains in; never run or changed here."""
     place: str
     """Named in an error that has no line of the user's."""
-    traits: Traits = field(default_factory=Traits)
+    traits: ModuleTraits = field(default_factory=ModuleTraits)
     chain: Chain | None = None
     """Trained in the module's place, if there is one."""
     is_contiguous: bool = False

@@ -18,8 +18,7 @@ from p2pgan.gan.modules.adapters import Adapter, DiscriminatorAdapter, Generator
 from p2pgan.gan.modules.layer import ModuleLayer
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.outline import outline
-from p2pgan.gan.modules.spectral import renewed
-from p2pgan.gan.modules.state import copied, entries_of, seeded, tensors_of, values_of
+from p2pgan.gan.modules.state import copied, entries_of, renewed, seeded, tensors_of, values_of
 from p2pgan.gan.networks import Init, Network
 from p2pgan.types import Net
 from p2pgan.user_code import Brought, blamed, own_name

@@ -16,7 +16,7 @@ from torch.overrides import TorchFunctionMode
 from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.adapters import DiscriminatorForm, GeneratorForm, Sigmoids, heads
 from p2pgan.gan.modules.chain import chain_of
-from p2pgan.gan.modules.layer import ModuleLayer, Traits
+from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.state import copied, seeded, tensors_of, values_of
 from p2pgan.user_code import blamed, defined_at
@@ -267,7 +267,7 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
     is_random, is_coupled = _draws_and_couples(layer, x[0])
     looped = _results(layer, x)
     is_stateful = not all(map(torch.equal, _of_two(layer), looped))
-    traits = Traits(is_random=is_random, couples_samples=is_coupled or is_stateful)
+    traits = ModuleTraits(is_random=is_random, couples_samples=is_coupled or is_stateful)
     batched = replace(layer, traits=replace(traits, is_batched=True), chain=chain_of(module, x[0]))
     # vmap warns of functions that it loops over itself.
     with suppress(ConfigError, RuntimeError), warnings.catch_warnings(action="error"):

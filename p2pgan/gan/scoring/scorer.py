@@ -28,9 +28,9 @@ from p2pgan.config.scorers import RANDOM as RANDOM
 from p2pgan.config.scorers import RESNET, SCORERS, WITHOUT_CLASSES
 from p2pgan.config.scorers import usual_scorer as usual_scorer
 from p2pgan.errors import CheckpointError, ConfigError, unknown_name
-from p2pgan.gan.machine import products_in
+from p2pgan.gan.hardware import products_in
 from p2pgan.gan.scoring import resnet
-from p2pgan.gan.scoring.hub import INSTEAD, fetched
+from p2pgan.gan.scoring.resnet import INSTEAD, fetched
 from p2pgan.seeds import EVERYONE, stream
 
 # --------------------------------------------------------------------------------------------------

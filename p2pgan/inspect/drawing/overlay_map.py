@@ -12,9 +12,17 @@ from markupsafe import Markup
 
 from p2pgan.inspect.drawing.charts import shortened
 from p2pgan.inspect.drawing.svg import Element, Levels, at, drawing, element
-from p2pgan.overlay.bends import NODE_SHARE, along, bends, curves, gap
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import Positions, form_of, positions
+from p2pgan.overlay.layout import (
+    NODE_SHARE,
+    Positions,
+    along,
+    bends,
+    curves,
+    form_of,
+    gap,
+    positions,
+)
 
 State = Literal["ended", "up", "stopped", "gone", "unheard"]
 """A node's state: finished, running, stopped early, dead, or without records. The shapes match the

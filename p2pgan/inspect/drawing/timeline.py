@@ -48,7 +48,7 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
     told: str
 
 
-class Event(msgspec.Struct, frozen=True, kw_only=True):
+class Incident(msgspec.Struct, frozen=True, kw_only=True):
     """An incident at one instant."""
 
     kind: EventKind
@@ -63,7 +63,7 @@ class Lane(msgspec.Struct, frozen=True, kw_only=True):
     lives: Sequence[tuple[float, float]]
     """Start and end of each period of uptime."""
     spans: Sequence[Span]
-    events: Sequence[Event]
+    events: Sequence[Incident]
 
 
 def timeline(
@@ -134,9 +134,9 @@ def _lane(lane: Lane, y: float, place: Callable[[float], float]) -> Iterator[Ele
         yield at(place(first.at_s), y, element("title", f"{first.told}{more}"), sign(first.kind))
 
 
-def _touching(events: Sequence[Event], place: Callable[[float], float]) -> list[list[Event]]:
+def _touching(events: Sequence[Incident], place: Callable[[float], float]) -> list[list[Incident]]:
     """Groups events of one kind whose marks would overlap."""
-    groups: defaultdict[str, list[list[Event]]] = defaultdict(list)
+    groups: defaultdict[str, list[list[Incident]]] = defaultdict(list)
     for event in sorted(events, key=lambda event: event.at_s):
         of_kind = groups[event.kind]
         if of_kind and place(event.at_s) - place(of_kind[-1][0].at_s) < TOUCHING:

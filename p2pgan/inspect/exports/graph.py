@@ -6,9 +6,9 @@ from typing import Any
 
 import msgspec
 
-from p2pgan.inspect.exchanges import Edge, Tally
-from p2pgan.inspect.latest_scores import LatestScores
-from p2pgan.inspect.text import Clock
+from p2pgan.inspect.scores import LatestScores
+from p2pgan.inspect.text import RecordClock
+from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
 from p2pgan.overlay.files import from_node_link, read, to_node_link
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import positions
@@ -123,8 +123,8 @@ class _Story:
 
     def __init__(self) -> None:
         self.run = ""
-        self.tally = Tally()
-        self._clock = Clock()
+        self.tally = VectorTally()
+        self._clock = RecordClock()
         self._latest = LatestScores()
         self._there: dict[str, list[Spell]] = {}
         self._rounds: dict[str, dict[str, int]] = {}

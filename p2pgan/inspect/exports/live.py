@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from p2pgan.config.toml import flat
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect.exports.series import Point, Series
+from p2pgan.inspect.exports.series import MetricPoint, Series
 from p2pgan.inspect.exports.trackers import End, Target, Tracked, Tracker
 from p2pgan.record.order import in_time
 from p2pgan.record.reader import Follower
@@ -116,7 +116,7 @@ class Feed:
                     self._ends[record.node] = record.body.reason
             yield record
 
-    def _send(self, points: Iterator[Point]) -> None:
+    def _send(self, points: Iterator[MetricPoint]) -> None:
         while some := list(islice(points, POINTS_AT_ONCE)):
             with self._client():
                 if self._tracker is None:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from statistics import fmean
 from typing import Final, NamedTuple
 
-from p2pgan.inspect.standing import Standing
+from p2pgan.inspect.liveness import Liveness
 from p2pgan.record.rundir import Log, RunDirectory, check_node_id
 from p2pgan.record.schema import Consensus, NodeStarted, Record, RoundFinished, SamplesSaved, Scores
 from p2pgan.types import COORDINATOR
@@ -22,7 +22,7 @@ OVER_NODES: Final[Mapping[str, Callable[[Iterable[float]], float]]] = {
 _PNG: Final = b"\x89PNG\r\n\x1a\n"
 
 
-class Point(NamedTuple):
+class MetricPoint(NamedTuple):
     """One value of one curve."""
 
     of: str
@@ -39,7 +39,7 @@ class Series:
 
     def __init__(self, log: Log, *, has_samples: bool = True) -> None:
         self._log, self._has_samples = log, has_samples
-        self._standing = Standing()
+        self._standing = Liveness()
         self._reached: dict[str, int] = {}
         """Iterations of each node."""
         self._waiting: defaultdict[tuple[int, str], array[float]] = defaultdict(lambda: array("d"))
@@ -54,7 +54,7 @@ class Series:
         status = self._standing.status
         return [node for node in self._reached if status(node) not in ("stopped", "dead")]
 
-    def points(self, records: Iterable[Record]) -> Iterator[Point]:
+    def points(self, records: Iterable[Record]) -> Iterator[MetricPoint]:
         """The per-node points and consensus distances in these records.
 
         Raises:
@@ -82,9 +82,9 @@ class Series:
                     yield from self._consensus(body, record.wall.timestamp())
                 case SamplesSaved() if self._has_samples and (png := self._picture(body)):
                     wall_s = record.wall.timestamp()
-                    yield Point(_of(record.node), "samples", body.iterations, wall_s, png)
+                    yield MetricPoint(_of(record.node), "samples", body.iterations, wall_s, png)
 
-    def over_nodes(self, *, is_last: bool) -> Iterator[Point]:
+    def over_nodes(self, *, is_last: bool) -> Iterator[MetricPoint]:
         """`OVER_NODES` at the steps that all living nodes, or their coordinator, have passed.
 
         A node counts once, with its latest value; one NaN makes all three NaN.
@@ -99,11 +99,11 @@ class Series:
             values = dict(zip(numbers[::3], numbers[2::3], strict=True)).values()
             wall_s, has_nan = max(numbers[1::3]), any(map(math.isnan, values))
             for of, over in OVER_NODES.items():
-                yield Point(of, name, step, wall_s, math.nan if has_nan else over(values))
+                yield MetricPoint(of, name, step, wall_s, math.nan if has_nan else over(values))
 
     def _of_node(
         self, record: Record, step: int, found: Mapping[str, float | None]
-    ) -> Iterator[Point]:
+    ) -> Iterator[MetricPoint]:
         of, wall_s = _of(record.node), record.wall.timestamp()
         number = self._numbers.setdefault(record.node, len(self._numbers))
         for name, value in found.items():
@@ -111,15 +111,15 @@ class Series:
                 if step > self._summed.get(name, -1):
                     self._waiting[step, name].extend((number, wall_s, value))
                 if not math.isnan(value):
-                    yield Point(of, name, step, wall_s, value)
+                    yield MetricPoint(of, name, step, wall_s, value)
 
-    def _consensus(self, body: Consensus, wall_s: float) -> Iterator[Point]:
+    def _consensus(self, body: Consensus, wall_s: float) -> Iterator[MetricPoint]:
         step = body.iterations or max(self._reached.values(), default=0)
         for name, value in (("generator", body.g), ("discriminator", body.d)):
             if value is not None:
-                yield Point("mean", f"consensus/{name}", step, wall_s, value)
+                yield MetricPoint("mean", f"consensus/{name}", step, wall_s, value)
         for node, distance in (body.distances or {}).items():
-            yield Point(_of(node), "consensus/generator", step, wall_s, distance)
+            yield MetricPoint(_of(node), "consensus/generator", step, wall_s, distance)
 
     def _picture(self, saved: SamplesSaved) -> bytes:
         """The saved PNG file; empty if it is missing or outside the run."""

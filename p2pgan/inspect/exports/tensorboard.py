@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.inspect.exports.series import OVER_NODES as OVER_NODES
-from p2pgan.inspect.exports.series import Point, Series
+from p2pgan.inspect.exports.series import MetricPoint, Series
 from p2pgan.inspect.exports.tables import check_library
 from p2pgan.record.rundir import Log, skimmed_gulps
 
@@ -47,7 +47,7 @@ class EventFiles:
         self._folder = folder
         self._name = self.PATTERN.replace("*", f"{time.time():.6f}")
 
-    def write(self, points: Iterable[Point]) -> int:
+    def write(self, points: Iterable[MetricPoint]) -> int:
         """Appends points and returns their count."""
         from tensorboardX.proto.event_pb2 import Event
 

@@ -14,11 +14,11 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
-from p2pgan.inspect.accounts import REPEATED
-from p2pgan.inspect.exchanges import AnyVector
-from p2pgan.inspect.tail import fields_of
-from p2pgan.inspect.text import Clock, natural
-from p2pgan.inspect.words import weight_of, words
+from p2pgan.inspect.terminal.sentences import weight_of, words
+from p2pgan.inspect.terminal.tail import fields_of
+from p2pgan.inspect.text import RecordClock, natural
+from p2pgan.inspect.vectors.accounts import REPEATED
+from p2pgan.inspect.vectors.exchanges import AnyVector
 from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import (
     Agreed,
@@ -80,7 +80,7 @@ class _Timeline:
     """Turns records into events."""
 
     def __init__(self) -> None:
-        self._clock = Clock()
+        self._clock = RecordClock()
         self._lanes: dict[str, int] = {}
         """First of a node's two lanes; the second has the next number."""
         self._free_us: dict[int, int] = {}

@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final, Literal, NamedTuple, Protocol, Self
 
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.inspect.exports.series import OVER_NODES, Point
+from p2pgan.inspect.exports.series import OVER_NODES, MetricPoint
 from p2pgan.inspect.exports.tensorboard import EventFiles
 from p2pgan.text.escaping import printable, shell_word
 
@@ -43,7 +43,7 @@ class Tracker(Protocol):
     where: str
     """Tells the user where to find the run."""
 
-    def write(self, points: Sequence[Point]) -> None:
+    def write(self, points: Sequence[MetricPoint]) -> None:
         """Takes further points of the log, which is sent from its beginning."""
 
     def close(self, end: End) -> None:
@@ -64,7 +64,7 @@ class TensorBoard:
             f"view with: tensorboard --logdir {shell_word(root)}",
         )
 
-    def write(self, points: Sequence[Point]) -> None:
+    def write(self, points: Sequence[MetricPoint]) -> None:
         self._files.write(points)
 
     def close(self, end: End) -> None:
@@ -109,7 +109,7 @@ class WeightsAndBiases:
         sync = f"offline; later: wandb sync {shell_word(Path(self._run.dir).parent)}"
         self.where = sync if self._run.offline else str(self._run.url)
 
-    def write(self, points: Sequence[Point]) -> None:
+    def write(self, points: Sequence[MetricPoint]) -> None:
         import wandb
 
         rows: defaultdict[int, dict[str, Any]] = defaultdict(dict)
@@ -154,7 +154,7 @@ class MLflow:
     def _last_step(self, key: str) -> int:
         return max((one.step for one in self._client.get_metric_history(self._id, key)), default=-1)
 
-    def write(self, points: Sequence[Point]) -> None:
+    def write(self, points: Sequence[MetricPoint]) -> None:
         from mlflow.entities import Metric
 
         metrics = []
@@ -183,7 +183,7 @@ class _Keys:
         self._before: dict[str, int] = {}
         self._nodes: set[str] = set()
 
-    def unsent(self, points: Iterable[Point]) -> Iterator[tuple[str, Point]]:
+    def unsent(self, points: Iterable[MetricPoint]) -> Iterator[tuple[str, MetricPoint]]:
         for point in points:
             if point.of in OVER_NODES:
                 key = f"{point.name}/{point.of}"

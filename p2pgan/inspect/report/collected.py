@@ -16,8 +16,8 @@ from p2pgan.inspect.drawing.charts import sheet
 from p2pgan.inspect.pictures import file_inside
 from p2pgan.inspect.report.figures import Lanes
 from p2pgan.inspect.report.pace import Pace
-from p2pgan.inspect.text import Clock, natural
-from p2pgan.inspect.traffic import Measured
+from p2pgan.inspect.text import RecordClock, natural
+from p2pgan.inspect.vectors.traffic import MeasuredTraffic
 from p2pgan.record.schema import (
     Consensus,
     Record,
@@ -29,29 +29,29 @@ from p2pgan.record.schema import (
 from p2pgan.types import COORDINATOR
 
 
-class Saved(msgspec.Struct, frozen=True, kw_only=True):
+class NodeSamples(msgspec.Struct, frozen=True, kw_only=True):
     """A `samples_saved` record with its node."""
 
     node: str
     body: SamplesSaved
 
 
-class Collected:
+class ReportData:
     """Collects traffic, incidents, losses and samples."""
 
     def __init__(self) -> None:
-        self.traffic = Measured()
+        self.traffic = MeasuredTraffic()
         self.lanes = Lanes()
         self.pace = Pace()
         self.versions: dict[str, str] = {}
         self.commit: str | None = None
-        self.clock = Clock()
+        self.clock = RecordClock()
         self.losses: defaultdict[int, dict[str, tuple[float | None, float | None]]]
         self.losses = defaultdict(dict)
         """(discriminator, generator) losses by iterations and node."""
         self.staleness: Counter[int] = Counter()
         """Vectors mixed, by rounds that they were behind their receiver."""
-        self.samples: list[Saved] = []
+        self.samples: list[NodeSamples] = []
         self.distances: dict[str, float] = {}
         """Each generator's latest distance from the mean."""
         self.last: datetime | None = None
@@ -70,7 +70,7 @@ class Collected:
             case VectorMixed() if body.staleness_rounds is not None:
                 self.staleness[body.staleness_rounds] += 1
             case SamplesSaved():
-                self.samples.append(Saved(node=record.node, body=body))
+                self.samples.append(NodeSamples(node=record.node, body=body))
             case Consensus() if body.distances:
                 self.distances = body.distances
         at_s = max(0.0, self.clock.since_s(record))  # clocks are set back, too
@@ -103,7 +103,7 @@ class Picture(msgspec.Struct, frozen=True, kw_only=True):
     height_px: int
 
 
-class Grid(msgspec.Struct, frozen=True, kw_only=True):
+class SampleGrid(msgspec.Struct, frozen=True, kw_only=True):
     """Images over time: a row for each moment, a column for each node."""
 
     nodes: list[str]
@@ -111,9 +111,9 @@ class Grid(msgspec.Struct, frozen=True, kw_only=True):
     """Iterations, ascending, and the images of each node after so many."""
 
 
-def over_time(folder: Path, saved: Sequence[Saved]) -> Grid | None:
+def over_time(folder: Path, saved: Sequence[NodeSamples]) -> SampleGrid | None:
     """Samples of a few nodes at a few moments, including first and last; `None` without any."""
-    by_node: defaultdict[str, dict[int, Saved]] = defaultdict(dict)
+    by_node: defaultdict[str, dict[int, NodeSamples]] = defaultdict(dict)
     for one in saved:
         by_node[one.node][one.body.iterations] = one
     nodes = _some(sorted(by_node, key=natural), NODES_MAX)
@@ -130,7 +130,7 @@ def over_time(folder: Path, saved: Sequence[Saved]) -> Grid | None:
         return sheet(found.uri, (found.width_px, found.height_px), grid, told)
 
     rows = [(moment, [shown(node, moment) for node in nodes]) for moment in moments]
-    return Grid(nodes=nodes, rows=rows) if any(any(row) for _, row in rows) else None
+    return SampleGrid(nodes=nodes, rows=rows) if any(any(row) for _, row in rows) else None
 
 
 def of_the_end(folder: Path) -> list[Picture]:

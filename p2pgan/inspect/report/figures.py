@@ -14,8 +14,8 @@ from p2pgan.inspect.drawing.charts import Line, Point, bars, heat_map, line_char
 from p2pgan.inspect.drawing.overlay_map import CROWD, Mark, State, overlay_map, shape
 from p2pgan.inspect.drawing.svg import LEVELS, Levels, element, swatch
 from p2pgan.inspect.drawing.timeline import (
-    Event,
     EventKind,
+    Incident,
     Lane,
     Span,
     SpanKind,
@@ -23,7 +23,6 @@ from p2pgan.inspect.drawing.timeline import (
     sign,
     timeline,
 )
-from p2pgan.inspect.exchanges import Tally
 from p2pgan.inspect.report.pace import Pace, either
 from p2pgan.inspect.summary import (
     ConsensusPoint,
@@ -34,9 +33,10 @@ from p2pgan.inspect.summary import (
     Spread,
     spread,
 )
+from p2pgan.inspect.terminal.sentences import Narrator, sentence
 from p2pgan.inspect.text import count_text, figure_text, natural, number_text
 from p2pgan.inspect.troubles import FAILURES
-from p2pgan.inspect.words import Narrator, sentence
+from p2pgan.inspect.vectors.exchanges import VectorTally
 from p2pgan.overlay import files
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
 from p2pgan.overlay.graph import Overlay
@@ -83,7 +83,7 @@ class Lanes:
     def __init__(self) -> None:
         self.end_s = 0.0
         """Time of the last record."""
-        self._events: defaultdict[str, list[Event]] = defaultdict(list)
+        self._events: defaultdict[str, list[Incident]] = defaultdict(list)
         self._spans: defaultdict[str, list[Span]] = defaultdict(list)
         self._open: dict[tuple[str, str], float] = {}
         """Start times of ongoing outages, by node and fault."""
@@ -154,7 +154,7 @@ class Lanes:
 
     def _event(self, kind: EventKind, node: str, record: Record, at_s: float) -> None:
         told = f"{at_s:.1f} s: {sentence(self._news or record)}"
-        self._events[node].append(Event(kind=kind, at_s=at_s, told=told))
+        self._events[node].append(Incident(kind=kind, at_s=at_s, told=told))
 
 
 def _span(what: str, from_s: float, to_s: float) -> Span:
@@ -360,7 +360,7 @@ LANES_MAX = 40
 STALE_ROWS_MAX = 10
 
 
-class Figure(msgspec.Struct, frozen=True, kw_only=True):
+class ReportFigure(msgspec.Struct, frozen=True, kw_only=True):
     """A drawing with its caption and legend."""
 
     svg: Markup
@@ -380,9 +380,9 @@ def nodes_map(
     log: Log,
     summary: RunSummary,
     states: Mapping[str, State],
-    vectors: Tally,
+    vectors: VectorTally,
     spokes: Spokes | None = None,
-) -> Figure | None:
+) -> ReportFigure | None:
     """The overlay with the nodes' states and last FID; `None`: there are no two to draw."""
     carried = Counter({(edge.sender, edge.receiver): edge.sent for edge in vectors.edges()})
     carried.update(spokes)
@@ -422,7 +422,7 @@ def nodes_map(
         shapes.append(
             (swatch(element("path", d="M-11 0H11", class_="edge aside")), "between workers")
         )
-    return Figure(
+    return ReportFigure(
         svg=overlay_map(overlay, marks, carried, told),
         told=told,
         levels=levels.texts(figure_text) + ([(LEVELS, "diverged")] if diverged else []),
@@ -430,7 +430,7 @@ def nodes_map(
     )
 
 
-def exchanges_map(vectors: Tally, spokes: Spokes | None = None) -> Figure | None:
+def exchanges_map(vectors: VectorTally, spokes: Spokes | None = None) -> ReportFigure | None:
     """Vectors that arrived, by sender and receiver; `None`: there are none."""
     nodes = vectors.nodes()
     place = {node: number for number, node in enumerate(nodes)}
@@ -444,14 +444,14 @@ def exchanges_map(vectors: Tally, spokes: Spokes | None = None) -> Figure | None
     told = f"{sum(values.values()):,} vectors arrived, over {len(values):,} of {pairs:,} pairs"
     if spokes:
         told += f"; {sum(spokes.values()):,} of them are images, feedback or keys"
-    return Figure(
+    return ReportFigure(
         svg=heat_map(nodes, values, levels, told=told, text=str),
         told=told,
         levels=levels.texts(str),
     )
 
 
-def staleness_bars(staleness: Counter[int]) -> Figure | None:
+def staleness_bars(staleness: Counter[int]) -> ReportFigure | None:
     """A histogram of staleness; `None` if no stale vector was mixed."""
     if not staleness.keys() - {0}:
         return None
@@ -460,10 +460,10 @@ def staleness_bars(staleness: Counter[int]) -> Figure | None:
     if rest := sum(staleness[age] for age in ages[STALE_ROWS_MAX:]):
         rows.append((f"{ages[STALE_ROWS_MAX]}+", rest))
     told = "Vectors mixed, by rounds that their sender was behind its receiver"
-    return Figure(svg=bars(rows, told=told), told=told)
+    return ReportFigure(svg=bars(rows, told=told), told=told)
 
 
-def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> Figure | None:
+def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> ReportFigure | None:
     """The incident timeline; `None` without incidents."""
     lanes = found.all()
     if not lanes:
@@ -481,7 +481,7 @@ def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> Fi
     if pace is not None and pace.is_known:
         x, count = "iterations", pace.iterations_at
         svg = either(timeline(shown, end_s=found.end_s, told=told, x=x, count=count), svg)
-    return Figure(svg=svg, told=told, shapes=_signs(shown))
+    return ReportFigure(svg=svg, told=told, shapes=_signs(shown))
 
 
 def _told(name: str, node: NodeSummary | None, state: State) -> str:

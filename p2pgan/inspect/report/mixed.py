@@ -11,10 +11,10 @@ from p2pgan.config.toml import config_from
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.drawing.charts import Line, Point, heat_map, line_chart
 from p2pgan.inspect.drawing.svg import Levels
-from p2pgan.inspect.mixing import Mixing, mixing_of
-from p2pgan.inspect.report.figures import Figure, on_both_axes
+from p2pgan.inspect.report.figures import ReportFigure, on_both_axes
 from p2pgan.inspect.report.pace import Pace
 from p2pgan.inspect.text import figure_text, names_text, number_text
+from p2pgan.inspect.vectors.mixing import Mixing, mixing_of
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import Net
 
@@ -24,18 +24,18 @@ NODES_MAX = 200
 """With more nodes the influence matrix is omitted: it is dense, and would bloat the file."""
 
 
-class Mixed(msgspec.Struct, frozen=True, kw_only=True):
+class MixingSection(msgspec.Struct, frozen=True, kw_only=True):
     """A group of networks that travels together."""
 
     title: str
     facts: list[tuple[str, str]]
-    influence: Figure | None
+    influence: ReportFigure | None
     distances: list[tuple[str, Markup]]
     """Charts with their titles."""
     notes: list[str]
 
 
-def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list[Mixed]:
+def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list[MixingSection]:
     """A section per group of networks; none for a single log, or if no matrix applies.
 
     `config` is the log's and may be invalid. Without `pace`, charts are by rounds.
@@ -49,7 +49,7 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
     except P2PGanError:
         return []
     return [
-        Mixed(
+        MixingSection(
             title=" and ".join(NETWORKS[net] for net in group.nets),
             facts=list(_facts(group)),
             influence=_influence(group) if len(group.nodes) <= NODES_MAX else None,
@@ -76,7 +76,7 @@ def _facts(group: Mixing) -> Iterator[tuple[str, str]]:
         yield f"{name} influence on the others", told
 
 
-def _influence(group: Mixing) -> Figure:
+def _influence(group: Mixing) -> ReportFigure:
     """The influence matrix: rows own the networks, columns did the training."""
     values = {
         (row, column): round(100 * share, 1)
@@ -86,7 +86,7 @@ def _influence(group: Mixing) -> Figure:
     }
     levels = Levels.of(values.values())
     told = "Whose training (columns) is in whose networks (rows), in %"
-    return Figure(
+    return ReportFigure(
         svg=heat_map(group.nodes, values, levels, told=told, text=lambda share: f"{share:.0f}"),
         told=told,
         levels=levels.texts(lambda share: f"{share:g} %"),

@@ -19,9 +19,8 @@ from markupsafe import Markup
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect.exchanges import Tally
 from p2pgan.inspect.recognition import FORGOTTEN
-from p2pgan.inspect.report.collected import Collected, of_the_end, over_time
+from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
 from p2pgan.inspect.report.figures import (
     charts,
     exchanges_map,
@@ -33,7 +32,8 @@ from p2pgan.inspect.report.mixed import mixed
 from p2pgan.inspect.report.verdict import state_of, verdict
 from p2pgan.inspect.summary import RunSummary, summarise
 from p2pgan.inspect.text import bytes_text, count_text, duration_text, figure_text, like, printable
-from p2pgan.inspect.traffic import kinds_table
+from p2pgan.inspect.vectors.exchanges import VectorTally
+from p2pgan.inspect.vectors.traffic import kinds_table
 from p2pgan.record.parts import is_there
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.text.escaping import shell_word
@@ -97,7 +97,7 @@ class Tile(msgspec.Struct, frozen=True, kw_only=True):
     """Lines of small print."""
 
 
-def tiles(summary: RunSummary, result: Mapping[str, Any], collected: Collected) -> list[Tile]:
+def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData) -> list[Tile]:
     """The headline figures that are known; `result` is `summary.json` or empty."""
     found = []
     for name, score in summary.scores.items():
@@ -163,7 +163,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         RecordError: if the log cannot be read.
         ConfigError: if neither the log nor `run.toml` says the configuration.
     """
-    collected, vectors = Collected(), Tally()
+    collected, vectors = ReportData(), VectorTally()
     summary = summarise(log, collected, vectors=vectors)
     result, tables = _result(log), _tables(log) or collected.traffic.config
     stands = verdict(summary, collected.last, now, is_over=bool(result))

@@ -10,14 +10,14 @@ from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.text import count_text
 from p2pgan.types import COORDINATOR
 
-Standing = Literal["finished", "stopped", "running", "silent", "empty"]
+RunStatus = Literal["finished", "stopped", "running", "silent", "empty"]
 """`finished`: all surviving nodes completed; `stopped`: ended early; `silent`: the log breaks off;
 `empty`: no records."""
 
 SILENT_AFTER_S: Final = 120.0
 """An unfinished run counts as running while its last record is younger than this."""
 
-TITLES: Final[dict[Standing, str]] = {
+TITLES: Final[dict[RunStatus, str]] = {
     "finished": "Finished",
     "stopped": "Stopped early",
     "running": "Still running",
@@ -29,7 +29,7 @@ TITLES: Final[dict[Standing, str]] = {
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     """The report's opening statement."""
 
-    standing: Standing
+    standing: RunStatus
     title: str
     told: str
     """A sentence or two, with node names unescaped."""
@@ -42,7 +42,7 @@ def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_ove
     return Verdict(standing=standing, title=TITLES[standing], told=_told(standing, summary, last))
 
 
-def state_of(node: NodeSummary, standing: Standing, *, has_log: bool) -> State:
+def state_of(node: NodeSummary, standing: RunStatus, *, has_log: bool) -> State:
     """A node's state in a run of this `standing`; `has_log`: it wrote records itself."""
     if not has_log:
         return "unheard"
@@ -55,7 +55,7 @@ def state_of(node: NodeSummary, standing: Standing, *, has_log: bool) -> State:
     return "ended" if node.stopped == "finished" else "stopped"
 
 
-def _standing(summary: RunSummary, *, is_live: bool) -> Standing:
+def _standing(summary: RunSummary, *, is_live: bool) -> RunStatus:
     if not summary.records:
         return "empty"
     reasons = {node.stopped for node in _workers(summary) if node.rounds or node.stopped}
@@ -66,7 +66,7 @@ def _standing(summary: RunSummary, *, is_live: bool) -> Standing:
     return "finished" if reasons <= {"finished", "crash"} else "stopped"
 
 
-def _told(standing: Standing, summary: RunSummary, last: datetime | None) -> str:
+def _told(standing: RunStatus, summary: RunSummary, last: datetime | None) -> str:
     nodes = _workers(summary)
     made = f"{count_text(summary.iterations, 'iteration')} in {count_text(summary.rounds, 'round')}"
     silent = [node for node in nodes if node.stopped in (None, "crash")]

@@ -14,15 +14,16 @@ from msgspec.structs import replace
 
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
-from p2pgan.gan.cohort import Parts
+from p2pgan.gan.cohort import RowViews
 from p2pgan.mixing.fl_gan import Server, mean, robust_mean, shares
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
-from p2pgan.mixing.secure_sum import Identity, Masker, Terms, Unmasker, least_of
+from p2pgan.mixing.secure_sum import Identity, Masker, SumTerms, Unmasker, least_of
 from p2pgan.node.jobs import NodeScores
-from p2pgan.node.receiving import Writer, of_updates, part
-from p2pgan.node.saving import Kept, Keys, NodePlace
-from p2pgan.node.work.gossip import CohortWork, alone, without_negative_moments
+from p2pgan.node.saving import NodePlace, WorkState
+from p2pgan.node.vectors import VectorEncoder, of_updates, part
+from p2pgan.node.wire import NodeKeys
+from p2pgan.node.work.gossip import CohortWork, own_cohort, without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
@@ -34,12 +35,12 @@ class UpdateWork(CohortWork):
     """A worker: trains the coordinator's model and packs the update."""
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
-        super().__init__(experiment, seat, alone(experiment, seat.node))
+        super().__init__(experiment, seat, own_cohort(experiment, seat.node))
         self._shard = len(experiment.shards[seat.node])
         self._sends_deltas = experiment.config.fl.send == "deltas"
         self._adopted: dict[Net, torch.Tensor] = {}
         self._liar = experiment.liar(seat.node)
-        self._write = Writer(experiment)
+        self._write = VectorEncoder(experiment)
 
     def snapshot(self) -> Mapping[Net, bytes]:
         """Empty, since updates are sent by `pack`."""
@@ -68,7 +69,7 @@ class ModelWork(CoordinatorWork):
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
         rows = experiment.initial_rows(1)
-        exchanged = Parts.of(experiment.model, experiment.config.train, rows).exchanged
+        exchanged = RowViews.of(experiment.model, experiment.config.train, rows).exchanged
         self._networks = experiment.model.networks
         self._rounds = 0
         velocity: Mapping[str, torch.Tensor] = {}
@@ -141,7 +142,7 @@ class ModelWork(CoordinatorWork):
             node=COORDINATOR,
             iterations=self._iterations,
             kept=kept,
-            state=Kept(sealed=state, rounds=self._rounds).encode(),
+            state=WorkState(sealed=state, rounds=self._rounds).encode(),
         )
         return self._place.save(checkpoint, self._experiment.model)
 
@@ -161,7 +162,7 @@ class ModelWork(CoordinatorWork):
 # `p2pgan.mixing.secure_sum` makes the messages; a request's slot is the number of its step.
 
 
-class Circle:
+class MaskingGroup:
     """The workers of a secure sum, numbered from 1, as both sides know them."""
 
     def __init__(self, experiment: Experiment, run: str) -> None:
@@ -169,7 +170,7 @@ class Circle:
         self.places = {node: place for place, node in enumerate(experiment.nodes, 1)}
         self.limit = experiment.config.fl.secure_limit
 
-    def terms(self, round_: int, model: bytes) -> Terms:
+    def terms(self, round_: int, model: bytes) -> SumTerms:
         """The terms of one round's sum.
 
         Args:
@@ -179,9 +180,9 @@ class Circle:
         """
         most = self._experiment.round_nodes
         occasion = f"{self._run} {round_} ".encode() + blake2b(model).digest()
-        return Terms(occasion=occasion, least=least_of(most), most=most)
+        return SumTerms(occasion=occasion, least=least_of(most), most=most)
 
-    def identity(self, keys: Keys | None) -> Identity | None:
+    def identity(self, keys: NodeKeys | None) -> Identity | None:
         """The keys that authenticate a worker to the others, if nodes have keys."""
         if keys is None:
             return None
@@ -220,7 +221,7 @@ class MaskedUpdateWork(UpdateWork):
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
-        self._circle = Circle(experiment, seat.run)
+        self._circle = MaskingGroup(experiment, seat.run)
         self._terms = self._circle.terms(0, b"")
         self._masked_round = 0
         self._update_P = np.empty(0, np.float32)
@@ -269,7 +270,7 @@ class MaskedModelWork(ModelWork):
 
     def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
         super().__init__(experiment, seat)
-        self._circle = Circle(experiment, seat.run)
+        self._circle = MaskingGroup(experiment, seat.run)
         self._unmasker = Unmasker(self._circle.terms(0, b""))
         self._inspect = of_updates(experiment, seat)
 

@@ -10,27 +10,74 @@ from typing import Final, NamedTuple
 import msgspec
 import numpy as np
 import torch
+from torch import Tensor
 
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Losses, Trainees
 from p2pgan.gan.networks import Network
+from p2pgan.mixing.averaging import Incoming, shares
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.mixers import mixer
-from p2pgan.mixing.rules import Incoming
+from p2pgan.mixing.own import Arrival as OwnArrival
+from p2pgan.mixing.own_calls import Adjacency
 from p2pgan.node.jobs import NodeScores
-from p2pgan.node.receiving import part
-from p2pgan.node.saving import Kept, NodePlace, ledger_of
-from p2pgan.node.work.own_mixer import OwnMixer
+from p2pgan.node.saving import NodePlace, WorkState, ledger_of
+from p2pgan.node.vectors import part
 from p2pgan.node.work.scoring import ScoredWork
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import words
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
 from p2pgan.types import NETS, Net
+
+
+class OwnMixer:
+    """Runs a user's mixer for one node, and keeps its memory."""
+
+    def __init__(self, plan: RunPlan, node: str) -> None:
+        self._plan, self._node = plan, node
+        self._overlay: Adjacency | None = None
+        self._memory: dict[Net, dict[str, Tensor]] = {net: {} for net in NETS}
+
+    def __call__(
+        self, order: OwnMix, net: Net, own_E: Tensor, incoming: Mapping[str, Incoming]
+    ) -> list[float]:
+        """As `OwnExchange.mix`, of one network's arrivals by exchange id."""
+        exchange = self._plan.own_exchange
+        self._overlay = order.overlay or self._overlay or exchange.first
+        came = {arrival.exchange: arrival for arrival in order.arrivals}
+        weights = shares(order.own, [part.weight for part in incoming.values()])[1:].tolist()
+        arrivals = [
+            OwnArrival(
+                sender=came[key].peer, vector=part.vector_P, round=came[key].round, weight=weight
+            )
+            for (key, part), weight in zip(incoming.items(), weights, strict=True)
+        ]
+        at = exchange.at(self._node, order.round, (net,), order.ready, self._overlay)
+        return exchange.mix(at, own_E, arrivals, self._memory[net])
+
+    def memory(self) -> dict[str, Tensor]:
+        """Copies of the mixer's memory, by their names in a checkpoint."""
+        return {
+            f"{net}.memory.{name}": kept.detach().clone(memory_format=torch.contiguous_format)
+            for net, memory in self._memory.items()
+            for name, kept in memory.items()
+        }
+
+    def recall(self, net: Net, saved: Mapping[str, Tensor], device: torch.device) -> None:
+        """Restores the memory from a checkpoint."""
+        prefix = f"{net}.memory."
+        self._memory[net] = {
+            name.removeprefix(prefix): kept.to(device, copy=True)
+            for name, kept in saved.items()
+            if name.startswith(prefix)
+        }
+
 
 STORE: Final = "store"
 """Name of the generated images of a node in its checkpoint."""
@@ -111,9 +158,9 @@ class CohortWork(ScoredWork):
     def images(self) -> bytes:
         """Images are due at the end of a round, once the initial rounds alone are over."""
         plan, made = self._experiment, self._iterations
-        alone = min(plan.rounds_alone * plan.exchange_every, plan.config.iterations)
+        own_cohort = min(plan.rounds_alone * plan.exchange_every, plan.config.iterations)
         is_over = not made % plan.exchange_every or made >= plan.config.iterations
-        is_due = plan.images_bytes and is_over and made >= max(1, alone)
+        is_due = plan.images_bytes and is_over and made >= max(1, own_cohort)
         return self._cohort.pack(self._index, -(-made // plan.exchange_every)) if is_due else b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
@@ -222,7 +269,9 @@ class CohortWork(ScoredWork):
         """
         vectors = self._cohort.vectors
         memory = self._cohort.remember(self._index) if state else Memory()
-        kept = Kept(sealed=state, memory=msgspec.structs.replace(memory, moments={}, store=b""))
+        kept = WorkState(
+            sealed=state, memory=msgspec.structs.replace(memory, moments={}, store=b"")
+        )
         tensors = {f"{net}.moments": to_tensor(part) for net, part in memory.moments.items()}
         if memory.store:
             tensors[STORE] = torch.from_numpy(np.frombuffer(memory.store, np.uint8).copy())
@@ -257,7 +306,7 @@ class CohortWork(ScoredWork):
         """A copy of the generator's running mean `(P,)`, if there is one."""
         return self._scored.clone() if self._experiment.config.train.ema else None
 
-    def restore(self, saved: Checkpoint, kept: Kept) -> None:
+    def restore(self, saved: Checkpoint, kept: WorkState) -> None:
         """Restores a checkpoint bit for bit.
 
         Raises:
@@ -317,7 +366,7 @@ class CohortWork(ScoredWork):
         return vector_E
 
 
-def alone(experiment: Experiment, node: str) -> Row:
+def own_cohort(experiment: Experiment, node: str) -> Row:
     """A cohort of one, for the thread that calls this."""
     threads = experiment.config.daemon.threads
     # The setting does not reach other threads that exist already.

@@ -15,10 +15,17 @@ from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.blocks import Batch, Critics
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import mean_losses
-from p2pgan.gan.machine import products_in
+from p2pgan.gan.hardware import products_in
 from p2pgan.gan.md_gan import Batches, criticise
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
-from p2pgan.node.saving import Kept, NodePlace, ledger_of, positions, previous_of, set_positions
+from p2pgan.node.saving import (
+    NodePlace,
+    WorkState,
+    ledger_of,
+    positions,
+    previous_of,
+    set_positions,
+)
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol import instructions as do
@@ -107,7 +114,7 @@ class GeneratorWork(CoordinatorWork):
         config, player = self._parties.config, self._source.player
         size = self._parties.experiment.model.generator.size
         row_E = self._row_1E[0]
-        kept = Kept(
+        kept = WorkState(
             sealed=state,
             streams=positions(self._source.latents.generators),
             steps=player.steps,

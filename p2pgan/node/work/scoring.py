@@ -5,14 +5,14 @@ from collections.abc import Mapping, Sequence
 from torch import Tensor
 
 from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.keeping import keep_if_best
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.scoring import scores_record
-from p2pgan.run.shared_scores import SharedReference
 from p2pgan.types import Net
 
 

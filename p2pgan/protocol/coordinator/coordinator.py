@@ -21,20 +21,19 @@ import msgspec
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.checkpoints import decoded
 from p2pgan.protocol.coordinator.roster import Register
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings
+from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Chunk, Done, Member
-from p2pgan.protocol.patience import Patience
 from p2pgan.protocol.phases import Cause, Phase
-from p2pgan.protocol.saves import decoded
 from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.timers import Deadline
 from p2pgan.protocol.vectors.exchanges import Outgoing
-from p2pgan.protocol.vectors.gate import UNASKED
-from p2pgan.protocol.vectors.receipts import OVERTAKEN, REPEATED
+from p2pgan.protocol.vectors.gate import OVERTAKEN, REPEATED, UNASKED
 from p2pgan.record import schema
 
 ANSWER_TIMER: Final = "answer"
@@ -49,7 +48,7 @@ Key = tuple[int, int]
 
 
 @dataclass(slots=True, kw_only=True)
-class Debtor:
+class WorkerRequests:
     """The requests to one worker."""
 
     open: dict[Key, float] = field(default_factory=dict)
@@ -83,7 +82,7 @@ class Debtor:
         self.owed, self.is_late = None, False
 
 
-class State(msgspec.Struct, frozen=True, kw_only=True):
+class CoordinatorState(msgspec.Struct, frozen=True, kw_only=True):
     """The state of a coordinator's machine in a checkpoint."""
 
     round: int
@@ -114,7 +113,7 @@ class CoordinatorMachine(Machine):
         super().__init__(settings, self)
         self._settings = settings
         self._patience = Patience(settings.patience)
-        self._debtors = {worker: Debtor() for worker in settings.neighbors}
+        self._debtors = {worker: WorkerRequests() for worker in settings.neighbors}
         """All workers, in the run's order."""
         parts = self._core, self._neighborhood, self._exchanges
         self._register = Register(*parts, settings.arrivals, self._add)
@@ -163,7 +162,7 @@ class CoordinatorMachine(Machine):
 
     def _add(self, worker: str) -> None:
         """Adds a worker that has joined the run."""
-        self._debtors[worker] = Debtor()
+        self._debtors[worker] = WorkerRequests()
 
     def _begin(self) -> None:
         """The workers are gathered."""
@@ -446,7 +445,7 @@ class CoordinatorMachine(Machine):
 
     def _state(self) -> bytes:
         return msgspec.msgpack.encode(
-            State(
+            CoordinatorState(
                 round=self._round,
                 updates=self._updates,
                 clock=self._core.clock,
@@ -457,7 +456,7 @@ class CoordinatorMachine(Machine):
         )
 
     def _restore(self, data: bytes) -> None:
-        state = decoded(data, State)
+        state = decoded(data, CoordinatorState)
         if state.round > self._settings.rounds:
             raise LocalProtocolError(
                 expected=f"a run of {state.round} rounds or more",
@@ -469,11 +468,11 @@ class CoordinatorMachine(Machine):
         self._round, self._updates = state.round, state.updates
         self._moves_due = state.moves_due
         self._register.recall(state.joined)
-        self._debtors |= {row.node: Debtor() for row in self._register.joined}
+        self._debtors |= {row.node: WorkerRequests() for row in self._register.joined}
         self._restored(state)
 
     @abstractmethod
-    def _restored(self, state: State) -> None:
+    def _restored(self, state: CoordinatorState) -> None:
         """Restores the subclass's part of a state."""
 
     def validate(self) -> None:

@@ -10,18 +10,23 @@ Source: thesis, chapter 4.
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.coordinator import ANSWER_TIMER, CoordinatorMachine, Key, State
+from p2pgan.protocol.coordinator.coordinator import (
+    ANSWER_TIMER,
+    CoordinatorMachine,
+    CoordinatorState,
+    Key,
+)
 from p2pgan.protocol.coordinator.settings import (
     MODEL_NETS,
     CoordinatorSettings,
-    Federated,
+    FlGan,
     Places,
     Selection,
     WorkerSettings,
 )
 from p2pgan.protocol.coordinator.worker import WorkerMachine
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Chunk, Nets
 from p2pgan.protocol.phases import FEDERATED_COORDINATOR, FEDERATED_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Parcel
@@ -29,7 +34,7 @@ from p2pgan.protocol.vectors.gate import Expected, check_header
 from p2pgan.record import schema
 
 
-class FederatedCoordinator(CoordinatorMachine):
+class FlGanCoordinator(CoordinatorMachine):
     """FL-GAN's coordinator, without any I/O.
 
     Invariants, beside those of `CoordinatorMachine`: updates are held while they are collected or
@@ -41,7 +46,7 @@ class FederatedCoordinator(CoordinatorMachine):
     __slots__ = ("_averaging", "_needed", "_select", "_system", "_taken")
 
     def __init__(self, settings: CoordinatorSettings) -> None:
-        assert isinstance(settings.system, Federated)
+        assert isinstance(settings.system, FlGan)
         assert isinstance(settings.rule, Selection)
         self._system, self._select = settings.system, settings.rule.select
         self._needed = 0
@@ -166,7 +171,7 @@ class FederatedCoordinator(CoordinatorMachine):
         self._finish_round()
         self._after_round(Cause.AVERAGED)
 
-    def _restored(self, state: State) -> None:
+    def _restored(self, state: CoordinatorState) -> None:
         self._iterations = state.updates
 
     def _let_go(self) -> None:
@@ -189,7 +194,7 @@ class FederatedCoordinator(CoordinatorMachine):
         return self.phase is Phase.AVERAGING
 
 
-class FederatedWorker(WorkerMachine):
+class FlGanWorker(WorkerMachine):
     """FL-GAN's worker, without any I/O.
 
     Invariants, beside those of `Machine`: a model is in hand only while it is adopted; what is
@@ -201,7 +206,7 @@ class FederatedWorker(WorkerMachine):
     __slots__ = ("_adopting", "_asked", "_is_cut", "_is_void", "_playing", "_system")
 
     def __init__(self, settings: WorkerSettings) -> None:
-        assert isinstance(settings.system, Federated)
+        assert isinstance(settings.system, FlGan)
         super().__init__(settings)
         self._system = settings.system
         self._adopting: Arrival | None = None

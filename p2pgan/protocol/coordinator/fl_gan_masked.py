@@ -18,10 +18,10 @@ from msgspec.structs import replace
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.coordinator import Key
-from p2pgan.protocol.coordinator.fl_gan import FederatedCoordinator, FederatedWorker
+from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker
 from p2pgan.protocol.coordinator.settings import MODEL_NETS, CoordinatorSettings, WorkerSettings
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Chunk, Nets
 from p2pgan.protocol.phases import MASKED_COORDINATOR, MASKED_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
@@ -35,10 +35,10 @@ LAST_SLOT: Final = 3
 """The question for the shares that unmask the sum."""
 
 
-class MaskedCoordinator(FederatedCoordinator):
+class MaskedCoordinator(FlGanCoordinator):
     """FL-GAN's coordinator with masks, without any I/O.
 
-    Invariants, beside those of `FederatedCoordinator`: masked updates are held until the round has
+    Invariants, beside those of `FlGanCoordinator`: masked updates are held until the round has
     its sum, or fails.
     """
 
@@ -164,10 +164,10 @@ class MaskedCoordinator(FederatedCoordinator):
         return super()._holds_updates() or self._slot == LAST_SLOT or bool(self._reason)
 
 
-class MaskedWorker(FederatedWorker):
+class MaskedWorker(FlGanWorker):
     """FL-GAN's worker with masks, without any I/O.
 
-    Invariants, beside those of `FederatedWorker`: a question is answered at once, or never.
+    Invariants, beside those of `FlGanWorker`: a question is answered at once, or never.
     """
 
     TRANSITIONS = MASKED_WORKER

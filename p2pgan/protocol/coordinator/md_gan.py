@@ -18,11 +18,15 @@ from msgspec import UNSET
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.coordinator import ANSWER_TIMER, CoordinatorMachine, State
-from p2pgan.protocol.coordinator.md_gan_placement import Errand, Placement
-from p2pgan.protocol.coordinator.settings import CoordinatorSettings, Places, Placing, Split
+from p2pgan.protocol.coordinator.coordinator import (
+    ANSWER_TIMER,
+    CoordinatorMachine,
+    CoordinatorState,
+)
+from p2pgan.protocol.coordinator.md_gan_placement import Placement, Transfer
+from p2pgan.protocol.coordinator.settings import CoordinatorSettings, MdGan, Places, Placing
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.links.links import Link, Outward
+from p2pgan.protocol.links.handshake import Link, Outward
 from p2pgan.protocol.messages import Chunk, Holding, Message
 from p2pgan.protocol.phases import SPLIT_COORDINATOR, Cause, Phase
 from p2pgan.protocol.timers import Deadline
@@ -35,7 +39,7 @@ COPIES_MAX: Final = 2
 """After so many copies that were refused or did not come, a worker gets a new discriminator."""
 
 
-class SplitCoordinator(CoordinatorMachine):
+class MdGanCoordinator(CoordinatorMachine):
     """MD-GAN's coordinator, without any I/O.
 
     Invariants, beside those of `CoordinatorMachine` and `Placement`: feedback is held of one kind
@@ -48,7 +52,7 @@ class SplitCoordinator(CoordinatorMachine):
                  "_placement", "_rule", "_system", "_taken")  # fmt: skip
 
     def __init__(self, settings: CoordinatorSettings) -> None:
-        assert isinstance(settings.system, Split)
+        assert isinstance(settings.system, MdGan)
         assert isinstance(settings.rule, Placing)
         self._system, self._rule = settings.system, settings.rule
         self._first: Places = settings.rule.first
@@ -101,7 +105,7 @@ class SplitCoordinator(CoordinatorMachine):
     def _places(self) -> Places:
         return self._placement.places() if self.phase is not Phase.GATHERING else self._first
 
-    def _restored(self, state: State) -> None:
+    def _restored(self, state: CoordinatorState) -> None:
         self._iterations = state.updates // self._system.updates_per_iteration
         is_known = {*state.places.values()} <= {*self._debtors}
         if is_known and {*state.places} <= {*range(self._slots)}:
@@ -187,14 +191,14 @@ class SplitCoordinator(CoordinatorMachine):
         if ends_s:
             self._core.emit(do.SetTimer(name=ERRAND_TIMER, at_s=min(ends_s)))
 
-    def _end_s(self, errand: Errand) -> float:
+    def _end_s(self, errand: Transfer) -> float:
         """When a transfer times out, by the current deadline."""
         deadline = self._moves_deadline
         if errand.is_awaited or not self._has_mover(errand):
             return errand.since_s + deadline.limit_s
         return errand.since_s + max(self._settings.lost_after_s, deadline.patience_s)
 
-    def _has_mover(self, errand: Errand) -> bool:
+    def _has_mover(self, errand: Transfer) -> bool:
         """Whether the sender is connected, and so may still have the discriminator."""
         return bool(errand.mover) and self._neighborhood.links[errand.mover].is_ready
 

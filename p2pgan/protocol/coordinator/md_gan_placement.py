@@ -16,7 +16,7 @@ from p2pgan.protocol.messages import Assign, Expect, Move, Release
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Errand:
+class Transfer:
     """A pending transfer: a discriminator is being created, copied or moved to `target`."""
 
     slot: int
@@ -47,7 +47,7 @@ class Placement:
         """By worker, the order that a report must include to be current."""
         self.holding: dict[str, int | None] = {}
         """The slot of each worker that has a current report."""
-        self.errands: dict[int, Errand] = {}
+        self.errands: dict[int, Transfer] = {}
         self.failed_copies: Counter[str] = Counter()
         """Copies that have not reached each worker since it last held a discriminator."""
 
@@ -76,7 +76,7 @@ class Placement:
     def assign(self, slot: int, worker: str, *, is_awaited: bool) -> None:
         """Has an idle worker begin with a new discriminator."""
         self._errand(
-            Errand(slot=slot, target=worker, since_s=self._core.now, is_awaited=is_awaited)
+            Transfer(slot=slot, target=worker, since_s=self._core.now, is_awaited=is_awaited)
         )
         order = self._order_to(worker)
         message = Assign(clock=self._core.tick(), slot=slot, order=order)
@@ -86,7 +86,7 @@ class Placement:
         """Has an idle worker get a copy of `source` as `slot`; its holder goes on meanwhile."""
         holder = self.places()[source]
         self._errand(
-            Errand(
+            Transfer(
                 slot=slot, target=worker, copier=holder, since_s=self._core.now, is_awaited=False
             )
         )
@@ -115,7 +115,7 @@ class Placement:
         for slot, to in moving.items():
             mover = before[slot]
             self._errand(
-                Errand(slot=slot, target=to, mover=mover, since_s=self._core.now, is_awaited=True)
+                Transfer(slot=slot, target=to, mover=mover, since_s=self._core.now, is_awaited=True)
             )
             self._expect(slot, mover, to, round)
 
@@ -125,11 +125,11 @@ class Placement:
         message = Release(clock=self._core.tick(), order=order)
         self._core.emit(Send(peer=worker, message=message))
 
-    def leave_alone(self, errand: Errand) -> None:
+    def leave_alone(self, errand: Transfer) -> None:
         """Lets iterations continue without a transfer, which may still complete."""
         self.errands[errand.slot] = replace(errand, is_awaited=False)
 
-    def take_back(self, errand: Errand) -> None:
+    def take_back(self, errand: Transfer) -> None:
         """Cancels a transfer."""
         self._give_up(errand)
         # Without a current report, the sender may or may not still have it.
@@ -142,7 +142,7 @@ class Placement:
             if errand.target == target and sender in (errand.mover, errand.copier):
                 self._give_up(errand)
 
-    def _give_up(self, errand: Errand) -> None:
+    def _give_up(self, errand: Transfer) -> None:
         del self.errands[errand.slot]
         self.failed_copies[errand.target] += bool(errand.copier)
         self.release(errand.target)
@@ -154,7 +154,7 @@ class Placement:
         )
         self._core.emit(Send(peer=worker, message=message))
 
-    def _errand(self, errand: Errand) -> None:
+    def _errand(self, errand: Transfer) -> None:
         self.errands[errand.slot] = errand
 
     def _order_to(self, worker: str) -> int:
@@ -168,7 +168,7 @@ class Placement:
 
     def told(
         self, worker: str, slot: int | None, order: int, *, spares: bool = False
-    ) -> Errand | None:
+    ) -> Transfer | None:
         """Handles a worker's report. Returns the transfer that it completes, if any.
 
         A worker is released if its discriminator is elsewhere by now. With `spares`, workers that
@@ -196,7 +196,7 @@ class Placement:
             self.release(errand.target)
         return None
 
-    def _is_elsewhere(self, worker: str, slot: int, errand: Errand | None) -> bool:
+    def _is_elsewhere(self, worker: str, slot: int, errand: Transfer | None) -> bool:
         if errand is not None:
             return worker not in (errand.target, errand.mover)
         return any(held == slot and w != worker for w, held in self.holding.items())

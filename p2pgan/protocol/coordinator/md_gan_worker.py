@@ -17,10 +17,10 @@ from msgspec import UNSET, UnsetType
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.roster import Roster
-from p2pgan.protocol.coordinator.settings import MOVE_NETS, Split, WorkerSettings
+from p2pgan.protocol.coordinator.settings import MOVE_NETS, MdGan, WorkerSettings
 from p2pgan.protocol.coordinator.worker import WorkerMachine
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import (
     Assign,
     Chunk,
@@ -34,15 +34,14 @@ from p2pgan.protocol.messages import (
 )
 from p2pgan.protocol.phases import SPLIT_WORKER, Cause, Phase
 from p2pgan.protocol.vectors.exchanges import Outgoing, Parcel
-from p2pgan.protocol.vectors.gate import Expected, check_header
-from p2pgan.protocol.vectors.receipts import REPEATED
+from p2pgan.protocol.vectors.gate import REPEATED, Expected, check_header
 from p2pgan.record import schema
 
 MAX_ORDERS: Final = 64
 """The length of the order queue; an honest coordinator needs a handful."""
 
 
-class SplitWorker(WorkerMachine):
+class MdGanWorker(WorkerMachine):
     """MD-GAN's worker, without any I/O.
 
     Invariants, beside those of `Machine`: it holds a discriminator of the run or none; batches wait
@@ -56,7 +55,7 @@ class SplitWorker(WorkerMachine):
                  "_roster", "_sending", "_system", "_taking", "_there", "_train_s")  # fmt: skip
 
     def __init__(self, settings: WorkerSettings) -> None:
-        assert isinstance(settings.system, Split)
+        assert isinstance(settings.system, MdGan)
         super().__init__(settings)
         self._system = settings.system
         self._roster = Roster(self._core, self._neighborhood, self._exchanges)

@@ -10,11 +10,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from p2pgan.protocol.coordinator.settings import MOST_WORKERS, Arrivals
+from p2pgan.protocol.coordinator.settings import MOST_WORKERS, JoinSettings
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.instructions import Dial, Send
 from p2pgan.protocol.links.charter import answer, closed
-from p2pgan.protocol.links.links import Link, Outward, check_hello, disagreement
+from p2pgan.protocol.links.handshake import Link, Outward, check_hello, disagreement
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_RUMORS, Hello, Inquire, Member, Message, Rumors
 from p2pgan.protocol.vectors.exchanges import Exchanges
@@ -93,11 +93,11 @@ class Register(Roster):
         core: Core,
         neighborhood: Neighborhood,
         exchanges: Exchanges,
-        arrivals: Arrivals | str,
+        arrivals: JoinSettings | str,
         added: Callable[[str], None],
     ) -> None:
         """A text for `arrivals` says why the run is closed. `added` is called for each newcomer."""
-        known = arrivals.workers if isinstance(arrivals, Arrivals) else ()
+        known = arrivals.workers if isinstance(arrivals, JoinSettings) else ()
         super().__init__(core, neighborhood, exchanges, known)
         self._arrivals, self._added = arrivals, added
         neighborhood.invitation, neighborhood.knocks = self._invitation, self._knocks
@@ -140,7 +140,7 @@ class Register(Roster):
                 self._say(link, [row])
 
     def _say(self, link: Link, rows: Iterable[Member]) -> None:
-        if not isinstance(self._arrivals, Arrivals) or not self._arrivals.are_told:
+        if not isinstance(self._arrivals, JoinSettings) or not self._arrivals.are_told:
             return
         others = [row for row in rows if row.node != link.peer and row.address]
         for begin in range(0, len(others), MAX_RUMORS):
@@ -152,7 +152,7 @@ class Register(Roster):
 
     def _invitation(self, inquire: Inquire) -> Message:
         arrivals = self._arrivals
-        if not isinstance(arrivals, Arrivals):
+        if not isinstance(arrivals, JoinSettings):
             return closed(self._core, arrivals or SINGLE)
         if len(self._neighborhood.links) >= MOST_WORKERS:
             return closed(self._core, f"it has had {MOST_WORKERS} workers, which is the most")
@@ -186,7 +186,7 @@ class Register(Roster):
         latest = max((row.since for row in self.rows.values()), default=0)
         since = 0 if link is not None else latest + 1  # the caller's own value is not trusted
         row = Member(node=hello.node, address=hello.address, since=since)
-        if not isinstance(self._arrivals, Arrivals) or not self.take(row):
+        if not isinstance(self._arrivals, JoinSettings) or not self.take(row):
             return
         if link is not None:
             self._announce(self.rows[hello.node])
@@ -199,4 +199,4 @@ class Register(Roster):
         us, arrivals = self._core.us, self._arrivals
         if hello.node == us.node or disagreement(hello, us) is not None or not hello.since:
             return False
-        return isinstance(arrivals, Arrivals) and arrivals.knows(hello.node)
+        return isinstance(arrivals, JoinSettings) and arrivals.knows(hello.node)

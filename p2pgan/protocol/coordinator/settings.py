@@ -1,6 +1,6 @@
 """The settings of coordinators and workers.
 
-Both sides know the system, `Federated` or `Split`. Only the coordinator has its rule, `Selection`
+Both sides know the system, `FlGan` or `MdGan`. Only the coordinator has its rule, `Selection`
 or `Placing`, which holds the random draws.
 """
 
@@ -27,7 +27,7 @@ Places = Mapping[int, str]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Federated:
+class FlGan:
     """FL-GAN, as both sides know it."""
 
     model_bytes: int
@@ -43,7 +43,7 @@ class Federated:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Split:
+class MdGan:
     """MD-GAN, as both sides know it."""
 
     batches_bytes: int
@@ -111,7 +111,7 @@ class Placing:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Arrivals:
+class JoinSettings:
     """The terms on which workers join a running run."""
 
     workers: tuple[Member, ...]
@@ -128,7 +128,7 @@ class Arrivals:
 class CoordinatorSettings(NodeSettings):
     """A coordinator's settings. Its neighbors are the workers, in the run's order."""
 
-    system: Federated | Split
+    system: FlGan | MdGan
     rule: Selection | Placing
     is_scored: Callable[[int], bool] = lambda finished_rounds: False
     """Whether scores are due after so many rounds; at the end they always are."""
@@ -140,14 +140,14 @@ class CoordinatorSettings(NodeSettings):
     alone_s: float = 60.0
     """Longest time without any worker, before the coordinator saves and stops."""
     checkpoint_every: int = 1
-    arrivals: Arrivals | str = ""
+    arrivals: JoinSettings | str = ""
     """The terms for newcomers, or a text that says why the run is closed."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
-        if isinstance(self.system, Federated) != isinstance(self.rule, Selection):
+        if isinstance(self.system, FlGan) != isinstance(self.rule, Selection):
             raise _wrong("a rule of the same system", f"{type(self.rule).__name__}")
-        if isinstance(self.rule, Placing) and isinstance(self.system, Split):
+        if isinstance(self.rule, Placing) and isinstance(self.system, MdGan):
             slots = {*range(self.system.slots)}
             workers = {*self.rule.first.values()}
             if {*self.rule.first} != slots or len(workers) < len(slots):
@@ -162,7 +162,7 @@ class WorkerSettings(NodeSettings):
     workers."""
 
     coordinator: str
-    system: Federated | Split
+    system: FlGan | MdGan
     alone_s: float = 60.0
     """Longest wait for a coordinator that is not there, before the worker saves and stops."""
     address: str = ""

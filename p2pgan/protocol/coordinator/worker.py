@@ -12,7 +12,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.settings import WorkerSettings
 from p2pgan.protocol.links.charter import closed
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import Chunk, Done, Member, Message, Refuse
 from p2pgan.protocol.phases import Cause, Phase

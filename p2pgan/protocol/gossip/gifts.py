@@ -9,7 +9,7 @@ from typing import Final
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Adopt, CancelTimer, SetTimer
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import Fetch
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel

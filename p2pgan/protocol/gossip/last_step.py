@@ -16,10 +16,10 @@ from typing import Final, TypeVar
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Judge, Send, SetTimer
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_LISTED, News, Trained, Votes, Waits
-from p2pgan.protocol.settings import Settings
+from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
 from p2pgan.record import schema
 
@@ -50,7 +50,7 @@ class LastStep:
                  "settings")  # fmt: skip
 
     def __init__(
-        self, core: Core, settings: Settings, neighborhood: Neighborhood, exchanges: Exchanges
+        self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
     ) -> None:
         assert settings.last_step is not None
         self._core, self._neighborhood, self._exchanges = core, neighborhood, exchanges

@@ -19,10 +19,10 @@ from typing import Final
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip.trades import Trade
+from p2pgan.protocol.gossip.strategies import Strategy
 from p2pgan.protocol.instructions import Forget, Mix
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.settings import Settings
+from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
 
 PATIENCE: Final = 20
@@ -48,7 +48,7 @@ class Half:
     """The exchange id of the vector that we sent; empty for a late answer."""
 
 
-class Pairs(Trade):
+class Pairs(Strategy):
     """The exchange strategy of AD-PSGD.
 
     Invariants: there is at most one open request of ours, one unmixed answer, and one unmixed
@@ -58,7 +58,7 @@ class Pairs(Trade):
     __slots__ = ("_answered", "_given_up", "_held", "_is_mixing", "_request", "_round", "_taken")
 
     def __init__(
-        self, core: Core, settings: Settings, neighborhood: Neighborhood, exchanges: Exchanges
+        self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
     ) -> None:
         super().__init__(core, settings, neighborhood, exchanges)
         self._round = 0

@@ -16,35 +16,34 @@ import msgspec
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.checkpoints import PeerState, decoded
+from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
 from p2pgan.protocol.gossip.last_step import SETTLE_TIMER, LastStep
-from p2pgan.protocol.gossip.own import OwnPush
 from p2pgan.protocol.gossip.pairs import Pairs
-from p2pgan.protocol.gossip.push_sum import Mass
+from p2pgan.protocol.gossip.push_sum import PushSum
+from p2pgan.protocol.gossip.strategies import Held, ImagePush, OwnPush, Push, Strategy
 from p2pgan.protocol.gossip.swaps import Swaps
-from p2pgan.protocol.gossip.trades import Held, Images, Push, Trade
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import GATHER_TIMER, Machine
 from p2pgan.protocol.messages import Fetch, Message, News, Readiness
-from p2pgan.protocol.patience import Patience
 from p2pgan.protocol.phases import TRANSITIONS, Cause, Phase
-from p2pgan.protocol.saves import State, decoded
-from p2pgan.protocol.settings import Settings
+from p2pgan.protocol.settings import PeerSettings
 from p2pgan.protocol.statistics import ScoreStatistics
 from p2pgan.protocol.vectors.exchanges import KEPT, Outgoing
 from p2pgan.record import schema
 
 ROUND_TIMER: Final = "round"
 
-TRADES: Final[Mapping[str, type[Trade]]] = {
+STRATEGIES: Final[Mapping[str, type[Strategy]]] = {
     "push": Push,
-    "mass": Mass,
+    "mass": PushSum,
     "pair": Pairs,
     "swap": Swaps,
-    "images": Images,
+    "images": ImagePush,
 }
-"""The strategy for each value of `Settings.exchange`."""
+"""The strategy for each value of `PeerSettings.exchange`."""
 
 
 class PeerMachine(Machine):
@@ -54,7 +53,7 @@ class PeerMachine(Machine):
     - rounds and iterations never exceed what was asked for;
     - only a mixing or concluding peer holds vectors that are being mixed;
     - only a concluding peer judges;
-    - those of `LastStep` and of its `Trade`.
+    - those of `LastStep` and of its `Strategy`.
     """
 
     TRANSITIONS = TRANSITIONS
@@ -63,13 +62,13 @@ class PeerMachine(Machine):
                  "_last_step", "_mixing", "_patience", "_settings", "_trade", "_trained",
                  "_trained_at_s", "_wants_pause", "_wants_scores")  # fmt: skip
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: PeerSettings) -> None:
         super().__init__(settings, settings)
         self._settings = settings
         self._last_step: LastStep | None = None
         if settings.last_step is not None:
             self._last_step = LastStep(self._core, settings, self._neighborhood, self._exchanges)
-        trade = TRADES[settings.exchange] if settings.own is None else OwnPush
+        trade = STRATEGIES[settings.exchange] if settings.own is None else OwnPush
         self._trade = trade(self._core, settings, self._neighborhood, self._exchanges)
         is_new = settings.around is not None and settings.around.is_new
         self._gifts = Gifts(self._core, self._neighborhood, self._exchanges, is_wanted=is_new)
@@ -89,7 +88,7 @@ class PeerMachine(Machine):
         self._trained_at_s = 0.0
         self._mixing: do.Mix | None = None
         if settings.state:
-            self._restore(decoded(settings.state, State))
+            self._restore(decoded(settings.state, PeerState))
 
     @property
     def weight(self) -> float:
@@ -99,7 +98,7 @@ class PeerMachine(Machine):
 
     @property
     def held(self) -> Held:
-        """As `Trade.held`."""
+        """As `Strategy.held`."""
         return self._trade.held
 
     # -- life --------------------------------------------------------------------------------------
@@ -469,7 +468,7 @@ class PeerMachine(Machine):
     def _state(self) -> bytes:
         exchanges = self._exchanges
         return msgspec.msgpack.encode(
-            State(
+            PeerState(
                 round=self._round,
                 iterations=self._iterations,
                 clock=self._core.clock,
@@ -481,7 +480,7 @@ class PeerMachine(Machine):
             )
         )
 
-    def _restore(self, state: State) -> None:
+    def _restore(self, state: PeerState) -> None:
         settings = self._settings
         every, made = settings.exchange_every, state.iterations
         if made % every and made < settings.iterations and state.round == made // every + 1:

@@ -9,30 +9,30 @@ from collections.abc import Sequence
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip.trades import Trade, weighted
+from p2pgan.protocol.gossip.strategies import Strategy, weighted
 from p2pgan.protocol.instructions import Mix
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.settings import Settings, Weighting
+from p2pgan.protocol.settings import PeerSettings, Weighting
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
-from p2pgan.protocol.vectors.repeats import Doubts
+from p2pgan.protocol.vectors.retransmission import Retransmitter
 
 
-class Mass(Trade):
+class PushSum(Strategy):
     """The exchange strategy of push-sum.
 
-    Invariants: those of `Doubts`; every refused piece has weight.
+    Invariants: those of `Retransmitter`; every refused piece has weight.
     """
 
     __slots__ = ("_doubts", "_is_leaving", "_returned", "_rule")
 
     def __init__(
-        self, core: Core, settings: Settings, neighborhood: Neighborhood, exchanges: Exchanges
+        self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
     ) -> None:
         super().__init__(core, settings, neighborhood, exchanges)
         assert settings.weighting is not None, "mass without weights"
         self._rule: Weighting = settings.weighting
-        self._doubts = Doubts(core, neighborhood, exchanges)
+        self._doubts = Retransmitter(core, neighborhood, exchanges)
         self._returned: list[Arrival] = []
         """Refused pieces to merge back; the shell has their bytes."""
         self._is_leaving = False

@@ -26,14 +26,14 @@ from msgspec.structs import replace
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
-from p2pgan.protocol.gossip.trades import Held, Push, Trade
+from p2pgan.protocol.gossip.strategies import Held, Push, Strategy
 from p2pgan.protocol.instructions import CancelTimer, Forget, Mix, Send, SetTimer
-from p2pgan.protocol.links.links import Link, Outward
+from p2pgan.protocol.links.handshake import Link, Outward
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_TRAIL, Readiness, SwapState
-from p2pgan.protocol.settings import Settings, SwapSettings
+from p2pgan.protocol.settings import PeerSettings, SwapSettings
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
-from p2pgan.protocol.vectors.repeats import Doubts
+from p2pgan.protocol.vectors.retransmission import Retransmitter
 from p2pgan.record import schema
 
 ASK_TIMER: Final = "ask"
@@ -80,7 +80,7 @@ def mark(node: str) -> int:
     return zlib.crc32(node.encode())
 
 
-class Swaps(Trade):
+class Swaps(Strategy):
     """The exchange strategy that swaps some networks and averages the others.
 
     Invariants: only the bond's vector is in doubt; offers are open only while the round waits.
@@ -90,13 +90,13 @@ class Swaps(Trade):
                  "_next", "_push", "_round", "_suitors", "_swap", "_told", "_waits")  # fmt: skip
 
     def __init__(
-        self, core: Core, settings: Settings, neighborhood: Neighborhood, exchanges: Exchanges
+        self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
     ) -> None:
         super().__init__(core, settings, neighborhood, exchanges)
         assert settings.swap is not None, "swaps without settings"
         self._swap: SwapSettings = settings.swap
         self._push = Push(core, settings, neighborhood, exchanges)
-        self._doubts = Doubts(core, neighborhood, exchanges)
+        self._doubts = Retransmitter(core, neighborhood, exchanges)
         self._held = Travelling(exchanges.life, (mark(core.us.node),))
         self._round = 0
         self._waits = False

@@ -10,7 +10,7 @@ from p2pgan.protocol.core import Core
 from p2pgan.protocol.events import Flooded, Malformed, Received
 from p2pgan.protocol.instructions import Reply, Send
 from p2pgan.protocol.links.charter import closed
-from p2pgan.protocol.links.links import (
+from p2pgan.protocol.links.handshake import (
     MAX_FAULTS,
     OTHER_NETWORKS,
     Link,
@@ -35,8 +35,8 @@ from p2pgan.protocol.messages import (
     Refuse,
     Welcome,
 )
-from p2pgan.protocol.statistics import OTHER
 from p2pgan.protocol.timers import Alarms
+from p2pgan.protocol.vectors.gate import OTHER
 from p2pgan.record import schema
 
 GREET_TIMER: Final = "greet"
@@ -66,7 +66,7 @@ NOT_YET_S: Final = 5.0
 MAX_REFUSALS_RECORDED: Final = 256
 """Distinct refusals logged, so that a persistent stranger cannot fill the disk."""
 
-NOBODY: Final = "(unknown)"
+UNKNOWN_CALLER: Final = "(unknown)"
 """The name of an unidentified caller in the log."""
 
 
@@ -365,7 +365,7 @@ class Neighborhood:
 
     def flooded(self, event: Flooded) -> None:
         """Refuses a flooding peer at once, if it can be identified."""
-        peer = event.peer or event.caller or self.routes.get(event.route or b"", NOBODY)
+        peer = event.peer or event.caller or self.routes.get(event.route or b"", UNKNOWN_CALLER)
         self._record_refusal(peer, "flood", "us")
         link = self.links.get(peer)
         if link is not None and link.faults < MAX_FAULTS:

@@ -19,8 +19,8 @@ from typing import Final
 
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.instructions import CancelTimer, SetTimer
-from p2pgan.protocol.membership.news import News
-from p2pgan.protocol.membership.table import Table, Voice
+from p2pgan.protocol.membership.rumors import RumorQueues
+from p2pgan.protocol.membership.table import MemberTable, Neighbors
 from p2pgan.protocol.messages import Ask, Ping, Pong
 from p2pgan.protocol.settings import MembershipSettings
 from p2pgan.protocol.timers import Alarms, Deadline, DeadlineSettings
@@ -29,7 +29,7 @@ HEALTH_MAX: Final = 8
 """At the worst a node probes nine times as slowly as at its best; memberlist's score ends at 7."""
 
 
-class Health:
+class LocalHealth:
     """Lifeguard's local health, from 0 (best) to `HEALTH_MAX`.
 
     A node short of processor time reads answers late, and would suspect all its peers. With a
@@ -98,7 +98,12 @@ class Probes:
                  "_voice", "health")  # fmt: skip
 
     def __init__(
-        self, core: Core, settings: MembershipSettings, voice: Voice, table: Table, news: News
+        self,
+        core: Core,
+        settings: MembershipSettings,
+        voice: Neighbors,
+        table: MemberTable,
+        news: RumorQueues,
     ) -> None:
         self._core = core
         self._timing = settings.timing
@@ -106,7 +111,7 @@ class Probes:
         self._voice = voice
         self._table = table
         self._news = news
-        self.health = Health()
+        self.health = LocalHealth()
         self._alarms = Alarms[int](core, ANSWER_TIMER)
         self._number = 0
         self._open: dict[int, Probe] = {}

@@ -60,7 +60,7 @@ def joined(a: Member, b: Member) -> Member:
     )
 
 
-class Table:
+class MemberTable:
     """All rows, with a digest and counts that follow every change.
 
     Invariants: the digest is that of the rows; so are the counts and the order.
@@ -215,7 +215,7 @@ class Suspicions:
         self._alarms.validate(node)
 
 
-class Voice(Protocol):
+class Neighbors(Protocol):
     """The membership's access to connections and overlay."""
 
     def say(self, peer: str, message: Talk) -> bool:

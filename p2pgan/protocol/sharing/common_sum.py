@@ -26,7 +26,7 @@ import msgspec
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Send, Total
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
 from p2pgan.protocol.messages import MAX_RUMORS, Member, Summand, Summing
 from p2pgan.protocol.settings import SumSettings
@@ -45,7 +45,7 @@ ROSTERS_MAX: Final = 8
 """Rosters remembered; we reveal no key for an older one."""
 
 
-class Known(msgspec.Struct, frozen=True, kw_only=True):
+class SumState(msgspec.Struct, frozen=True, kw_only=True):
     """The state of the common sum in a checkpoint."""
 
     rows: tuple[Summand, ...] = ()
@@ -71,7 +71,7 @@ class Sending(NamedTuple):
     """When it was sent."""
 
 
-class Node(Protocol):
+class SumHost(Protocol):
     """What a `CommonSum` asks of its machine."""
 
     def members(self) -> Sequence[Member]:
@@ -99,7 +99,7 @@ class CommonSum:
         settings: SumSettings,
         neighborhood: Neighborhood,
         exchanges: Exchanges,
-        machine: Node,
+        machine: SumHost,
     ) -> None:
         self._core, self._settings = core, settings
         self._neighborhood, self._exchanges = neighborhood, exchanges
@@ -130,15 +130,15 @@ class CommonSum:
 
     # -- our own life ------------------------------------------------------------------------------
 
-    def recall(self, known: Known) -> None:
+    def recall(self, known: SumState) -> None:
         """Restores the state from a checkpoint."""
         self._rows |= {row.node: row for row in known.rows}
         self.totals = dict(known.totals)
 
     @property
-    def known(self) -> Known:
+    def known(self) -> SumState:
         rows = tuple(row for row in self._rows.values() if row.key)
-        return Known(rows=rows, totals=self.totals)
+        return SumState(rows=rows, totals=self.totals)
 
     @property
     def _own(self) -> Summand:

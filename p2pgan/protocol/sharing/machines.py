@@ -11,15 +11,15 @@ import msgspec
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
+from p2pgan.protocol.checkpoints import decoded
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.peer import PeerMachine
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.messages import Chunk, Message, Summing
 from p2pgan.protocol.phases import Phase
-from p2pgan.protocol.saves import decoded
 from p2pgan.protocol.settings import NodeSettings
-from p2pgan.protocol.sharing.common_sum import SUM_TIMER, CommonSum, Known
+from p2pgan.protocol.sharing.common_sum import SUM_TIMER, CommonSum, SumState
 from p2pgan.protocol.vectors.exchanges import Outgoing
 from p2pgan.protocol.vectors.gate import Expected, check_header
 
@@ -27,7 +27,7 @@ from p2pgan.protocol.vectors.gate import Expected, check_header
 class Remembered(msgspec.Struct, frozen=True, kw_only=True):
     """The field that the common sum adds to a machine's saved state."""
 
-    common: Known = Known()
+    common: SumState = SumState()
 
 
 class Sharing(Machine):

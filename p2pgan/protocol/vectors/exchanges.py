@@ -10,19 +10,31 @@ from typing import Final, Protocol, TypedDict
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.instructions import Reply, SendVector
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Chunk, Nets, Purpose, VectorAck
-from p2pgan.protocol.statistics import Traffic
+from p2pgan.protocol.statistics import VectorCounts
 from p2pgan.protocol.structs import Value
-from p2pgan.protocol.vectors.gate import DETACHED, INCOMPLETE, LASTING, Assembler, Look, VectorGate
-from p2pgan.protocol.vectors.receipts import Decisions, Latest, Met, Window, id_counter, id_prefix
+from p2pgan.protocol.vectors.gate import (
+    DETACHED,
+    INCOMPLETE,
+    LASTING,
+    Assembler,
+    Decisions,
+    LatestDecisions,
+    Look,
+    ReplayWindow,
+    SavedWindow,
+    VectorGate,
+    id_counter,
+    id_prefix,
+)
 from p2pgan.record import schema
 from p2pgan.types import Net
 
 QUIET: Final[frozenset[Purpose]] = frozenset({"batches", "feedback", "relay", "shares"})
 """Frequent vectors. Only a refusal is logged and answered; the next message implies success."""
 
-UNTOLD: Final[frozenset[Purpose]] = frozenset({"sums"})
+UNLOGGED: Final[frozenset[Purpose]] = frozenset({"sums"})
 """Vectors that are acknowledged but not logged."""
 
 KEPT: Final[frozenset[Purpose]] = LASTING | {"pair", "answer"}
@@ -73,7 +85,7 @@ OWN: Final = Parcel()
 """Our own networks, to be mixed."""
 
 
-class Gate(Protocol):
+class Admission(Protocol):
     """The vectors that a role takes and sends."""
 
     def admit(self, link: Link, chunk: Chunk) -> int:
@@ -96,7 +108,7 @@ class Exchanges:
     def __init__(
         self,
         core: Core,
-        gate: Gate,
+        gate: Admission,
         unwanted: Look = lambda arrival: "",
         inspect: Look = lambda arrival: "",
     ) -> None:
@@ -109,16 +121,20 @@ class Exchanges:
         self._unanswered: dict[str, dict[str, Outgoing]] = {p: {} for p in core.settings.neighbors}
         """Outstanding vectors that are not `LASTING`, by peer, oldest first."""
         self.inbox: dict[tuple[str, Nets, Purpose], Arrival] = {}
-        self.traffic: dict[str, Traffic] = {peer: Traffic() for peer in core.settings.neighbors}
+        self.traffic: dict[str, VectorCounts] = {
+            peer: VectorCounts() for peer in core.settings.neighbors
+        }
         self._quiet: dict[str, Outgoing] = {}
         """The latest `QUIET` vector to each peer."""
         self._begun: list[str] = []
         """Vectors sent since the last validation."""
 
-    def recall(self, sent: int, met: Mapping[str, Met], decided: Mapping[str, Latest]) -> None:
+    def recall(
+        self, sent: int, met: Mapping[str, SavedWindow], decided: Mapping[str, LatestDecisions]
+    ) -> None:
         """Restores `sent`, `met` and `decided` from a checkpoint."""
         self._counter = sent
-        self._gate.windows = {peer: Window.of(of_peer) for peer, of_peer in met.items()}
+        self._gate.windows = {peer: ReplayWindow.of(of_peer) for peer, of_peer in met.items()}
         self._gate.decisions = Decisions(dict(decided))
 
     @property
@@ -132,12 +148,12 @@ class Exchanges:
         return self._counter
 
     @property
-    def met(self) -> dict[str, Met]:
+    def met(self) -> dict[str, SavedWindow]:
         """The replay window of each sender."""
         return {peer: window.met for peer, window in self._gate.windows.items()}
 
     @property
-    def decided(self) -> dict[str, Latest]:
+    def decided(self) -> dict[str, LatestDecisions]:
         """The latest answers to each sender's `LASTING` vectors."""
         return self._gate.decisions.latest
 
@@ -199,7 +215,7 @@ class Exchanges:
     def meet(self, peer: str) -> None:
         """Opens the accounts of a new peer."""
         self._unanswered.setdefault(peer, {})
-        self.traffic.setdefault(peer, Traffic())
+        self.traffic.setdefault(peer, VectorCounts())
 
     def owes(self, peer: str) -> bool:
         """Whether any vector to that peer is unanswered."""
@@ -385,7 +401,7 @@ class Exchanges:
         self._log(_dropped(vector.peer, vector, size, reason))
 
     def _log(self, body: schema.VectorBody) -> None:
-        if body.purpose not in UNTOLD:
+        if body.purpose not in UNLOGGED:
             self._core.log(body)
 
     def held_bytes(self) -> int:

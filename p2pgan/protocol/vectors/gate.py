@@ -13,15 +13,133 @@ tells the sender. The score gate, the seventh check, is a rule of mixing (`mixin
 """
 
 from collections.abc import Callable, Container, Mapping
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
 from p2pgan.protocol.frames import Arrival, Digest, VectorError, new_digest
-from p2pgan.protocol.links.links import Link
+from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import NET_WORD_BYTES, OPAQUE, Chunk, Nets, Purpose
-from p2pgan.protocol.vectors.receipts import Decisions, Window, id_counter, id_prefix
 from p2pgan.types import LEAST_WEIGHT
+
+SPAN: Final = 1024
+"""The size of a replay window. A sender has no more unanswered vectors than this."""
+
+OVERTAKEN: Final = "overtaken"
+
+REPEATED: Final = "repeated"
+
+
+def id_prefix(node: str, boot: str | None) -> str:
+    """What the exchange ids of one boot of a node begin with."""
+    return f"{node}.{(boot or '')[:8]}."
+
+
+def id_counter(exchange: str, prefix: str) -> int | None:
+    """The number at the end of an id that begins with `prefix`; `None` for any other id."""
+    digits = exchange.removeprefix(prefix)
+    well_formed = exchange.startswith(prefix) and digits.isascii() and digits.isdigit()
+    return int(digits) if well_formed and len(digits) < 20 else None
+
+
+class SavedWindow(msgspec.Struct, frozen=True, kw_only=True):
+    """A `ReplayWindow` in a checkpoint."""
+
+    prefix: str
+    latest: int
+    bits: bytes
+    """Little-endian."""
+
+
+@dataclass(slots=True)
+class ReplayWindow:
+    """The replay window for one boot of a sender, as in IPsec (RFC 4303, section 3.4.3).
+
+    A bit per counter tells an overtaken vector, which is an accident, from a repeated one, a fault.
+    """
+
+    prefix: str
+    latest: int = 0
+    """The highest number so far; those of senders begin at 1."""
+    _met: int = 1
+    """Bit k: whether the number `latest - k` has come."""
+
+    @property
+    def met(self) -> SavedWindow:
+        size = (self._met.bit_length() + 7) // 8
+        bits = self._met.to_bytes(size, "little")
+        return SavedWindow(prefix=self.prefix, latest=self.latest, bits=bits)
+
+    @classmethod
+    def of(cls, met: SavedWindow) -> "ReplayWindow":
+        bits = int.from_bytes(met.bits[: SPAN // 8], "little")
+        return cls(met.prefix, met.latest, bits | 1)
+
+    def has(self, number: int) -> bool:
+        """Whether a counter was seen, or is too old to tell."""
+        age = self.latest - number
+        return age >= SPAN or (age >= 0 and bool(self._met >> age & 1))
+
+    def meet(self, number: int) -> str:
+        """Marks a counter as seen. Returns the reason to refuse its vector, or an empty string."""
+        if self.has(number):
+            return REPEATED
+        ahead = number - self.latest
+        if ahead <= 0:
+            self._met |= 1 << -ahead
+            return OVERTAKEN
+        # Any number may come next: one that is far ahead must not make a bitmap as long as that.
+        self._met = 1 if ahead >= SPAN else (self._met << ahead | 1) & ((1 << SPAN) - 1)
+        self.latest = number
+        return ""
+
+
+@dataclass(slots=True)
+class LatestDecisions:
+    """The latest decisions for one boot of a sender."""
+
+    prefix: str
+    accepted: int = 0
+    """Counter of the latest vector that was accepted."""
+    refused: int = 0
+    """Counter of the latest vector that was refused."""
+    reason: str = ""
+
+
+@dataclass(slots=True)
+class Decisions:
+    """The answers to retransmitted vectors.
+
+    An answer may be lost, and a different second answer would double or lose the mass. So the first
+    answer is final. A peer retransmits one vector at a time, so the latest answers suffice.
+    """
+
+    latest: dict[str, LatestDecisions] = field(default_factory=dict)
+
+    def of(self, peer: str, prefix: str, counter: int) -> str | None:
+        """Why a vector was refused; empty if it was accepted, `None` if it is new."""
+        latest = self.latest.get(peer)
+        if latest is None or latest.prefix != prefix:
+            return None
+        if counter == latest.accepted:
+            return ""
+        if counter == latest.refused:
+            return latest.reason
+        # Settled long ago: its sender has heard the answer, and does not listen.
+        return REPEATED if counter < max(latest.accepted, latest.refused) else None
+
+    def decide(self, peer: str, prefix: str, counter: int, reason: str) -> None:
+        """Remembers an answer; an empty reason accepts the vector."""
+        latest = self.latest.get(peer)
+        if latest is None or latest.prefix != prefix:
+            latest = self.latest[peer] = LatestDecisions(prefix)
+        if reason:
+            latest.refused, latest.reason = counter, reason
+        else:
+            latest.accepted = counter
+
 
 FAULTS: Final[Mapping[str, str]] = {
     "nets": "it carries other networks than agreed on, or is for something that is not done here",
@@ -126,7 +244,7 @@ def check_header(peer: str, chunk: Chunk, expected: Expected) -> int:
     return expected.total_bytes
 
 
-def check_new(peer: str, chunk: Chunk, window: Window) -> None:
+def check_new(peer: str, chunk: Chunk, window: ReplayWindow) -> None:
     """The id is of the sender's present boot, and is its latest. Marks the id as seen."""
     counter = id_counter(chunk.exchange, window.prefix)
     if counter is None:
@@ -258,7 +376,7 @@ class VectorGate:
         self, admit: Callable[[Link, Chunk], int], inspect: Look, new_digest: Callable[[], Digest]
     ) -> None:
         self._admit, self._inspect, self._new_digest = admit, inspect, new_digest
-        self.windows: dict[str, Window] = {}
+        self.windows: dict[str, ReplayWindow] = {}
         self.decisions = Decisions()
         self._unfinished: dict[tuple[bytes, Nets], Assembler] = {}
         self._rejected: dict[str, str] = {}
@@ -318,11 +436,11 @@ class VectorGate:
         counter = id_counter(chunk.exchange, window.prefix)
         return counter is not None and window.has(counter)
 
-    def _window(self, link: Link) -> Window:
+    def _window(self, link: Link) -> ReplayWindow:
         prefix = id_prefix(link.peer, link.boot)
         window = self.windows.get(link.peer)
         if window is None or window.prefix != prefix:
-            window = self.windows[link.peer] = Window(prefix)
+            window = self.windows[link.peer] = ReplayWindow(prefix)
         return window
 
     def decision(self, link: Link, chunk: Chunk) -> str | None:

@@ -7,10 +7,9 @@ from typing import Any
 import numpy as np
 import torch
 
-from p2pgan.gan.asking import Asking, Turns
-from p2pgan.gan.judges import rule_of
+from p2pgan.gan.judges import Asking, Turns, rule_of
+from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Rows, arrival_weight
 from p2pgan.mixing.draws import Arrivals, in_turns
-from p2pgan.mixing.rules import DIFFERENCE_SHARE, Rows, arrival_weight
 from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import WORD_BYTES
@@ -144,7 +143,7 @@ def _row(rows: Rows, node: int) -> Iterator[tuple[int, float]]:
     yield from zip(w_MN.indices[start:end].tolist(), w_MN.data[start:end].tolist(), strict=True)
 
 
-class Askings:
+class FeedbackRequests:
     """`gossip-feedback`: draws the neighbors that each node asks, and counts that traffic.
 
     A node's discriminator is weighted by its own shard. The neighbors that are asked represent the

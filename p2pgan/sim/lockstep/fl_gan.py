@@ -20,7 +20,7 @@ from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.parallel.shares import Shares
+from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import NETS, Net
 
 Weights = Mapping[int, float]
@@ -33,7 +33,7 @@ class Federation:
     STATE = ("_workers", "_coordinator", "_rng", "_servers")
 
     def __init__(
-        self, experiment: Experiment, nodes: Shares, exchanged: Mapping[Net, Tensor]
+        self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
     ) -> None:
         """`exchanged` are the cohort's matrices; the coordinator starts from their first row."""
         settings = experiment.config.fl

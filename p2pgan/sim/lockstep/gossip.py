@@ -18,22 +18,28 @@ from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.gan.state import packed, restored, unpacked
-from p2pgan.inspect.traffic import count_sent, count_vector
+from p2pgan.gan.serialisation import packed, restored, unpacked
+from p2pgan.inspect.vectors.traffic import count_sent, count_vector
+from p2pgan.mixing.averaging import (
+    Rows,
+    copying_rows,
+    distances_from_mean,
+    mixing_rows,
+    swapping_rows,
+)
 from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, Tours
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.last_step import Schedule, averaging_rounds, judging, spreading_rounds
-from p2pgan.mixing.rules import Rows, copying_rows, distances_from_mean, mixing_rows, swapping_rows
 from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
+from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
-from p2pgan.run.summary import LastStep
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.lockstep.exchange_log import Askings, Entry, ExchangeLog
+from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
+from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.fl_gan import Federation, Weights
-from p2pgan.sim.lockstep.hostile import Liars, LossyExchange, OneByOne
 from p2pgan.sim.lockstep.last_step import Election
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
@@ -74,7 +80,7 @@ class Lockstep(Simulation):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         experiment = self.experiment
-        self._askings = Askings(experiment) if experiment.algorithm.asks else None
+        self._askings = FeedbackRequests(experiment) if experiment.algorithm.asks else None
         self.cohort = (
             trainees(experiment, [experiment.nodes[i] for i in self.rank.own])
             if self._askings is None
@@ -96,13 +102,13 @@ class Lockstep(Simulation):
         self._silent: frozenset[int] = frozenset()
         """Nodes that send nothing in this round (`exchange.threshold`)."""
         self._round = Round(experiment, self.cohort, range(len(self.rank.own)))
-        self._attackers, self._lossy = Liars(experiment), LossyExchange(experiment, self.rank)
+        self._attackers, self._lossy = Attackers(experiment), LossyExchange(experiment, self.rank)
         self._federation: Federation | None = None
-        self._one_by_one: OneByOne | None = None
+        self._one_by_one: NodewiseExchange | None = None
         if experiment.algorithm.is_federated:
             self._federation = Federation(experiment, self.rank, self.cohort.exchanged)
         elif self._attackers or not experiment.algorithm.mixes_linearly(experiment.config):
-            self._one_by_one = OneByOne(experiment, self.cohort.exchanged)
+            self._one_by_one = NodewiseExchange(experiment, self.cohort.exchanged)
 
     def state(self) -> Iterator[bytes]:
         yield from super().state()

@@ -13,14 +13,14 @@ from p2pgan.mixing.draws import Arrivals
 from p2pgan.mixing.last_step import WORST, Schedule, Stage, Voter
 from p2pgan.run.experiment import Experiment
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog
-from p2pgan.sim.parallel.shares import Shares
+from p2pgan.sim.parallel.collectives import RankNodes
 
 
 class Election:
     """The voters of all nodes."""
 
     def __init__(
-        self, experiment: Experiment, shares: Shares, generators_OP: Tensor, schedule: Schedule
+        self, experiment: Experiment, shares: RankNodes, generators_OP: Tensor, schedule: Schedule
     ) -> None:
         """`generators_OP` are this rank's generators, which must not change during the election."""
         self._experiment, self._rank, self._generators_OP = experiment, shares, generators_OP

@@ -23,16 +23,16 @@ from torch import Tensor
 from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Logits
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses, calls_on, mean_losses
+from p2pgan.gan.hardware import even, products_in, threads_of_calls
 from p2pgan.gan.judges import Opinion, Reminder
 from p2pgan.gan.latents import LatentSource
-from p2pgan.gan.machine import even, products_in, threads_of_calls
 from p2pgan.gan.md_gan import Batches, Fakes, criticise, dense, sparse
 from p2pgan.gan.networks import Network
-from p2pgan.gan.players import Reading
-from p2pgan.gan.state import packed, restored, unpacked
-from p2pgan.inspect.traffic import count_sent
+from p2pgan.gan.players import UpdateCounts
+from p2pgan.gan.serialisation import packed, restored, unpacked
+from p2pgan.inspect.vectors.traffic import count_sent
+from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.mixing.md_gan import first_places, moved, replacement
-from p2pgan.mixing.rules import distances_from_mean
 from p2pgan.record import schema
 from p2pgan.run.batches import RealBatches
 from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
@@ -173,7 +173,7 @@ class Panel:
 
 
 @dataclass(frozen=True)
-class Data:
+class WorkerData:
     """The workers' own images and streams."""
 
     workers: Mapping[str, int]
@@ -205,7 +205,7 @@ Count = Counter[str]
 """Messages or bytes by kind."""
 
 
-class SplitRun(Simulation):
+class MdGanLockstep(Simulation):
     """A run of MD-GAN; its arguments are those of `Simulation`."""
 
     STATE = (
@@ -235,7 +235,7 @@ class SplitRun(Simulation):
         self._row_1E = parties.generator_row()
         self._source = parties.source(self._row_1E)
         self._panels = panels_of(parties)
-        self._data = Data(
+        self._data = WorkerData(
             {worker: index for index, worker in enumerate(self.workers)},
             parties.real(self.workers),
             parties.proportions(self.workers),
@@ -277,7 +277,7 @@ class SplitRun(Simulation):
             self._remind()
         restored(self, own)
         self._waiting = {
-            slot: Batches(images, labels_KB, z_KBZ, (), Reading(updates, tuple(touched)))
+            slot: Batches(images, labels_KB, z_KBZ, (), UpdateCounts(updates, tuple(touched)))
             for slot, (images, labels_KB, z_KBZ, updates, touched) in waiting.items()
         }
         parties = self.parties

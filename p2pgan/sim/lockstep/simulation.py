@@ -15,20 +15,21 @@ from p2pgan.gan.checkpoint import Checkpoint, save
 from p2pgan.gan.models import Model
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.gan.state import packed, restored, unpacked
+from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.inspect.scores import OfAll
-from p2pgan.mixing.rules import consensus_of
-from p2pgan.protocol.patience import Patience
+from p2pgan.mixing.averaging import consensus_of
+from p2pgan.protocol.early_stopping import Patience
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.keeping import keep_if_best
+from p2pgan.run.results.best_checkpoint import keep_if_best
+from p2pgan.run.results.summary import Costs, LastStep, Standing, consensus_record
 from p2pgan.run.scoring import scores_record
-from p2pgan.run.summary import Costs, LastStep, Standing, attacks, consensus_record
+from p2pgan.run.start import attacks
 from p2pgan.seeds import EVERYONE
 from p2pgan.sim.output import save_node_samples, with_relative_path
-from p2pgan.sim.parallel.shares import Shares
+from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import Net
 
 
@@ -40,7 +41,7 @@ class Simulation(ABC):
     """
 
     experiment: Experiment
-    shares: Shares
+    shares: RankNodes
     """The nodes of this process; the engines call them `rank`."""
     directory: RunDirectory
     records: RecordWriter | None

@@ -1,7 +1,7 @@
 """The file that a simulation in lockstep resumes from: its whole state between two rounds.
 
 A ZIP archive without compression, written and read piece by piece: `head`, and `RANK/NUMBER` for
-the pieces of every process (`p2pgan.gan.state`).
+the pieces of every process (`p2pgan.gan.serialisation`).
 """
 
 import hashlib

@@ -20,7 +20,7 @@ from p2pgan.errors import ConfigError, P2PGanError, RankLostError
 T = TypeVar("T")
 
 
-class Link(Protocol):
+class RankLink(Protocol):
     """Connects the ranks. Every rank calls the same operations in the same order."""
 
     rank: int
@@ -64,7 +64,7 @@ class Alone:
 class Ranks:
     """Agreement between ranks on decisions, texts and errors."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: RankLink) -> None:
         self.link = link
 
     @property

@@ -27,8 +27,8 @@ from torch import Tensor
 
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.checkpoint import Memory
-from p2pgan.gan.cohort import Cohort, Losses, Parts
-from p2pgan.gan.machine import even, workers
+from p2pgan.gan.cohort import Cohort, Losses, RowViews
+from p2pgan.gan.hardware import even, workers
 from p2pgan.run.experiment import Experiment
 from p2pgan.types import NETS, Net
 
@@ -67,7 +67,7 @@ class WorkerPool:
 
     def __init__(self, experiment: Experiment, nodes: Sequence[str], count: int) -> None:
         rows = _shared(experiment.initial_rows(1), len(nodes))
-        parts = Parts.of(experiment.model, experiment.config.train, rows)
+        parts = RowViews.of(experiment.model, experiment.config.train, rows)
         self.vectors, self.exchanged, self.scored, self.corrections, self.anchors = parts
         self.judged = self.scored  # alias
         self._workers: list[multiprocessing.process.BaseProcess] = []

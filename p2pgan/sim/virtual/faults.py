@@ -22,7 +22,7 @@ from p2pgan.config.distributions import sessions as parsed
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.virtual.machines import read_table
+from p2pgan.sim.virtual.hardware import read_table
 
 Kind = Literal["crash", "absence", "freeze", "pause", "partition", "full_disk", "late"]
 """What can happen:

@@ -14,8 +14,7 @@ from typing import Final, NamedTuple, Protocol
 
 import numpy as np
 
-from p2pgan.node.receiving import answered, received
-from p2pgan.node.sending import (
+from p2pgan.node.wire import (
     HEARTBEAT_MS,
     HEARTBEAT_TIMEOUT_MS,
     HIGH_WATER_MARK,
@@ -24,8 +23,10 @@ from p2pgan.node.sending import (
     Outbox,
     QueuedVector,
     Tallies,
+    answered,
     post,
     queued,
+    received,
 )
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -136,7 +137,7 @@ class Backlog(NamedTuple):
     """Messages on their way, in the busier direction."""
 
 
-class Ends(Protocol):
+class WireNodes(Protocol):
     """The part of `World` that the network uses."""
 
     def is_up(self, node: str) -> bool:
@@ -157,7 +158,7 @@ class SimulatedWire:
         timeline: Timeline,
         links: Links,
         neighbors: Mapping[str, Sequence[str]],
-        ends: Ends,
+        ends: WireNodes,
         rng: np.random.Generator,
     ) -> None:
         self._timeline, self._links, self._ends, self._rng = timeline, links, ends, rng

@@ -15,7 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.cohort import Trainees
-from p2pgan.mixing.rules import distances_from_mean
+from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.node.results import sum_up
 from p2pgan.node.roles import check_algorithm, neighbors_of, whole_overlay
 from p2pgan.node.saving import write_checkpoint
@@ -23,41 +23,35 @@ from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import instructions as do
 from p2pgan.record import schema
-from p2pgan.record.rewinding import exclusive
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.record.writer import RecordWriter
+from p2pgan.record.writer import RecordWriter, exclusive
 from p2pgan.run import compatibility
-from p2pgan.run.experiment import Experiment, spread_out
-from p2pgan.run.first_record import first_record
-from p2pgan.run.keeping import keep_if_best
+from p2pgan.run.compatibility import refuse
+from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.prepare import prepare_all
-from p2pgan.run.refusals import refuse
-from p2pgan.run.scoring import scores_record
-from p2pgan.run.summary import attacks, begin, consensus_record
+from p2pgan.run.results.best_checkpoint import keep_if_best
+from p2pgan.run.results.summary import consensus_record
+from p2pgan.run.scoring import scores_record, spread_out
+from p2pgan.run.start import attacks, begin, first_record
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.output import (
-    RECORDS_AT_ONCE as RECORDS_AT_ONCE,
-)
-from p2pgan.sim.output import (
-    Finished as Finished,
-)
-from p2pgan.sim.output import (
+    Finished,
     open_log,
     save_node_samples,
     with_relative_path,
 )
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
-from p2pgan.sim.virtual.cast import Everybody, Peers
 from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
 from p2pgan.sim.virtual.checks.story import Trace
 from p2pgan.sim.virtual.faults import Outage, outages, resolved
+from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
-from p2pgan.sim.virtual.machines import Disk, iterations_s, speeds
+from p2pgan.sim.virtual.roles import CohortNodes, CoordinatedNodes
 from p2pgan.sim.virtual.standin import StandIn, StandInCohort, stand_in
 from p2pgan.sim.virtual.worker import TrainingQueue, one_by_one, together
-from p2pgan.sim.virtual.world import Cast, MachineStep, Physics, Surfaces, Watch, World
+from p2pgan.sim.virtual.world import MachineStep, NodeFactory, Observers, Physics, Watch, World
 from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR, NETS, Net
 
@@ -222,7 +216,7 @@ class VirtualRun:
             self.physics,
             self._trainings,
             Disk(self._store),
-            Surfaces(
+            Observers(
                 record=self._record,
                 watch=self._watch,
                 injected=self._injected,
@@ -245,18 +239,18 @@ class VirtualRun:
         """Iterations of each node."""
         self._looked_s = 0.0
 
-    def _node_factory(self) -> tuple[Trainees | None, Cast]:
+    def _node_factory(self) -> tuple[Trainees | None, NodeFactory]:
         """The common cohort, if there is one, and the factory of nodes."""
         design = self.design
         if design.algorithm.has_coordinator:
-            return None, Everybody(design, self.overlay, self.directory, self.name)
+            return None, CoordinatedNodes(design, self.overlay, self.directory, self.name)
         cohort: Trainees
         if isinstance(design, StandIn):
             cohort = StandInCohort(design)
         else:
             assert isinstance(design, Experiment)
             cohort = trainees(design, design.nodes)
-        return cohort, Peers(design, cohort, self.directory, self.name)
+        return cohort, CohortNodes(design, cohort, self.directory, self.name)
 
     def _checked(self, cohort: Trainees | None) -> Checkers | None:
         """The checks of a gossip run. Runs with a coordinator have none."""

@@ -24,15 +24,15 @@ from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.common_sum import WORD
 from p2pgan.run import compatibility
-from p2pgan.run.checks import (
+from p2pgan.run.compatibility import refuse
+from p2pgan.run.plan import DISTANCE, RunPlan, overlay_of
+from p2pgan.run.validation import (
     check_arrivals,
     check_members,
     check_own_draw,
     check_rules,
     check_weighting,
 )
-from p2pgan.run.plan import DISTANCE, RunPlan, overlay_of
-from p2pgan.run.refusals import refuse
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity

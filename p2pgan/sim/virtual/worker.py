@@ -27,18 +27,18 @@ SPLIT_SHARE: Final = 0.5
 """The part of an iteration that a step of MD-GAN takes: workers and coordinator each do about half
 of the work (thesis, section 5.2.3)."""
 
-Losses = tuple[float | None, float | None]
+LossPair = tuple[float | None, float | None]
 """The generator's and the discriminator's loss."""
 
 
 class Computer(Protocol):
     """Computes trainings: `one_by_one`, or the result of `together`."""
 
-    def __call__(self, orders: Sequence[tuple[NodeWork, int]]) -> Sequence[Losses]:
+    def __call__(self, orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
         """Trains each work for its number of iterations; returns the losses."""
 
 
-def one_by_one(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[Losses]:
+def one_by_one(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
     """Trains each work separately."""
     return [work.train(iterations) for work, iterations in orders]
 
@@ -46,8 +46,8 @@ def one_by_one(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[Losses]:
 def together(cohort: Trainees) -> Computer:
     """Rows of this cohort are trained in one call for each number of iterations."""
 
-    def compute(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[Losses]:
-        losses: list[Losses] = [(None, None)] * len(orders)
+    def compute(orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
+        losses: list[LossPair] = [(None, None)] * len(orders)
         counts: dict[int, list[int]] = {}
         for number, (work, iterations) in enumerate(orders):
             if isinstance(work, CohortWork) and work.row.cohort is cohort and not work.is_idle:
@@ -71,7 +71,7 @@ class Training:
 
     work: NodeWork
     iterations: int
-    losses: Losses | None = None
+    losses: LossPair | None = None
     """`None` until it is computed."""
     ends_s: float = math.inf
     """When it ends; infinite while a current or coming outage makes that uncertain."""
@@ -113,7 +113,7 @@ class TrainingQueue:
         if isinstance(training.work, CohortWork):
             self.means_before.pop(training.work.row.place, None)
 
-    def losses_of(self, training: Training) -> Losses:
+    def losses_of(self, training: Training) -> LossPair:
         """The losses of a due training. All waiting ones that will complete are computed with
         it."""
         if training.losses is None:

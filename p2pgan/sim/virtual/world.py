@@ -22,7 +22,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import LocalProtocolError
-from p2pgan.node.host import Ended, Host, Surroundings, Voice
+from p2pgan.node.host import Ended, Forger, Host, Surroundings
 from p2pgan.node.jobs import JobDone, NodeWork
 from p2pgan.node.roles import NodeParts
 from p2pgan.node.saving import Resumption
@@ -33,8 +33,8 @@ from p2pgan.protocol.statistics import PeerMachineStatistics
 from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.faults import Outage
+from p2pgan.sim.virtual.hardware import Disk
 from p2pgan.sim.virtual.links import Links
-from p2pgan.sim.virtual.machines import Disk
 from p2pgan.sim.virtual.network import SimulatedWire
 from p2pgan.sim.virtual.timeline import Timeline, Timers
 from p2pgan.sim.virtual.worker import TrainingQueue, VirtualWorker
@@ -55,7 +55,7 @@ class Role:
     work: NodeWork
     seal: Callable[[bytes], bytes] = lambda state: state
     snapshot: Mapping[Net, bytes] = field(default_factory=dict, repr=False)
-    voice: Voice | None = None
+    voice: Forger | None = None
     write: Callable[[Net, bytes], bytes] = lambda net, data: data
     restored: Resumption | None = None
 
@@ -72,7 +72,7 @@ class Role:
         )
 
 
-class Cast(Protocol):
+class NodeFactory(Protocol):
     """Assembles every incarnation of every node."""
 
     def role(self, node: str, boot: str, write: Callable[[Path, bytes], None]) -> Role:
@@ -94,7 +94,7 @@ Watch = Callable[[MachineStep], None]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Surfaces:
+class Observers:
     """Callbacks through which the log and the checks observe a world."""
 
     record: Callable[[str, do.Record], None] = lambda node, record: None
@@ -118,10 +118,10 @@ class Physics:
     """The stream of `SimulatedWire`."""
 
 
-class Watched:
+class ObservedMachine:
     """A state machine whose steps are reported to the observers."""
 
-    def __init__(self, machine: Machine, member: "Member", surfaces: Surfaces) -> None:
+    def __init__(self, machine: Machine, member: "VirtualNode", surfaces: Observers) -> None:
         self._machine, self._member, self._observers = machine, member, surfaces
 
     def handle(self, event: ev.Event, now: float) -> list[do.Instruction]:
@@ -142,7 +142,7 @@ class Watched:
 
 
 @dataclass(slots=True, eq=False)
-class Member:
+class VirtualNode:
     """A node through all its incarnations."""
 
     node: str
@@ -188,18 +188,18 @@ class World:
     def __init__(
         self,
         neighbors: Mapping[str, Sequence[str]],
-        cast: Cast,
+        cast: NodeFactory,
         physics: Physics,
         together: TrainingQueue,
         disk: Disk,
-        surfaces: Surfaces,
+        surfaces: Observers,
     ) -> None:
         self._factory, self._physics, self._trainings = cast, physics, together
         self.neighbors = neighbors
         self.disk, self._observers = disk, surfaces
         self.timeline = Timeline()
         self.network = SimulatedWire(self.timeline, physics.links, neighbors, self, physics.rng)
-        self.members = {node: Member(node) for node in neighbors}
+        self.members = {node: VirtualNode(node) for node in neighbors}
         self._coming = set(neighbors)
         """Nodes that will start or restart."""
         self._running: dict[str, None] = {}
@@ -313,7 +313,7 @@ class World:
             clock=lambda: self.timeline.now,
             chunk_bytes=self._physics.chunk_bytes,
         )
-        member.host = Host(Watched(role.machine, member, self._observers), around)
+        member.host = Host(ObservedMachine(role.machine, member, self._observers), around)
         member.host.provide(role.snapshot, role.seal, role.voice, role.write)
         if member.paused:
             member.worker.hold()
@@ -324,21 +324,21 @@ class World:
             self._observers.record(node, do.Record.of(restored, 0))
         self.tell(node, ev.Started())
 
-    def _outcome(self, member: Member, done: JobDone, is_new: bool) -> None:
+    def _outcome(self, member: VirtualNode, done: JobDone, is_new: bool) -> None:
         """Delivers a job's result; `is_new`: the host is idle and has to be woken."""
         assert member.host is not None
         member.host.take(done)
         if is_new:
             self._feed(member, ())
 
-    def _feed(self, member: Member, events: Sequence[ev.Event]) -> None:
+    def _feed(self, member: VirtualNode, events: Sequence[ev.Event]) -> None:
         assert member.host is not None
         member.host.feed(events)
         if member.host is not None and member.host.ended is not None:
             member.ended, member.left = member.host.ended, member.host.snapshot
             self._leave(member)
 
-    def _leave(self, member: Member) -> None:
+    def _leave(self, member: VirtualNode) -> None:
         """Cleans up after a process that has ended or crashed."""
         assert member.worker is not None
         assert member.timers is not None

@@ -23,7 +23,7 @@ from p2pgan.daemon.network.intake import (
     Intake,
 )
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.node.sending import HIGH_WATER_MARK, MOST_WINDOW
+from p2pgan.node.wire import HIGH_WATER_MARK, MOST_WINDOW
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import MAX_FRAME_BYTES, MAX_HEADER_BYTES
 

@@ -7,7 +7,7 @@ from zmq.utils.monitor import recv_monitor_message
 from p2pgan.daemon.network import sockets
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import TransportError
-from p2pgan.node.sending import RECONNECT_MAX_MS, RECONNECT_MS
+from p2pgan.node.wire import RECONNECT_MAX_MS, RECONNECT_MS
 
 
 def test_a_dead_peer_is_knocked_at_less_and_less_often(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import zmq
 
-from p2pgan.daemon.desk import ask
+from p2pgan.daemon.control_socket import ask
 from p2pgan.daemon.network import sockets as descriptors
 from p2pgan.daemon.network import transport
 from p2pgan.daemon.network.sockets import MESSAGES_AT_ONCE
@@ -20,7 +20,7 @@ from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.errors import OverlayError, TransportError
 from p2pgan.node.host import carry
-from p2pgan.node.sending import PATIENCE_S, START_WINDOW
+from p2pgan.node.wire import PATIENCE_S, START_WINDOW
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import SendVector
 from p2pgan.protocol.messages import Chunk, Leave, LeaveAck, Ping

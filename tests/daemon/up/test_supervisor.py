@@ -19,12 +19,11 @@ from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon.up import supervisor
-from p2pgan.daemon.up.family import Family, Progress, error_line
-from p2pgan.daemon.up.restarts import RestartPolicy
+from p2pgan.daemon.up.processes import NodeProcesses, Progress, RestartPolicy, error_line
 from p2pgan.daemon.up.supervisor import UpOptions
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.inspect.exchanges import tally
 from p2pgan.inspect.summary import unaccounted
+from p2pgan.inspect.vectors.exchanges import tally
 from p2pgan.node.replay import play_run
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import (
@@ -36,7 +35,7 @@ from p2pgan.record.schema import (
     VectorSent,
 )
 from p2pgan.run.prepare import prepare
-from p2pgan.run.saved import Run
+from p2pgan.run.results.saved import Run
 from tests.daemon.logs import bodies, is_gone, pid_of
 
 CONFIG = RunConfig(
@@ -281,14 +280,14 @@ def test_an_interrupt_in_the_middle_of_starting_forgets_nobody(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, before: int
 ) -> None:
     """Nodes that start after the interrupt have to hear of it too."""
-    plan, calls = Family._plan, iter(range(10))
+    plan, calls = NodeProcesses._plan, iter(range(10))
 
     def interrupted_plan(family: Any, node: str, **options: Any) -> Any:
         if next(calls) == before:
             signal.raise_signal(signal.SIGINT)
         return plan(family, node, **options)
 
-    monkeypatch.setattr(Family, "_plan", interrupted_plan)
+    monkeypatch.setattr(NodeProcesses, "_plan", interrupted_plan)
     with suppress(KeyboardInterrupt):  # as it is if no node has come as far as its log
         outcome, _ = run(ENDLESS, tmp_path / "run", lambda progress: None)
         assert outcome.interrupted
@@ -350,7 +349,7 @@ def test_every_node_has_a_port_of_its_own_for_questions(
     tmp_path: Path, http: str, places: list[str]
 ) -> None:
     config = msgspec.structs.replace(CONFIG, daemon=DaemonConfig(http=http))
-    family = Family(
+    family = NodeProcesses(
         experiment=prepare(config, tmp_path),
         directory=RunDirectory(tmp_path),
         run="run",

@@ -3,7 +3,7 @@
 import numpy as np
 from playwright.sync_api import expect
 
-from p2pgan.data.picture import png_sheet
+from p2pgan.data.sheets import png_sheet
 from p2pgan.record import schema
 from tests.dashboard.conftest import stop, train
 from tests.dashboard.page.conftest import scrolled_to

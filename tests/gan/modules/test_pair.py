@@ -6,7 +6,7 @@ import torch
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.models import model
-from p2pgan.run.admission import admit
+from p2pgan.run.own_code.loading import admit
 from tests.gan.modules.pairs import PAIRS, pair
 
 FILE = """\

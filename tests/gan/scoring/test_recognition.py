@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.gan.models import model
-from p2pgan.gan.scoring.glance import logits, recognition
+from p2pgan.gan.scoring.merit import logits, recognition
 
 LOGITS = st.lists(st.integers(-3, 3).map(float), min_size=1, max_size=20)
 

@@ -6,8 +6,8 @@ from xml.etree import ElementTree
 import pytest
 
 from p2pgan.inspect.drawing.timeline import (
-    Event,
     EventKind,
+    Incident,
     Lane,
     Span,
     SpanKind,
@@ -17,8 +17,8 @@ from p2pgan.inspect.drawing.timeline import (
 )
 
 
-def _event(at_s: float, kind: EventKind = "suspected") -> Event:
-    return Event(kind=kind, at_s=at_s, told=f"at {at_s}")
+def _event(at_s: float, kind: EventKind = "suspected") -> Incident:
+    return Incident(kind=kind, at_s=at_s, told=f"at {at_s}")
 
 
 def _drawn(lane: Lane, end_s: float) -> ElementTree.Element:

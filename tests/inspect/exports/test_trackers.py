@@ -7,10 +7,10 @@ import pytest
 
 from p2pgan.errors import ConfigError
 from p2pgan.inspect.exports import trackers
-from p2pgan.inspect.exports.series import Point
+from p2pgan.inspect.exports.series import MetricPoint
 from p2pgan.inspect.exports.trackers import Target, Tracked, targets_of
 
-POINTS = [Point("mean", "score/fid", step, 1.0, 5.0) for step in (10, 20)]
+POINTS = [MetricPoint("mean", "score/fid", step, 1.0, 5.0) for step in (10, 20)]
 
 
 @pytest.fixture

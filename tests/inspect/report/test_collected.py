@@ -6,25 +6,25 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from p2pgan.data.picture import png_sheet
-from p2pgan.inspect.exchanges import Tally
+from p2pgan.data.sheets import png_sheet
 from p2pgan.inspect.report.collected import (
     BYTES_MAX,
     MOMENTS_MAX,
     NODES_MAX,
-    Collected,
-    Saved,
+    NodeSamples,
+    ReportData,
     of_the_end,
     over_time,
     picture,
 )
 from p2pgan.inspect.summary import summarise
+from p2pgan.inspect.vectors.exchanges import VectorTally
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, Consensus, RunStarted, SamplesSaved
 
 
 def test_it_reads_along_with_the_summary(run: RunDirectory) -> None:
-    collected, vectors = Collected(), Tally()
+    collected, vectors = ReportData(), VectorTally()
     summary = summarise(run, collected, vectors=vectors)
     assert collected.versions == {"p2pgan": "0.1.0"}
     assert sum(edge.sent for edge in vectors.edges()) == summary.sent
@@ -47,7 +47,7 @@ def test_images_and_distances(
         ("", Consensus(round=2)),
     ]
     write(tmp_path / "log", lines)
-    collected = Collected()
+    collected = ReportData()
     summarise(tmp_path / "log", collected)
     assert [(one.node, one.body.path) for one in collected.samples] == [("a", "a.png")]
     assert collected.distances == {"a": 1.5}
@@ -57,11 +57,11 @@ def test_images_and_distances(
 PNG = png_sheet(np.zeros((3, 1, 8, 8), dtype=np.float32), 2)
 
 
-def _saved(folder: Path, node: str, iterations: int, *, columns: int = 2) -> Saved:
+def _saved(folder: Path, node: str, iterations: int, *, columns: int = 2) -> NodeSamples:
     path = folder / f"{node}-{iterations}.png"
     path.write_bytes(PNG)
     body = SamplesSaved(path=path.name, iterations=iterations, count=3, columns=columns)
-    return Saved(node=node, body=body)
+    return NodeSamples(node=node, body=body)
 
 
 def test_the_first_and_the_last_are_among_them(tmp_path: Path) -> None:

@@ -11,7 +11,6 @@ import pytest
 
 from p2pgan.inspect.drawing.overlay_map import State
 from p2pgan.inspect.drawing.timeline import Lane
-from p2pgan.inspect.exchanges import Tally, tally
 from p2pgan.inspect.report.figures import (
     EVERYONE,
     EXCHANGES,
@@ -27,6 +26,7 @@ from p2pgan.inspect.report.figures import (
     time_line,
 )
 from p2pgan.inspect.summary import Curves, summarise
+from p2pgan.inspect.vectors.exchanges import VectorTally, tally
 from p2pgan.overlay import files
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.reader import read
@@ -59,7 +59,7 @@ def test_exchanges_that_arrived(run: RunDirectory) -> None:
     found = exchanges_map(tally(run))
     assert found is not None
     assert found.told.startswith("3 vectors arrived, over 2 of")
-    assert exchanges_map(Tally()) is None
+    assert exchanges_map(VectorTally()) is None
 
 
 def test_ages_of_vectors() -> None:

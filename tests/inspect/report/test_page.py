@@ -12,7 +12,7 @@ import pytest
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, to_tables
-from p2pgan.inspect.report.collected import Collected
+from p2pgan.inspect.report.collected import ReportData
 from p2pgan.inspect.report.page import Tile, marked, report, settings, tiles
 from p2pgan.inspect.summary import summarise
 from p2pgan.record.rundir import RunDirectory
@@ -169,7 +169,7 @@ def test_a_key_of_another_version_is_shown() -> None:
 
 
 def _tiles(run: RunDirectory, result: dict[str, Any]) -> dict[str, Tile]:
-    collected = Collected()
+    collected = ReportData()
     summary = summarise(run, collected)
     return {tile.name: tile for tile in tiles(summary, result, collected)}
 

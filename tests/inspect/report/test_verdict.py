@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from p2pgan.inspect.report.collected import Collected
-from p2pgan.inspect.report.verdict import SILENT_AFTER_S, Standing, state_of, verdict
+from p2pgan.inspect.report.collected import ReportData
+from p2pgan.inspect.report.verdict import SILENT_AFTER_S, RunStatus, state_of, verdict
 from p2pgan.inspect.summary import summarise
 from p2pgan.record.schema import Body, FaultInjected, NodeStarted, NodeStopped, RoundFinished
 
@@ -44,13 +44,13 @@ def test_how_a_run_stands(
     lines: Lines,
     later_s: float,
     is_over: bool,
-    standing: Standing,
+    standing: RunStatus,
     told: str,
     tmp_path: Path,
     write: Callable[[Path, Lines], None],
 ) -> None:
     write(tmp_path / "log", lines)
-    collected = Collected()
+    collected = ReportData()
     summary = summarise(tmp_path / "log", collected)
     last = collected.last
     now = last + timedelta(seconds=later_s) if last else _some_time()

@@ -14,16 +14,16 @@ from p2pgan.config.robust import AttackConfig, RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.gan.checkpoint import load
-from p2pgan.mixing.rules import mix, mixing_rows
-from p2pgan.node.saving import Resumption, Sealed
+from p2pgan.mixing.averaging import mix, mixing_rows
+from p2pgan.node.saving import Resumption, SealedState
 from p2pgan.node.work.fl_gan import ModelWork, UpdateWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import words
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.fl_gan import Federation
+from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
-from p2pgan.sim.parallel.shares import Shares
 from p2pgan.types import NETS
 from tests.node.seats import seat_of
 
@@ -115,7 +115,7 @@ def test_rounds_with_robust_rules_are_those_of_lockstep(
         robust=RobustConfig(generator=rule, discriminator="trimmed-mean:1"),
     )
     team, cohort = Team(experiment, tmp_path), experiment.cohort(experiment.nodes)
-    shares = Shares(Ranks(Alone()), 3)
+    shares = RankNodes(Ranks(Alone()), 3)
     federation = Federation(experiment, shares, cohort.exchanged)
     for _ in range(3):
         team.play_round()
@@ -185,7 +185,7 @@ def test_a_coordinator_goes_on_where_it_was_saved(tmp_path: Path, moments: Any) 
     )
     team = Team(experiment, tmp_path)
     team.play_round()
-    path = team.coordinator.save(Sealed(machine=b"where", draws=()).encode())
+    path = team.coordinator.save(SealedState(machine=b"where", draws=()).encode())
     saved = Resumption.read(path, experiment.model)
     assert saved.sealed.machine == b"where"
     assert saved.checkpoint.iterations == 4

@@ -14,8 +14,14 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.mixing.secure_keys import KeyPair
-from p2pgan.node.saving import Keys
-from p2pgan.node.work.fl_gan import Circle, MaskedModelWork, MaskedUpdateWork, ModelWork, UpdateWork
+from p2pgan.node.wire import NodeKeys
+from p2pgan.node.work.fl_gan import (
+    MaskedModelWork,
+    MaskedUpdateWork,
+    MaskingGroup,
+    ModelWork,
+    UpdateWork,
+)
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
@@ -178,7 +184,7 @@ def test_workers_with_keys_need_those_of_all_others(tmp_path: Path) -> None:
     secrets = {node: urandom(32) for node in experiment.nodes}
     public = {node: KeyPair(secret).public for node, secret in secrets.items()}
     for node in experiment.nodes:
-        keys = Keys(secret=secrets[node], public_of=public.get)
+        keys = NodeKeys(secret=secrets[node], public_of=public.get)
         seat = replace(seat_of(node, tmp_path / node), keys=keys)
         team.workers[node] = MaskedUpdateWork(experiment, seat)
     team.train(1)
@@ -192,8 +198,8 @@ def test_workers_with_keys_need_those_of_all_others(tmp_path: Path) -> None:
 
 def test_workers_that_there_are_not_are_refused(tmp_path: Path) -> None:
     """A coordinator can put any number into a roster."""
-    circle = Circle(experiment_of(tmp_path), "run")
-    identity = circle.identity(Keys(secret=urandom(32), public_of=lambda node: None))
+    circle = MaskingGroup(experiment_of(tmp_path), "run")
+    identity = circle.identity(NodeKeys(secret=urandom(32), public_of=lambda node: None))
     assert identity is not None
     with pytest.raises(RemoteProtocolError, match="one of 4 workers"):
         circle.weights([1, 5])

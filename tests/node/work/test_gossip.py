@@ -1,24 +1,29 @@
 """The real networks behind a node: a cohort of one."""
 
 import dataclasses
+import multiprocessing
+import queue
+import socket
 from pathlib import Path
 from typing import Any
 
 import msgspec
+import networkx as nx
 import numpy as np
 import pytest
 import torch
 
+import p2pgan
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.robust import RobustConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import EngineConfig, ReplayConfig, ScoreConfig, TrainConfig
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Memory, load
+from p2pgan.mixing.averaging import mix, mixing_rows
 from p2pgan.mixing.drift import Tracking
-from p2pgan.mixing.rules import mix, mixing_rows
 from p2pgan.node.saving import Resumption
-from p2pgan.node.work.gossip import CohortWork, alone
+from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
@@ -28,7 +33,7 @@ from tests.node.seats import SEALED, contents, seat_of
 
 
 def daemon_work(experiment: Experiment, node: str, path: Path) -> CohortWork:
-    return CohortWork(experiment, seat_of(node, path), alone(experiment, node))
+    return CohortWork(experiment, seat_of(node, path), own_cohort(experiment, node))
 
 
 @pytest.fixture(scope="module")
@@ -186,7 +191,7 @@ def test_a_node_goes_on_from_its_checkpoint(
         work.train(3)
     saved = Resumption.read(cut.save(SEALED), experiment.model)
     seat = seat_of("0", tmp_path / "c", saved)
-    other = CohortWork(experiment, seat, alone(experiment, "0"))
+    other = CohortWork(experiment, seat, own_cohort(experiment, "0"))
     assert contents(other.save(SEALED), experiment.model) == contents(saved.path, experiment.model)
     for work in (whole, other):
         work.train(1)
@@ -214,7 +219,7 @@ def test_generated_images_go_on_as_well(tmp_path: Path, algorithm: str) -> None:
     work.train(2)
     saved = Resumption.read(work.save(SEALED), experiment.model)
     assert "store" in saved.checkpoint.kept
-    again = CohortWork(experiment, seat_of("0", tmp_path / "c", saved), alone(experiment, "0"))
+    again = CohortWork(experiment, seat_of("0", tmp_path / "c", saved), own_cohort(experiment, "0"))
     for one in (work, again):
         one.train(2)
         one.train(4)
@@ -310,7 +315,7 @@ def test_a_node_says_after_a_round_whether_it_has_news(tmp_path: Path) -> None:
         other.train(3)
         assert other.is_news()  # nobody asks yet
         saved = Resumption.read(other.save(SEALED), experiment.model)
-        other = CohortWork(watched, seat_of("0", tmp_path / "b", saved), alone(watched, "0"))
+        other = CohortWork(watched, seat_of("0", tmp_path / "b", saved), own_cohort(watched, "0"))
         other.train(1)
         assert [other.is_news(), other.is_news()] == expected
 
@@ -497,9 +502,61 @@ def test_clipped_gossip_goes_on_from_a_checkpoint_to_the_bit(tmp_path: Path) -> 
     again = CohortWork(
         experiment,
         seat_of("1", path, Resumption.read(path, experiment.model)),
-        alone(experiment, "1"),
+        own_cohort(experiment, "1"),
     )
     for work in (whole, again):
         work.train(15)
         work.mix(do.Mix(arrivals=(arrival("x1", NETS, *came),)))
     assert whole.snapshot() == again.snapshot()
+
+
+QUIET = {"progress": False, "score": {"samples": 20, "every": 0}}
+
+
+@pytest.fixture
+def overlay():
+    """Two nodes, of which the second never starts."""
+    with socket.socket() as first, socket.socket() as second:
+        graph = nx.path_graph(2)
+        for node, held in enumerate((first, second)):
+            held.bind(("127.0.0.1", 0))
+            graph.nodes[node]["address"] = f"tcp://127.0.0.1:{held.getsockname()[1]}"
+        first.close()
+        yield graph
+
+
+@pytest.mark.slow
+def test_a_newcomer_names_the_same_code_and_resumes_with_its_memory(tmp_path, overlay, monkeypatch):
+    calls, sender = multiprocessing.Pipe(duplex=False)  # a node may be a process of its own
+    said = queue.SimpleQueue()
+    monkeypatch.setattr(p2pgan.Node, "_say", lambda self, line: said.put(line))
+
+    def mix(at, own, arrivals):
+        at.memory["calls"] = at.memory.get("calls", torch.tensor(0)) + 1
+        if (at.node, at.nets) == ("new", ("G",)):
+            sender.send((int(at.memory["calls"]), dict(at.overlay)))
+        return torch.maximum(own, arrivals[0].vector)
+
+    mine, renamed = (p2pgan.Algorithm(lambda at: at.neighbors, mix, name=name) for name in "ab")
+    settings = {"overlay": overlay, "iterations": 10**7, "daemon": {"wait_s": 0}}
+    with p2pgan.Node("0", algorithm=mine, out=tmp_path / "a", **settings, **QUIET) as member:
+        newcomer = {"address": "tcp://127.0.0.1:*", "out": tmp_path / "b", **QUIET}
+        other = newcomer | {"algorithm": p2pgan.Algorithm(mix=mix), "out": tmp_path / "c"}
+        with pytest.raises(p2pgan.ConfigError, match="other code"):
+            p2pgan.Node("other", join=member.address, **other).start()
+        # Members refuse it too, should it call all the same.
+        monkeypatch.setattr("p2pgan.library.node_plan._check_same_code", lambda *_: None)
+        with p2pgan.Node("other", join=member.address, **other):
+            lines = iter(lambda: said.get(timeout=60), None)
+            assert "node 0" in next(line for line in lines if "refuses us" in line)
+        with p2pgan.Node("new", join=member.address, algorithm=renamed, **newcomer):
+            assert calls.poll(60)
+            count, overlay = calls.recv()
+        assert count == 1
+        assert "0" in overlay["new"]
+        while calls.poll():
+            count, _ = calls.recv()
+        newcomer["daemon"] = settings["daemon"]
+        with p2pgan.Node("new", join=member.address, resume=True, algorithm=renamed, **newcomer):
+            assert calls.poll(60)
+            assert calls.recv()[0] == count + 1

@@ -16,7 +16,7 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.md_gan import Fakes, combined, criticise
 from p2pgan.mixing.md_gan import batches_of
-from p2pgan.node.saving import Resumption, Sealed
+from p2pgan.node.saving import Resumption, SealedState
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Feedback
@@ -34,7 +34,7 @@ CONFIG = RunConfig(
     score=ScoreConfig(samples=50),
     md=SplitConfig(batches=2, moves=False),
 )
-SEALED = Sealed(machine=b"where", draws=()).encode()
+SEALED = SealedState(machine=b"where", draws=()).encode()
 
 
 def parties_of(tmp_path: Path, **changes: Any) -> Parties:

@@ -11,19 +11,19 @@ from hypothesis import strategies as st
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.coordinator import MAX_OPEN, Debtor, State
-from p2pgan.protocol.coordinator.fl_gan import FederatedCoordinator
-from p2pgan.protocol.coordinator.settings import CoordinatorSettings, Federated, Selection
-from p2pgan.protocol.links.links import Identity
+from p2pgan.protocol.coordinator.coordinator import MAX_OPEN, CoordinatorState, WorkerRequests
+from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator
+from p2pgan.protocol.coordinator.settings import CoordinatorSettings, FlGan, Selection
+from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.messages import Hello, Refuse, Welcome
 
 
-def machine(state: bytes = b"") -> FederatedCoordinator:
-    return FederatedCoordinator(
+def machine(state: bytes = b"") -> FlGanCoordinator:
+    return FlGanCoordinator(
         CoordinatorSettings(
             identity=Identity(node="c", run="run", architecture="same", boot="boot-of-ours"),
             neighbors=("w0",),
-            system=Federated(model_bytes=8),
+            system=FlGan(model_bytes=8),
             rule=Selection(select=lambda ready, round_: (ready, 1)),
             iterations=6,
             exchange_every=2,
@@ -34,7 +34,7 @@ def machine(state: bytes = b"") -> FederatedCoordinator:
 
 
 def test_it_goes_on_where_the_checkpoint_was_made() -> None:
-    state = State(round=2, updates=4, clock=77, places={}, moves_due=False)
+    state = CoordinatorState(round=2, updates=4, clock=77, places={}, moves_due=False)
     restored = machine(msgspec.msgpack.encode(state)).statistics()
     assert (restored.round, restored.iterations, restored.clock) == (2, 4, 77)
 
@@ -46,7 +46,7 @@ def test_a_state_of_something_else_is_refused(state: bytes) -> None:
 
 
 def test_a_state_of_a_longer_run_is_refused() -> None:
-    state = State(round=4, updates=8, clock=77, places={}, moves_due=False)
+    state = CoordinatorState(round=4, updates=8, clock=77, places={}, moves_due=False)
     with pytest.raises(LocalProtocolError, match="a run of 4 rounds or more"):
         machine(msgspec.msgpack.encode(state))
 
@@ -78,9 +78,9 @@ TAKEN = ev.Answered(
 GREET = ev.TimerFired(name="greet")
 
 
-def greeting(*, is_resumed: bool) -> FederatedCoordinator:
+def greeting(*, is_resumed: bool) -> FlGanCoordinator:
     """One that has called its worker."""
-    state = State(round=1, updates=2, clock=7, places={}, moves_due=False)
+    state = CoordinatorState(round=1, updates=2, clock=7, places={}, moves_due=False)
     coordinator = machine(msgspec.msgpack.encode(state) if is_resumed else b"")
     coordinator.handle(ev.Started(), 100.0)
     assert is_hello(coordinator.handle(ev.LinkUp(peer="w0"), 100.0))
@@ -125,7 +125,7 @@ def test_a_second_one_that_has_no_past_ends_at_once() -> None:
     st.lists(st.tuples(st.sampled_from(["ask", "forgive", "answer"]), st.integers(0, 20))),
 )
 def test_what_is_owed_was_asked_and_questions_are_bounded(steps: list[tuple[str, int]]) -> None:
-    debtor = Debtor()
+    debtor = WorkerRequests()
     for now, (kind, round_) in enumerate(steps):
         if kind == "ask":
             debtor.ask((round_, 0), float(now))
@@ -139,7 +139,7 @@ def test_what_is_owed_was_asked_and_questions_are_bounded(steps: list[tuple[str,
 
 
 def test_silence_lasts_over_new_questions() -> None:
-    debtor = Debtor()
+    debtor = WorkerRequests()
     debtor.ask((1, 0), 5.0)
     debtor.ask((2, 0), 9.0)
     assert debtor.since_s == 5.0

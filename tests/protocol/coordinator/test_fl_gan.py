@@ -8,7 +8,7 @@ import pytest
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.coordinator.settings import Federated
+from p2pgan.protocol.coordinator.settings import FlGan
 from p2pgan.protocol.frames import digest_of, split
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Chunk, Hello
 from p2pgan.protocol.timers import DeadlineSettings
@@ -195,7 +195,7 @@ def test_who_joins_late_takes_part_in_the_next_round(star_of: StarOf) -> None:
 
 
 def test_a_model_of_another_size_is_refused_on_both_sides(star_of: StarOf) -> None:
-    star = star_of(2, "fl", overrides={"w1": {"system": Federated(model_bytes=28)}}, **LIMITS)
+    star = star_of(2, "fl", overrides={"w1": {"system": FlGan(model_bytes=28)}}, **LIMITS)
     star.start()
     star.settle()
     star.check_accounts()

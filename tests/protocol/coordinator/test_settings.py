@@ -7,16 +7,16 @@ import pytest
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol.coordinator.settings import (
     CoordinatorSettings,
-    Federated,
+    FlGan,
+    MdGan,
     Placing,
     Selection,
-    Split,
     WorkerSettings,
 )
-from p2pgan.protocol.links.links import Identity
+from p2pgan.protocol.links.handshake import Identity
 
 US = Identity(node="us", run="run", architecture="same", boot="boot-of-ours")
-SPLIT = Split(batches_bytes=8, feedback_bytes=4, move_bytes=(12, 12))
+SPLIT = MdGan(batches_bytes=8, feedback_bytes=4, move_bytes=(12, 12))
 SELECTION = Selection(select=lambda ready, round_: (ready, 1))
 
 
@@ -45,7 +45,7 @@ def test_rounds_are_counted_up() -> None:
 def test_an_asynchronous_iteration_is_as_many_updates_as_there_are_slots() -> None:
     assert SPLIT.slots == 2
     assert SPLIT.updates_per_iteration == 1
-    late = Split(batches_bytes=8, feedback_bytes=4, move_bytes=(4, 4, 4), is_asynchronous=True)
+    late = MdGan(batches_bytes=8, feedback_bytes=4, move_bytes=(4, 4, 4), is_asynchronous=True)
     assert late.updates_per_iteration == 3
 
 
@@ -54,7 +54,7 @@ def test_an_asynchronous_iteration_is_as_many_updates_as_there_are_slots() -> No
     [
         {"iterations": 0},
         {"rule": SELECTION},
-        {"system": Federated(model_bytes=8)},
+        {"system": FlGan(model_bytes=8)},
         {"rule": placing(s0="a")},
         {"rule": placing(s0="a", s1="a")},
         {"rule": placing(s0="a", s1="z")},
@@ -82,11 +82,11 @@ def test_a_worker_has_its_coordinator_among_its_neighbors() -> None:
 @pytest.mark.parametrize("size", [0, -4, 3, 2**31 + 4])
 def test_vectors_are_of_whole_numbers(size: int) -> None:
     with pytest.raises(LocalProtocolError):
-        Federated(model_bytes=size)
+        FlGan(model_bytes=size)
     with pytest.raises(LocalProtocolError):
-        Split(batches_bytes=8, feedback_bytes=4, move_bytes=(size,))
+        MdGan(batches_bytes=8, feedback_bytes=4, move_bytes=(size,))
 
 
 def test_there_is_a_discriminator_at_least() -> None:
     with pytest.raises(LocalProtocolError):
-        Split(batches_bytes=8, feedback_bytes=4, move_bytes=())
+        MdGan(batches_bytes=8, feedback_bytes=4, move_bytes=())

@@ -12,7 +12,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import MAX_HEADER_BYTES, decode, encode
 from p2pgan.protocol.gossip.last_step import PART_BYTES, _parts
-from p2pgan.protocol.links.links import MAX_FAULTS
+from p2pgan.protocol.links.handshake import MAX_FAULTS
 from p2pgan.protocol.messages import MAX_LISTED, MAX_SCORE, Message, Trained, Votes, Waits
 
 PAIR = [("A", "B")]

@@ -9,7 +9,7 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import digest_of
-from p2pgan.protocol.links.links import MAX_FAULTS
+from p2pgan.protocol.links.handshake import MAX_FAULTS
 from p2pgan.protocol.messages import (
     PROTOCOL_VERSION,
     Chunk,

@@ -8,23 +8,23 @@ from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.events import Flooded
-from p2pgan.protocol.links.links import FORMER_BOOTS, MAX_FAULTS, Identity, Outward
+from p2pgan.protocol.links.handshake import FORMER_BOOTS, MAX_FAULTS, Identity, Outward
 from p2pgan.protocol.links.neighborhood import (
     GREET_TIMER,
     MAX_REFUSALS_RECORDED,
-    NOBODY,
     REFUSED_S,
+    UNKNOWN_CALLER,
     Greetings,
     Neighborhood,
 )
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello, Refuse, Welcome
-from p2pgan.protocol.settings import Settings
+from p2pgan.protocol.settings import PeerSettings
 from tests.protocol.test_timers import new_core
 
 
 @pytest.fixture
 def core() -> Core:
-    settings = Settings(
+    settings = PeerSettings(
         identity=Identity(node="A", run="run", architecture="same", boot="boot"),
         neighbors=("B", "C"),
         groups=(("G",),),
@@ -334,7 +334,7 @@ def test_a_stranger_that_fills_our_memory_is_told_of(
     neighborhood.flooded(Flooded())
     (record,) = core.take()
     assert isinstance(record, do.Record)
-    assert record.fields == {"peer": NOBODY, "reason": "flood", "by": "us"}
+    assert record.fields == {"peer": UNKNOWN_CALLER, "reason": "flood", "by": "us"}
 
 
 def test_greetings_have_their_own_timer() -> None:

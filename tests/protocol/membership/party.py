@@ -10,10 +10,10 @@ import numpy as np
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import decode, encode
-from p2pgan.protocol.links.links import Identity
-from p2pgan.protocol.membership.membership import TIMERS, Membership
+from p2pgan.protocol.links.handshake import Identity
+from p2pgan.protocol.membership.swim import TIMERS, Membership
 from p2pgan.protocol.messages import Member, Talk
-from p2pgan.protocol.settings import PRESETS, MembershipSettings, Settings, Timing
+from p2pgan.protocol.settings import PRESETS, MembershipSettings, PeerSettings, Timing
 
 Edge = tuple[str, str]
 
@@ -49,7 +49,7 @@ class Node:
     def __init__(self, party: "Party", node: str, boot: str, members: Iterable[Member]) -> None:
         self.party, self.node = party, node
         self.core = Core(
-            Settings(
+            PeerSettings(
                 identity=Identity(node=node, run="run", architecture="same", boot=boot),
                 neighbors=tuple(party.adjacent[node]),
                 groups=(),

@@ -5,9 +5,15 @@ from collections.abc import Collection, Sequence
 import pytest
 
 from p2pgan.protocol.core import Core
-from p2pgan.protocol.membership.news import News
-from p2pgan.protocol.membership.probes import HEALTH_MAX, MAX_FAVOURS, MAX_TIMES, Health, Probes
-from p2pgan.protocol.membership.table import Table
+from p2pgan.protocol.membership.probes import (
+    HEALTH_MAX,
+    MAX_FAVOURS,
+    MAX_TIMES,
+    LocalHealth,
+    Probes,
+)
+from p2pgan.protocol.membership.rumors import RumorQueues
+from p2pgan.protocol.membership.table import MemberTable
 from p2pgan.protocol.messages import Ask, Member, Ping, Pong, Talk
 from p2pgan.protocol.settings import PRESETS, MembershipSettings
 from tests.protocol.membership.party import Party, complete, names
@@ -22,11 +28,11 @@ class Desk:
         self.core: Core = Party(complete(6)).nodes["n000"].core
         self.said: list[tuple[str, Talk]] = []
         self.linked = {*PEERS}
-        table = Table(Member(node=node) for node in names(6))
+        table = MemberTable(Member(node=node) for node in names(6))
         settings = MembershipSettings(
             members=tuple(table.rows()), timing=PRESETS["local"], order=lambda some: some
         )
-        news = News(self.core, settings, self, table)
+        news = RumorQueues(self.core, settings, self, table)
         self.probes = Probes(self.core, settings, self, table, news)
         for peer in PEERS:
             self.probes.heard(peer)
@@ -168,7 +174,7 @@ def test_all_neighbors_have_their_turn(desk: Desk) -> None:
 
 
 def test_the_score_stays_within_its_bounds() -> None:
-    health = Health()
+    health = LocalHealth()
     health.better()
     assert (health.score, health.factor) == (0, 1)
     for _ in range(20):

@@ -12,8 +12,8 @@ from p2pgan.protocol.membership.table import (
     MAX_FACTOR,
     MAX_MEMBERS,
     SUSPICION_TIMER,
+    MemberTable,
     Suspicions,
-    Table,
     joined,
     least_s,
     remaining_s,
@@ -76,7 +76,7 @@ def test_those_who_suspect_are_counted_once_and_the_dead_have_none() -> None:
 
 @given(st.lists(st.sampled_from("abc").flatmap(rows)))
 def test_the_digest_and_the_counts_follow_every_row(given_rows: list[Member]) -> None:
-    table = Table([])
+    table = MemberTable([])
     for row in given_rows:
         table.put(row)
         table.validate_all()
@@ -85,7 +85,7 @@ def test_the_digest_and_the_counts_follow_every_row(given_rows: list[Member]) ->
 
 
 def test_tables_that_differ_have_other_digests() -> None:
-    one, other = Table([Member(node="a")]), Table([Member(node="a", incarnation=1)])
+    one, other = MemberTable([Member(node="a")]), MemberTable([Member(node="a", incarnation=1)])
     assert one.digest != other.digest
     other.put(Member(node="a"))
     assert one.digest == other.digest

@@ -13,7 +13,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.build import machine_of
 from p2pgan.protocol.messages import Summing
-from p2pgan.protocol.settings import Settings, SumSettings
+from p2pgan.protocol.settings import PeerSettings, SumSettings
 from p2pgan.protocol.sharing.machines import SharingPeer
 from tests.protocol.party import Party
 
@@ -201,7 +201,7 @@ def test_who_goes_on_from_a_checkpoint_knows_the_sum_and_gives_nothing_more() ->
     party.start()
     party.settle()
     settings, state = party.members["a"].settings, party.members["a"].states[-1]
-    assert isinstance(settings, Settings)
+    assert isinstance(settings, PeerSettings)
     again = common("a", boot="again")
     alone = machine_of(dataclasses.replace(settings, state=state, common=again))
     (total,) = alone.totals()

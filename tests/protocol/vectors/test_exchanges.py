@@ -12,9 +12,9 @@ from p2pgan.mixing.weights import SumWeights
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival, VectorError, split
-from p2pgan.protocol.links.links import Identity, Link
+from p2pgan.protocol.links.handshake import Identity, Link
 from p2pgan.protocol.messages import Nets, Purpose, VectorAck
-from p2pgan.protocol.settings import LastStepSettings, Settings
+from p2pgan.protocol.settings import LastStepSettings, PeerSettings
 from p2pgan.protocol.vectors.exchanges import MAX_UNACKNOWLEDGED, Exchanges, Parcel
 
 G: Nets = ("G",)
@@ -27,7 +27,7 @@ def core() -> Core:
 
 
 def core_of_a() -> Core:
-    settings = Settings(
+    settings = PeerSettings(
         identity=Identity(node="A", run="run", architecture="same", boot="0123456789"),
         neighbors=("B", "C"),
         groups=(G, D),
@@ -41,7 +41,7 @@ def core_of_a() -> Core:
 
 @pytest.fixture
 def exchanges(core: Core) -> Exchanges:
-    assert isinstance(core.settings, Settings)
+    assert isinstance(core.settings, PeerSettings)
     return Exchanges(core, core.settings)
 
 
@@ -210,7 +210,7 @@ def lasting(core: Core) -> Exchanges:
 def lasting_of(core: Core) -> Exchanges:
     """Of a node that exchanges mass, averages in the end, and refuses round 9."""
     settings = core.settings
-    assert isinstance(settings, Settings)
+    assert isinstance(settings, PeerSettings)
     weighed = replace(
         settings,
         groups=(BOTH,),

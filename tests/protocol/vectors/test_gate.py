@@ -9,6 +9,8 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 import p2pgan.protocol
 from p2pgan.protocol import events as ev
@@ -16,12 +18,25 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival, VectorError, split
 from p2pgan.protocol.gossip.peer import PeerMachine
 from p2pgan.protocol.instructions import SendVector
-from p2pgan.protocol.links.links import MAX_FAULTS, Identity
+from p2pgan.protocol.links.handshake import MAX_FAULTS, Identity
 from p2pgan.protocol.links.neighborhood import REFUSED_S
 from p2pgan.protocol.messages import PROTOCOL_VERSION, Hello
-from p2pgan.protocol.settings import Settings
-from p2pgan.protocol.statistics import Traffic
-from p2pgan.protocol.vectors.gate import ACCIDENTS, FAULTS, OTHER, Expected, check_header, reason_of
+from p2pgan.protocol.settings import PeerSettings
+from p2pgan.protocol.statistics import VectorCounts
+from p2pgan.protocol.vectors.gate import (
+    ACCIDENTS,
+    FAULTS,
+    OTHER,
+    OVERTAKEN,
+    REPEATED,
+    SPAN,
+    Decisions,
+    Expected,
+    ReplayWindow,
+    SavedWindow,
+    check_header,
+    reason_of,
+)
 
 REPLAYS: Final = 10_000
 
@@ -37,7 +52,7 @@ class Node:
 
     def __init__(self, state: bytes = b"") -> None:
         self.machine = PeerMachine(
-            Settings(
+            PeerSettings(
                 identity=Identity(node="A", run="run", architecture="same", boot="ours"),
                 neighbors=("B",),
                 iterations=1000,
@@ -210,7 +225,7 @@ def test_a_reason_is_a_fault_or_an_accident() -> None:
 
 
 def test_a_peer_cannot_make_up_reasons() -> None:
-    traffic = Traffic()
+    traffic = VectorCounts()
     for number in range(1000):
         traffic.drop(f"reason {number}")
     traffic.drop("norm")
@@ -236,3 +251,65 @@ def test_every_error_about_a_vector_has_a_reason_of_the_set() -> None:
 def test_every_reason_is_documented(reason: str) -> None:
     meaning = {**FAULTS, **ACCIDENTS}[reason]
     assert f"| `{reason}` | {meaning} |" in TABLES.read_text(encoding="utf-8")
+
+
+numbers = st.one_of(
+    st.integers(0, 40),
+    st.integers(SPAN - 5, SPAN + 40),
+    st.integers(2 * SPAN, 2 * SPAN + 5),
+    st.just(10**19),
+)
+
+
+@given(st.lists(numbers, max_size=60))
+def test_a_window_says_what_a_set_would(asked: list[int]) -> None:
+    window, met, latest = ReplayWindow("B.1."), {0}, 0
+    for number in asked:
+        expected = ""
+        if number in met or number <= latest - SPAN:
+            expected = REPEATED
+        elif number < latest:
+            expected = OVERTAKEN
+        assert window.has(number) == (expected == REPEATED)
+        assert window.meet(number) == expected
+        met.add(number)
+        latest = max(latest, number)
+        assert window.latest == latest
+        assert window._met < 1 << SPAN
+    kept = msgspec.msgpack.encode(window.met)
+    assert ReplayWindow.of(msgspec.msgpack.decode(kept, type=SavedWindow)) == window
+
+
+LIFE = "B.01234567."
+
+
+def test_nothing_is_decided_at_first() -> None:
+    assert Decisions().of("B", LIFE, 1) is None
+
+
+def test_the_latest_answers_are_given_again() -> None:
+    decisions = Decisions()
+    decisions.decide("B", LIFE, 3, "busy")
+    decisions.decide("B", LIFE, 5, "")
+    assert decisions.of("B", LIFE, 3) == "busy"
+    assert decisions.of("B", LIFE, 5) == ""
+    assert decisions.of("B", LIFE, 4) == REPEATED
+    assert decisions.of("B", LIFE, 6) is None
+    assert decisions.of("C", LIFE, 5) is None
+
+
+def test_what_was_accepted_stays_so_when_a_later_one_is_refused() -> None:
+    decisions = Decisions()
+    decisions.decide("B", LIFE, 3, "")
+    decisions.decide("B", LIFE, 7, "digest")
+    assert decisions.of("B", LIFE, 3) == ""
+    assert decisions.of("B", LIFE, 7) == "digest"
+
+
+def test_a_new_life_begins_anew() -> None:
+    decisions = Decisions()
+    decisions.decide("B", LIFE, 3, "")
+    assert decisions.of("B", "B.other.", 3) is None
+    decisions.decide("B", "B.other.", 1, "busy")
+    assert decisions.of("B", "B.other.", 1) == "busy"
+    assert decisions.of("B", LIFE, 3) is None

@@ -13,14 +13,14 @@ from p2pgan.config.toml import config_from, read_settings
 from p2pgan.config.training import JudgesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load
-from p2pgan.inspect.traffic import measure
+from p2pgan.inspect.vectors.traffic import measure
 from p2pgan.node.roles import check_algorithm
 from p2pgan.record import schema
 from p2pgan.record.reader import read
-from p2pgan.run.predictions import Made, predict
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.lockstep.exchange_log import Askings
-from p2pgan.sim.run import Finished
+from p2pgan.run.traffic_formulas import RunExtent, predict
+from p2pgan.sim.lockstep.exchange_log import FeedbackRequests
+from p2pgan.sim.output import Finished
 
 Simulate = Callable[..., Finished]
 
@@ -64,7 +64,7 @@ def test_images_and_answers_are_counted(asking: Simulate) -> None:
     assert finished.summary["traffic"]["bytes_total"] == total
     config = config_from(read_settings(finished.directory.path / "run.toml"), at="run.toml")
     rounds = dict.fromkeys(map(str, range(NODES)), ITERATIONS // EVERY)
-    predicted = predict(config, Made(iterations=ITERATIONS, rounds=rounds, is_networked=False))
+    predicted = predict(config, RunExtent(iterations=ITERATIONS, rounds=rounds, is_networked=False))
     for kind in sent:
         assert predicted[kind].payload_bytes == kinds[kind].payload_bytes
         assert predicted[kind].messages == kinds[kind].messages
@@ -81,7 +81,7 @@ def test_a_node_that_has_one_neighbor_asks_it_for_all() -> None:
     """In a star the leaves have no node but the centre, which answers one of them at a time."""
     config = RunConfig(algorithm="gossip-feedback", nodes=4, overlay="star", device="cpu")
     experiment = prepare(config, Path())
-    turns = Askings(experiment).asking.turns()
+    turns = FeedbackRequests(experiment).asking.turns()
     own, *others = turns.judges_TN.tolist()
     assert own == [0, 1, 2, 3]
     sizes = [len(experiment.shards[node]) for node in experiment.nodes]

@@ -6,7 +6,7 @@ import msgspec
 import numpy as np
 from scipy.sparse import csr_array
 
-from p2pgan.mixing.rules import Rows
+from p2pgan.mixing.averaging import Rows
 from p2pgan.record.schema import (
     VectorDropped,
     VectorJudged,

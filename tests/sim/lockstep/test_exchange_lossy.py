@@ -12,12 +12,12 @@ from torch import Tensor
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig, SwapConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import TrainConfig
-from p2pgan.mixing.rules import copying_rows, mixing_rows
+from p2pgan.mixing.averaging import copying_rows, mixing_rows
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.lockstep.hostile import LossyExchange
+from p2pgan.sim.lockstep.exchange import LossyExchange
+from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
-from p2pgan.sim.parallel.shares import Shares
 
 ARRIVALS = [[1], [0, 2], [], [2]]
 
@@ -34,7 +34,7 @@ def networks(experiment: Experiment) -> Tensor:
 
 
 def lossy(experiment: Experiment) -> LossyExchange:
-    return LossyExchange(experiment, Shares(Ranks(Alone()), 4))
+    return LossyExchange(experiment, RankNodes(Ranks(Alone()), 4))
 
 
 @pytest.mark.parametrize("format_", ["bfloat16", "int8"])
@@ -84,7 +84,7 @@ def test_what_is_exact_is_mixed_as_it_is() -> None:
     experiment = experiment_of(codec=CodecConfig())
     vectors_NE = networks(experiment)
     wanted_NE = vectors_NE.clone()
-    Shares(Ranks(Alone()), 4).mix(mixing_rows(ARRIVALS), wanted_NE)
+    RankNodes(Ranks(Alone()), 4).mix(mixing_rows(ARRIVALS), wanted_NE)
     lossy(experiment).mix("D", mixing_rows(ARRIVALS), vectors_NE, ARRIVALS)
     assert torch.equal(vectors_NE, wanted_NE)
 
@@ -114,7 +114,7 @@ def test_two_ranks_tell_each_other_what_one_process_does(room: Callable[[int], A
         alone.mix("D", mixing_rows(ARRIVALS), wanted_NE, ARRIVALS)
 
     def play(ranks: Ranks) -> Tensor:
-        shares = Shares(ranks, 4)
+        shares = RankNodes(ranks, 4)
         own_OE, mixed = vectors_NE[list(shares.own)], LossyExchange(experiment, shares)
         for _ in range(3):
             mixed.mix("D", mixing_rows(ARRIVALS), own_OE, ARRIVALS)

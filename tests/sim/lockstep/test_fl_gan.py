@@ -26,8 +26,8 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.gossip import Lockstep
+from p2pgan.sim.output import Finished
 from p2pgan.sim.parallel import workers
-from p2pgan.sim.run import Finished
 from p2pgan.types import NETS, Net
 
 Simulate = Callable[..., Finished]

@@ -28,7 +28,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.lockstep.gossip import Lockstep
-from p2pgan.sim.run import Finished
+from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
 
 Simulate = Callable[..., Finished]

@@ -12,8 +12,8 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
-from p2pgan.inspect.overview import summary_text
 from p2pgan.inspect.summary import summarise
+from p2pgan.inspect.terminal.overview import summary_text
 from p2pgan.mixing.last_step import JUDGING_ROUNDS, WORST, Book, Vote, merits
 from p2pgan.record.reader import read
 from p2pgan.record.schema import (
@@ -27,7 +27,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.run.experiment import Experiment
 from p2pgan.sim.lockstep.gossip import Lockstep
-from p2pgan.sim.run import Finished
+from p2pgan.sim.output import Finished
 from p2pgan.types import NETS
 
 Simulate = Callable[..., Finished]

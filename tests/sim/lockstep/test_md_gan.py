@@ -30,8 +30,8 @@ from p2pgan.record import schema
 from p2pgan.record.reader import read
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.lockstep.md_gan import SplitRun
-from p2pgan.sim.run import Finished
+from p2pgan.sim.lockstep.md_gan import MdGanLockstep
+from p2pgan.sim.output import Finished
 from p2pgan.types import COORDINATOR
 
 Simulate = Callable[..., Finished]
@@ -338,11 +338,11 @@ def test_lost_discriminators_are_made_again_on_idle_workers(split: Simulate, mom
 class Looking:
     """Looks at a run's insides after every round."""
 
-    def __init__(self, look: Callable[[SplitRun], Any]) -> None:
+    def __init__(self, look: Callable[[MdGanLockstep], Any]) -> None:
         self.look, self.seen = look, list[Any]()
 
     def __call__(self, simulation: Any) -> None:
-        assert isinstance(simulation, SplitRun)
+        assert isinstance(simulation, MdGanLockstep)
         self.seen.append(self.look(simulation))
 
 
@@ -369,7 +369,7 @@ def test_a_discriminator_made_again_is_the_copy_of_a_live_one(split: Simulate) -
 def test_the_only_discriminator_begins_anew(split: Simulate) -> None:
     """No node is left to copy from, and no node to tell of the losses of the round."""
 
-    def look(run: SplitRun) -> tuple[Tensor, int]:
+    def look(run: MdGanLockstep) -> tuple[Tensor, int]:
         return run._panels[0].vectors().clone(), run._panels[0]._blocks[0].critics.player.steps
 
     looking = Looking(look)
@@ -494,15 +494,15 @@ def test_an_interrupt_within_a_round_saves_what_there_is(
     split: Simulate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A second Ctrl-C does not wait for the round's end."""
-    usual, calls = SplitRun._learn, []
+    usual, calls = MdGanLockstep._learn, []
 
-    def interrupted(run: SplitRun, *given: Any) -> None:
+    def interrupted(run: MdGanLockstep, *given: Any) -> None:
         calls.append(run.round)
         if len(calls) == 5:
             raise KeyboardInterrupt
         usual(run, *given)
 
-    monkeypatch.setattr(SplitRun, "_learn", interrupted)
+    monkeypatch.setattr(MdGanLockstep, "_learn", interrupted)
     finished = split()
     assert calls == [0, 0, 0, 1, 1]
     assert finished.summary["interrupted"] is True

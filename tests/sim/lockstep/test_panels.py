@@ -19,7 +19,7 @@ from p2pgan.gan.models import MODELS, Model, model
 from p2pgan.gan.networks import Network
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.prepare import prepare
-from p2pgan.sim.lockstep.md_gan import Data, Panel, panels_of
+from p2pgan.sim.lockstep.md_gan import Panel, WorkerData, panels_of
 
 PAIR = model("mlp-digits")
 SIZE = PAIR.discriminator.size
@@ -250,10 +250,10 @@ def test_data_are_those_of_the_workers_in_turn() -> None:
     """A node that is idle draws nothing; a worker goes on where it stopped."""
     side = parties()
 
-    def data() -> Data:
+    def data() -> WorkerData:
         nodes = side.experiment.nodes
         places = {node: index for index, node in enumerate(nodes)}
-        return Data(places, side.real(nodes), side.proportions(nodes), B)
+        return WorkerData(places, side.real(nodes), side.proportions(nodes), B)
 
     one, other = data(), data()
     batches, proportions = one.of(["2", "0"], 2)

@@ -17,10 +17,10 @@ from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.prepare import prepare
-from p2pgan.run.summary import Costs
+from p2pgan.run.results.summary import Costs
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
-from p2pgan.sim.parallel.shares import Shares
 
 Make = Callable[..., "Idle"]
 
@@ -67,7 +67,7 @@ def idle(tmp_path: Path) -> Make:
         ticks = itertools.count()
         return Idle(
             experiment,
-            Shares(Ranks(Alone()), 3),
+            RankNodes(Ranks(Alone()), 3),
             RunDirectory(tmp_path),
             records,
             lambda: float(next(ticks)),

@@ -9,8 +9,8 @@ from p2pgan.errors import CheckpointError, RecordError
 from p2pgan.library.resuming import resumed
 from p2pgan.library.sources import Sources
 from p2pgan.record.parts import Lines
+from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.parallel import workers
-from p2pgan.sim.run import simulate
 
 NOWHERE = Path("no-data-needed")
 SMALL = "nodes=4 iterations=12 exchange_every=2 device=cpu score.samples=20 score.every=4 "

@@ -20,8 +20,8 @@ from p2pgan.errors import RankLostError
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.models import model
 from p2pgan.record.reader import read
+from p2pgan.sim.lockstep.run import simulate
 from p2pgan.sim.parallel.ranks import Place, joined
-from p2pgan.sim.run import simulate
 from p2pgan.types import NETS
 
 PROGRAM = """
@@ -32,7 +32,7 @@ from p2pgan.config.toml import config_from
 from p2pgan.daemon.up.children import listen
 from p2pgan.errors import P2PGanError
 from p2pgan.sim.parallel.ranks import Place, joined
-from p2pgan.sim.run import simulate
+from p2pgan.sim.lockstep.run import simulate
 
 os.environ["GLOO_SOCKET_IFNAME"] = "lo0" if sys.platform == "darwin" else "lo"
 torch.set_num_threads(1)

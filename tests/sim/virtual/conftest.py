@@ -9,7 +9,8 @@ import pytest
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import ScoreConfig
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.sim.virtual.run import Finished, Progress, simulate
+from p2pgan.sim.output import Finished
+from p2pgan.sim.virtual.run import Progress, simulate
 
 NOWHERE = Path("no-data-needed")
 

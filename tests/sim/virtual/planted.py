@@ -9,16 +9,16 @@ import pytest
 
 import p2pgan.mixing.mixers
 from p2pgan.errors import CheckpointError
-from p2pgan.mixing.rules import merge
-from p2pgan.node.sending import Outbox, QueuedVector
-from p2pgan.protocol.gossip.push_sum import Mass
-from p2pgan.protocol.links.attachment import Attachment
-from p2pgan.protocol.links.links import Link
-from p2pgan.protocol.membership.membership import Membership
-from p2pgan.protocol.membership.news import News
+from p2pgan.mixing.averaging import merge
+from p2pgan.node.wire import Outbox, QueuedVector
+from p2pgan.protocol.gossip.push_sum import PushSum
+from p2pgan.protocol.links.handshake import Link
+from p2pgan.protocol.links.rewiring import Rewiring
+from p2pgan.protocol.membership.rumors import RumorQueues
+from p2pgan.protocol.membership.swim import Membership
 from p2pgan.protocol.membership.table import Suspicions
 from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing
-from p2pgan.sim.virtual.machines import Disk
+from p2pgan.sim.virtual.hardware import Disk
 from p2pgan.sim.virtual.network import SimulatedWire
 from p2pgan.sim.virtual.timeline import Timers
 from p2pgan.sim.virtual.world import World
@@ -118,10 +118,10 @@ def deaf_after_sleep(patch: pytest.MonkeyPatch) -> None:
 def mass_lost(patch: pytest.MonkeyPatch) -> None:
     """A piece of mass that is refused is forgotten."""
 
-    def forgetful(self: Mass, out: Outgoing) -> None:
+    def forgetful(self: PushSum, out: Outgoing) -> None:
         self._doubts.returned(out)
 
-    patch.setattr(Mass, "returned", forgetful)
+    patch.setattr(PushSum, "returned", forgetful)
 
 
 def former_life_heard(patch: pytest.MonkeyPatch) -> None:
@@ -141,12 +141,12 @@ def suspects_for_ever(patch: pytest.MonkeyPatch) -> None:
 
 def tables_never_compared(patch: pytest.MonkeyPatch) -> None:
     """News that was lost on the way is lost for good."""
-    patch.setattr(News, "compare", lambda self, peer, digest: None)
+    patch.setattr(RumorQueues, "compare", lambda self, peer, digest: None)
 
 
 def never_mended(patch: pytest.MonkeyPatch) -> None:
     """Links do not follow the members."""
-    patch.setattr(Attachment, "_rejoin", lambda self: None)
+    patch.setattr(Rewiring, "_rejoin", lambda self: None)
 
 
 PLANTS: tuple[Plant, ...] = (

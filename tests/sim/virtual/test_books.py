@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from p2pgan.inspect.exchanges import tally
-from p2pgan.sim.virtual.run import Finished
+from p2pgan.inspect.vectors.exchanges import tally
+from p2pgan.sim.output import Finished
 
 TROUBLE: dict[str, Any] = {
     "train": "gradient-free",

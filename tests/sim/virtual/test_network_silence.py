@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.node.sending import HIGH_WATER_MARK
+from p2pgan.node.wire import HIGH_WATER_MARK
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.messages import LeaveAck
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S

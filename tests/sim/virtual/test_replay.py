@@ -9,9 +9,10 @@ import pytest
 
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.run import Finished as Lockstep
+from p2pgan.sim.output import Finished
+from p2pgan.sim.output import Finished as Lockstep
 from p2pgan.sim.virtual.replay import check_same, first_play
-from p2pgan.sim.virtual.run import Finished, simulate
+from p2pgan.sim.virtual.run import simulate
 
 Virtual = Callable[..., Finished]
 

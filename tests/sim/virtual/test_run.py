@@ -44,9 +44,10 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
-from p2pgan.sim.run import simulate as lockstep
-from p2pgan.sim.virtual.checks.nodes import Waiting
-from p2pgan.sim.virtual.run import Finished, Progress, prepared, simulate
+from p2pgan.sim.lockstep.run import simulate as lockstep
+from p2pgan.sim.output import Finished
+from p2pgan.sim.virtual.checks.nodes import BoundedWaits
+from p2pgan.sim.virtual.run import Progress, prepared, simulate
 from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.worker import VirtualWorker
 from p2pgan.types import NETS
@@ -358,7 +359,7 @@ def test_a_node_that_is_forgotten_is_found(
 ) -> None:
     """Nothing is due any more, and a node is left: a run does not go on for ever."""
     monkeypatch.setattr(VirtualWorker, "_trained", lambda worker: None)
-    monkeypatch.setattr(Waiting, "sweep", lambda invariant: None)
+    monkeypatch.setattr(BoundedWaits, "sweep", lambda invariant: None)
     with pytest.raises(CheckFailed, match="expected every node to leave, got 3 nodes left"):
         virtual(made_up=MADE_UP)
 

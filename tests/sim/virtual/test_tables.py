@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 
 from p2pgan.errors import ConfigError
-from p2pgan.sim.virtual.machines import Row, read_table
+from p2pgan.sim.virtual.hardware import NodeRow, read_table
 
 NODES = ("ann", "bob", "eve")
 
 
-def table(folder: Path, text: str) -> list[Row]:
+def table(folder: Path, text: str) -> list[NodeRow]:
     path = folder / "table.csv"
     path.write_text(text, encoding="utf-8")
     return read_table(str(path), ("a", "b"), NODES, "virtual.x")

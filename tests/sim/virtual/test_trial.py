@@ -2,13 +2,26 @@
 
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import pytest
 import torch
 
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.sim.virtual.trial import ALGORITHMS, END_S, OVERLAYS, drawn, stage_of, trial
+from p2pgan.errors import CheckFailed
+from p2pgan.protocol.gossip.swaps import Swaps
+from p2pgan.sim.virtual.trial import (
+    ALGORITHMS,
+    END_S,
+    OVERLAYS,
+    SWAP_OVERLAYS,
+    checked_run,
+    drawn,
+    drawn_swaps,
+    swap_trial,
+    trial,
+)
 from tests.sim.virtual.trials import clean_trial
 
 SEEDS = 50
@@ -73,7 +86,7 @@ def trace_of(seed: int, folder: Path, threads: int) -> str:
     torch.set_num_threads(threads)
     config = drawn(seed, TRACED_NODES)
     virtual = msgspec.structs.replace(config.virtual, duration_s=TRACED_S, calm_s=0.0)
-    run = stage_of(msgspec.structs.replace(config, virtual=virtual), folder)
+    run = checked_run(msgspec.structs.replace(config, virtual=virtual), folder)
     run.world.run(TRACED_S + END_S)
     assert run.trace.events > TRACED_NODES
     return run.trace.digest()
@@ -87,3 +100,40 @@ def test_a_seed_has_one_trace_on_any_number_of_threads(tmp_path: Path) -> None:
         assert len(found) == 1, f"seed {seed}"
         traces |= found
     assert len(traces) == TRACED, "two seeds have one trace"
+
+
+# One of two nodes that swap discriminators is killed, at any moment: the others keep one each.
+#
+# `python -m tools.dst --swaps --count 200` plays more seeds.
+
+SWAP_SEEDS = range(50)
+
+
+@pytest.mark.parametrize("seed", SWAP_SEEDS)
+def test_one_discriminator_dies_with_its_node(seed: int) -> None:
+    result = swap_trial(seed)
+    assert result.killed != result.partner
+    assert result.moves, "no node has swapped"
+
+
+def test_the_seeds_try_every_overlay_with_good_and_bad_links() -> None:
+    tried = {(config.overlay, config.virtual.loss > 0) for config in map(drawn_swaps, SWAP_SEEDS)}
+    assert len(tried) == 2 * len(SWAP_OVERLAYS)
+
+
+def test_a_node_that_gives_away_what_it_may_have_to_return_is_found_out(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A node that takes a discriminator thinks the swap over before the other has got its own."""
+    keep = Swaps.keep
+
+    def careless(self: Swaps, arrival: Any) -> None:
+        keep(self, arrival)
+        if not arrival.answers:
+            self._bond = None
+            self._doubts.lose(arrival.peer, "late")
+
+    monkeypatch.setattr(Swaps, "keep", careless)
+    monkeypatch.setattr(Swaps, "validate", lambda self: None)
+    with pytest.raises(CheckFailed, match="every discriminator to be at one node"):
+        swap_trial(1)

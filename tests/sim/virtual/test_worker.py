@@ -21,7 +21,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
 from p2pgan.sim.virtual.timeline import Timeline
-from p2pgan.sim.virtual.worker import Losses, TrainingQueue, VirtualWorker, one_by_one, together
+from p2pgan.sim.virtual.worker import LossPair, TrainingQueue, VirtualWorker, one_by_one, together
 from p2pgan.types import NETS, Net
 from tests.node.seats import seat_of
 
@@ -70,7 +70,7 @@ class Shop:
             for node, seconds in iteration_s.items()
         }
 
-    def _compute(self, orders: Sequence[tuple[NodeWork, int]]) -> Sequence[Losses]:
+    def _compute(self, orders: Sequence[tuple[NodeWork, int]]) -> Sequence[LossPair]:
         self.computed.append([iterations for _, iterations in orders])
         return one_by_one(orders)
 

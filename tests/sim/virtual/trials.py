@@ -13,7 +13,7 @@ from p2pgan.config.training import ScoreConfig
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.sim.virtual.trial import END_S, TrialResult, stage_of, trial
+from p2pgan.sim.virtual.trial import END_S, TrialResult, checked_run, trial
 from p2pgan.sim.virtual.world import MachineStep
 
 NODES = 3
@@ -50,7 +50,7 @@ class Recorded:
 
     def __init__(self, folder: Path, **changes: Any) -> None:
         self.moments: list[MachineStep] = []
-        self.run = stage_of(config_of(**changes), folder)
+        self.run = checked_run(config_of(**changes), folder)
         self.run.watchers.insert(0, self.moments.append)
         self.world, self.design, self.trace = self.run.world, self.run.design, self.run.trace
         assert self.run.checkers is not None

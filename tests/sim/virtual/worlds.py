@@ -14,13 +14,13 @@ from p2pgan.protocol.events import Event
 from p2pgan.protocol.instructions import Record
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.virtual.cast import Peers
 from p2pgan.sim.virtual.faults import Kind, Outage
+from p2pgan.sim.virtual.hardware import Disk
 from p2pgan.sim.virtual.links import Links
-from p2pgan.sim.virtual.machines import Disk
+from p2pgan.sim.virtual.roles import CohortNodes
 from p2pgan.sim.virtual.standin import StandInCohort, stand_in
 from p2pgan.sim.virtual.worker import TrainingQueue, together
-from p2pgan.sim.virtual.world import MachineStep, Physics, Surfaces, World
+from p2pgan.sim.virtual.world import MachineStep, Observers, Physics, World
 
 CONFIG = RunConfig(
     algorithm="gossip",
@@ -59,7 +59,7 @@ class Played:
         nodes = self.design.nodes
         self.world = World(
             {node: neighbors_of(self.design, self.design.overlay, node) for node in nodes},
-            Peers(self.design, self.cohort, self.directory, "run"),
+            CohortNodes(self.design, self.cohort, self.directory, "run"),
             Physics(
                 links=self.links,
                 outages=planned,
@@ -69,7 +69,7 @@ class Played:
             ),
             TrainingQueue(together(self.cohort)),
             Disk(self._store),
-            Surfaces(record=self._record, watch=self.moments.append, injected=self._injected),
+            Observers(record=self._record, watch=self.moments.append, injected=self._injected),
         )
 
     def _store(self, path: Path, data: bytes) -> None:

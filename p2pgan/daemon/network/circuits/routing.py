@@ -14,9 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 
 from p2pgan.daemon.network.circuits.switch import OWN_BYTES, End, Switch, Trunk
-from p2pgan.node.receiving import answered, received
-from p2pgan.node.saving import Keys
-from p2pgan.node.sending import Frames, Outbox, Tallies
+from p2pgan.node.wire import Frames, NodeKeys, Outbox, Tallies, answered, received
 from p2pgan.protocol import events as ev
 
 HURRY_AFTER_S: Final = 0.5
@@ -55,7 +53,7 @@ class Station(NamedTuple):
     node: str
     relays: int
     """Circuits of others that it carries at most."""
-    keys: Keys | None = None
+    keys: NodeKeys | None = None
 
 
 class Calls(Protocol):
@@ -69,7 +67,7 @@ class Calls(Protocol):
 
 
 @dataclass(slots=True)
-class Path:
+class PeerPath:
     """How our messages get to one peer."""
 
     down_s: float
@@ -103,7 +101,7 @@ class Routing:
         self._calls, self._tallies, self._clock = calls, tallies, clock
         self._has_keys = station.keys is not None
         self.switch = Switch(station.node, station.keys, station.relays, self, clock)
-        self.paths: dict[str, Path] = {}
+        self.paths: dict[str, PeerPath] = {}
         self.callers: dict[bytes, End] = {}
         """Circuits that others have opened to us, by route."""
         self.events: list[ev.Event] = []
@@ -116,7 +114,7 @@ class Routing:
     def want(self, peer: str) -> None:
         """Starts routing to a peer."""
         now = self._clock()
-        self.paths[peer] = Path(down_s=now, search_s=now + RELAY_AFTER_S)
+        self.paths[peer] = PeerPath(down_s=now, search_s=now + RELAY_AFTER_S)
 
     def give_up(self, peer: str) -> None:
         """Stops routing to a peer and discards its pending events."""
@@ -181,7 +179,7 @@ class Routing:
         for _, peer in sorted(due)[:CALLS_AT_ONCE]:
             self._ask_relay(peer, self.paths[peer], now)
 
-    def _reverse(self, peer: str, path: Path, trunk: Trunk, now: float) -> None:
+    def _reverse(self, peer: str, path: PeerPath, trunk: Trunk, now: float) -> None:
         waited_s = now - max(trunk.since_s, path.down_s)
         if waited_s >= HURRY_AFTER_S and path.hurried_for is not trunk:
             path.hurried_for, path.down_s = trunk, now - HURRY_AFTER_S
@@ -191,7 +189,7 @@ class Routing:
                 self.switch.close(path.circuit)
             path.circuit = self.switch.open(peer, trunk)
 
-    def _ask_relay(self, peer: str, path: Path, now: float) -> None:
+    def _ask_relay(self, peer: str, path: PeerPath, now: float) -> None:
         relays = list(self.switch.trunks.values())
         path.circuit = self.switch.open(peer, relays[path.asked % len(relays)][-1])
         path.asked += 1

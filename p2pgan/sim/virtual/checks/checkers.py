@@ -15,13 +15,17 @@ from p2pgan.protocol import instructions as do
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import RunPlan
-from p2pgan.sim.virtual.checks.common_sum import CommonSums
-from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Obey, Read, See, Weather
-from p2pgan.sim.virtual.checks.members import Members, Views
-from p2pgan.sim.virtual.checks.nodes import Memory, Saved, Swaps, Waiting
+from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, OutageHistory, Read, See
+from p2pgan.sim.virtual.checks.members import LinksHeal, MemberTablesHeal
+from p2pgan.sim.virtual.checks.nodes import (
+    BoundedMemory,
+    BoundedWaits,
+    LoadableCheckpoints,
+    UniqueDiscriminators,
+)
 from p2pgan.sim.virtual.checks.story import Story
-from p2pgan.sim.virtual.checks.sums import Masses, Mixtures
-from p2pgan.sim.virtual.checks.vectors import Vectors
+from p2pgan.sim.virtual.checks.sums import CommonSums, Masses, Mixtures
+from p2pgan.sim.virtual.checks.vectors import DeliveredOnce
 from p2pgan.sim.virtual.faults import Outage
 from p2pgan.sim.virtual.standin import StandIn
 from p2pgan.sim.virtual.world import MachineStep, World
@@ -30,7 +34,7 @@ SWEEP_S: Final = 5.0
 """Virtual seconds between two sweeps: a quarter of a trial's round."""
 
 STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
-    *(Vectors, Waiting, Members, Views, Memory),
+    *(DeliveredOnce, BoundedWaits, LinksHeal, MemberTablesHeal, BoundedMemory),
 )
 """The invariants of every gossip run."""
 
@@ -40,14 +44,14 @@ def invariants_of(
 ) -> Iterator[Callable[[Ground], Invariant]]:
     """The invariants beyond `STANDARD` that hold in this run."""
     trade, is_honest = plan.algorithm.traits.trade, not plan.attackers
-    yield partial(Saved, directory=directory)
+    yield partial(LoadableCheckpoints, directory=directory)
     # Recomputing every mixture is cheap only for stand-ins.
     if is_honest and isinstance(plan, StandIn) and plan.algorithm.mixes_linearly(plan.config):
         yield partial(Mixtures, cohort=cohort)
     if is_honest and trade == "mass":
         yield partial(Masses, cohort=cohort)
     if trade == "swap":
-        yield Swaps
+        yield UniqueDiscriminators
     if plan.sums_bytes:
         yield CommonSums
 
@@ -71,7 +75,7 @@ class Checkers:
     ) -> None:
         self._design, self._replay = design, replay
         self._makers = (*STANDARD, *invariants)
-        self._weather = Weather(design.nodes, calm_s)
+        self._weather = OutageHistory(design.nodes, calm_s)
         self.story = Story()
         self._ground: Ground | None = None
         self._invariants: list[Invariant] = []

@@ -5,11 +5,11 @@ from typing import Final
 
 from p2pgan.node.members import timing_of
 from p2pgan.overlay.mending import adjacency_now
-from p2pgan.protocol.links.attachment import GONE
 from p2pgan.protocol.links.neighborhood import GREET_AGAIN_MAX_S, REFUSED_S
+from p2pgan.protocol.links.rewiring import GONE
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.settings import Timing
-from p2pgan.sim.virtual.checks.ground import Ground, Invariant
+from p2pgan.sim.virtual.checks.invariant import Ground, Invariant
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S
 
 HANDSHAKE_S: Final = 10.0
@@ -23,7 +23,7 @@ HEALED_S: Final = (
 LEAVES: Final = frozenset({Phase.SAVING, Phase.LEAVING, Phase.CLOSED})
 
 
-class Members(Invariant):
+class LinksHeal(Invariant):
     """Between long undisturbed neighbors, a link is ready exactly if the peer is awake.
 
     Nodes that are about to leave are exempt.
@@ -74,7 +74,7 @@ NEWS_S: Final = 30.0
 """Time for news to spread, and for lost news to be repaired by comparing tables."""
 
 
-class Views(Invariant):
+class MemberTablesHeal(Invariant):
     """With failure detection, every node eventually lists exactly the awake nodes of its component
     as alive."""
 

@@ -9,13 +9,13 @@ from typing import Final
 
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import load
-from p2pgan.node.sending import CONTROL_QUEUE_MAX, HIGH_WATER_MARK, TALK_QUEUE_MAX
+from p2pgan.node.wire import CONTROL_QUEUE_MAX, HIGH_WATER_MARK, TALK_QUEUE_MAX
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.gossip.last_step import PARTS_OF_WAIT
 from p2pgan.protocol.phases import Phase
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
-from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See, handlers
+from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Read, See, handlers
 from p2pgan.sim.virtual.world import MachineStep
 from p2pgan.types import NETS
 
@@ -34,7 +34,7 @@ WORK_DONE: Final = (
 """Events that count as progress."""
 
 
-class Waiting(Invariant):
+class BoundedWaits(Invariant):
     """An awake node makes progress: every phase ends within its training time or configured
     wait."""
 
@@ -128,7 +128,7 @@ DOUBLED: Final = 2
 """The last message that a lane admits may be duplicated."""
 
 
-class Memory(Invariant):
+class BoundedMemory(Invariant):
     """Held vectors and queues are bounded by the number of neighbors, however long a run lasts."""
 
     def __init__(self, ground: Ground) -> None:
@@ -175,7 +175,7 @@ class Memory(Invariant):
                 )
 
 
-class Saved(Invariant):
+class LoadableCheckpoints(Invariant):
     """A checkpoint can be loaded after a save, after a failed save, and at a restart."""
 
     def __init__(self, ground: Ground, directory: RunDirectory) -> None:
@@ -206,7 +206,7 @@ class Saved(Invariant):
             self.ground.fail(node, expected="a checkpoint that can be loaded", got=f"{error}")
 
 
-class Swaps(Invariant):
+class UniqueDiscriminators(Invariant):
     """No two nodes hold the same discriminator, unless one gave up a living partner as dead.
 
     Every node starts and ends with one, so this also shows that only a crash loses any.

@@ -10,9 +10,9 @@ from typing import Final
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.messages import Hello, VectorAck, Welcome
-from p2pgan.protocol.statistics import FAULTS
+from p2pgan.protocol.vectors.gate import FAULTS
 from p2pgan.record import schema
-from p2pgan.sim.virtual.checks.ground import Ground, Invariant, Read, See, handlers
+from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Read, See, handlers
 from p2pgan.sim.virtual.world import MachineStep
 
 REJECTIONS: Final = frozenset({*FAULTS, "overtaken", "incomplete"})
@@ -46,7 +46,7 @@ class Life:
         """Incarnation and number of the latest accepted vector, by sender and networks."""
 
 
-class Vectors(Invariant):
+class DeliveredOnce(Invariant):
     """Every vector is sent, accepted and mixed once, and none from an earlier incarnation.
 
     A vector is acknowledged exactly if it is accepted. A node that leaves in good order has

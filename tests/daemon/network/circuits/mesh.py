@@ -5,8 +5,7 @@ from dataclasses import dataclass, field
 
 from p2pgan.daemon.network.circuits.routing import LOOK_S, Routing, Station
 from p2pgan.mixing.secure_keys import KeyPair
-from p2pgan.node.saving import Keys
-from p2pgan.node.sending import Tallies, post
+from p2pgan.node.wire import NodeKeys, Tallies, post
 
 
 @dataclass
@@ -28,7 +27,9 @@ class Mesh:
         self.calls = {name: Calls() for name in names}
         self.nodes = {}
         for name in names:
-            keys = Keys(secret=name.encode() * 32, public_of=self.public.get) if has_keys else None
+            keys = (
+                NodeKeys(secret=name.encode() * 32, public_of=self.public.get) if has_keys else None
+            )
             station = Station(name, (relays or {}).get(name, 8), keys)
             self.nodes[name] = Routing(station, self.calls[name], Tallies(), lambda: self.now)
         self.trunks, self.wire, self.blocked = {}, deque(), set()

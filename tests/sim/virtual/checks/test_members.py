@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from p2pgan.errors import CheckFailed
-from p2pgan.protocol.links.links import Outward
+from p2pgan.protocol.links.handshake import Outward
 from p2pgan.sim.virtual.checks.members import HEALED_S
 from tests.sim.virtual.trials import Recorded
 

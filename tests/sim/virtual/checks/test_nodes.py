@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from p2pgan.errors import CheckFailed
-from p2pgan.node.sending import Tallies, queued
+from p2pgan.node.wire import Tallies, queued
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.gossip.swaps import Swaps
 from p2pgan.protocol.instructions import SendVector

@@ -11,16 +11,16 @@ from torch import Tensor
 
 import p2pgan.mixing.mixers
 from p2pgan.errors import CheckFailed
-from p2pgan.mixing.rules import Incoming, merge
+from p2pgan.mixing.averaging import Incoming, merge
 from p2pgan.mixing.weights import SumWeights
 from p2pgan.node.work.gossip import CohortWork
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.gossip.push_sum import Mass
+from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.vectors.exchanges import Exchanges
-from p2pgan.protocol.vectors.repeats import Doubts
+from p2pgan.protocol.vectors.retransmission import Retransmitter
 from p2pgan.sim.virtual.standin import StandIn
-from p2pgan.sim.virtual.trial import stage_of
+from p2pgan.sim.virtual.trial import checked_run
 from tests.sim.virtual.trials import Recorded, config_of
 
 Break = Callable[[pytest.MonkeyPatch], None]
@@ -46,7 +46,7 @@ def too_heavy(patch: pytest.MonkeyPatch) -> None:
 
 def kept_back(patch: pytest.MonkeyPatch) -> None:
     """What has come is not merged."""
-    patch.setattr(Mass, "take", lambda self, round: None)
+    patch.setattr(PushSum, "take", lambda self, round: None)
 
 
 def merged_twice(patch: pytest.MonkeyPatch) -> None:
@@ -64,22 +64,22 @@ def merged_twice(patch: pytest.MonkeyPatch) -> None:
 
 def forgotten(patch: pytest.MonkeyPatch) -> None:
     """A piece is forgotten as soon as it is sent."""
-    begin = Doubts.begin
+    begin = Retransmitter.begin
 
-    def careless(self: Doubts, exchange: str, weight: float = 0.0) -> None:
+    def careless(self: Retransmitter, exchange: str, weight: float = 0.0) -> None:
         begin(self, exchange, weight)
         self._core.emit(do.Forget(exchange=exchange))
 
-    patch.setattr(Doubts, "begin", careless)
+    patch.setattr(Retransmitter, "begin", careless)
 
 
 def superseded(patch: pytest.MonkeyPatch) -> None:
     """What has come is thrown away by who goes on."""
 
-    def drop(self: Mass, arrival: Any) -> None:
+    def drop(self: PushSum, arrival: Any) -> None:
         self.exchanges.discard((arrival,), "superseded")
 
-    patch.setattr(Mass, "keep", drop)
+    patch.setattr(PushSum, "keep", drop)
 
 
 def drifting(patch: pytest.MonkeyPatch) -> None:
@@ -186,7 +186,7 @@ def test_mixtures_by_weight_and_by_difference(
 
 def test_sums_of_statistics_are_checked(tmp_path, monkeypatch):
     def play(name):
-        world = stage_of(config_of(nodes=6), tmp_path / name, statistics=True).world
+        world = checked_run(config_of(nodes=6), tmp_path / name, statistics=True).world
         world.run(120.0)
         return [member.machine.totals() for member in world.members.values()]
 

@@ -1,0 +1,343 @@
+"""A node's control socket, server and client: a Unix socket with one request per connection.
+
+The client sends its request, shuts down its side, and reads to the end. These are plain sockets,
+because ZeroMQ's IPC listener aborts the process when it runs out of descriptors (libzmq 4.3.5,
+`ipc_listener.cpp`).
+"""
+
+import contextlib
+import os
+import secrets
+import selectors
+import socket
+import stat
+import sys
+import tempfile
+import time
+import warnings
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import platformdirs
+
+from p2pgan.errors import TransportError
+
+# Only its owner can reach a control socket.
+#
+# The socket can stop the node, so it lies in a private folder: `p2pgan` under `$XDG_RUNTIME_DIR`,
+# or else under the temporary folder. A folder of another user is never used.
+
+SCHEME: Final = "ipc://"
+
+PATH_BYTES_MAX: Final = 107 if sys.platform == "linux" else 103
+"""Size of `sun_path` less the terminator; it is shorter on macOS and BSD."""
+
+OWNER_ONLY: Final = 0o700
+
+CONNECT_S: Final = 1.0
+"""A socket whose queue is full does not refuse; its node answers late, if at all."""
+
+
+def new_address() -> str:
+    """An unused address for this process's control socket.
+
+    Raises:
+        TransportError: if there is no private folder.
+    """
+    problems: list[str] = []
+    for folder in _folders():
+        name = folder / f"{os.getpid()}-{secrets.token_hex(4)}.sock"
+        try:
+            if len(os.fsencode(name)) > PATH_BYTES_MAX:
+                raise OSError(f"`{folder}` is too long for a socket")
+            _make_private(folder)
+        except OSError as error:
+            problems.append(str(error))
+            continue
+        _sweep(folder)
+        return f"{SCHEME}{name}"
+    raise TransportError(
+        expected="a folder of our own for the control socket",
+        got="; ".join(problems),
+        at=tempfile.gettempdir(),
+        hint="let XDG_RUNTIME_DIR name a folder that is yours alone",
+    )
+
+
+def path_of(address: str) -> str:
+    return address.removeprefix(SCHEME)
+
+
+def check_alive(address: str) -> None:
+    """Checks that a node listens at a control address.
+
+    Raises:
+        TransportError: at once, if none does.
+    """
+    if not address.startswith(SCHEME):
+        raise TransportError(
+            expected=f"a control address of this machine, such as `{SCHEME}/run/user/1000/…`",
+            got=f"`{address}`",
+            at="--control",
+            hint="control from elsewhere needs keys, and this socket has none: use `ssh`"
+            if address.startswith("tcp://")
+            else "as the node has printed it, or `--run DIR` for all nodes of a run",
+        )
+    problem = _problem(Path(path_of(address)))
+    if problem is not None:
+        raise TransportError(
+            expected="a node that runs",
+            got="one that is gone" if _is_gone(problem) else problem.strerror or str(problem),
+            at=f"control socket `{address}`",
+            hint="" if _is_gone(problem) else "ask as the user that it runs as",
+        )
+
+
+def remove(address: str) -> None:
+    """Removes a socket's file."""
+    with suppress(OSError):
+        os.unlink(path_of(address))
+
+
+def protect(address: str) -> None:
+    """Restricts a bound socket to its owner, in addition to the private folder."""
+    os.chmod(path_of(address), 0o600)
+
+
+def _folders() -> Iterator[Path]:
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # a missing runtime folder is expected
+        runtime = platformdirs.user_runtime_path()
+    with suppress(OSError):
+        if runtime.stat().st_uid == os.getuid():  # else its owner could exchange what lies in it
+            yield runtime / "p2pgan"
+    yield Path(tempfile.gettempdir()) / f"p2pgan-{os.getuid()}"
+
+
+def _make_private(folder: Path) -> None:
+    """Creates the folder with mode 0700, or verifies an existing one.
+
+    Raises:
+        OSError: if another user owns it, or it is no folder.
+    """
+    with suppress(FileExistsError):
+        folder.mkdir(mode=OWNER_ONLY)
+    found = folder.lstat()  # a link leads wherever its owner likes
+    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid():
+        raise PermissionError(f"`{folder}` is not ours")
+    if stat.S_IMODE(found.st_mode) != OWNER_ONLY:
+        folder.chmod(OWNER_ONLY)
+
+
+def _sweep(folder: Path) -> None:
+    """Removes sockets of processes that were killed. One that is not listening yet has a process,
+    and one of another process namespace listens."""
+    for path in folder.glob("*-*.sock"):
+        pid = path.name.partition("-")[0]
+        problem = None if not pid.isdigit() or _is_process(int(pid)) else _problem(path)
+        if problem is not None and _is_gone(problem):
+            remove(str(path))
+
+
+def _is_process(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    except (PermissionError, OverflowError):
+        return True
+    return True
+
+
+def _problem(path: Path) -> OSError | None:
+    """The error of a connection attempt, if any."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
+        asking.settimeout(CONNECT_S)
+        try:
+            asking.connect(os.fsencode(path))
+        except OSError as error:
+            return error
+    return None
+
+
+def _is_gone(problem: OSError) -> bool:
+    return isinstance(problem, FileNotFoundError | ConnectionRefusedError)
+
+
+MAX_BYTES: Final = 65_536
+"""Largest request."""
+
+ANSWER_BYTES: Final = 16 << 20
+"""Largest answer: a row for each of some thousand peers."""
+
+ASKERS_MAX: Final = 16
+"""Concurrent clients; a further one evicts the oldest."""
+
+DEAF_S: Final = 1.0
+"""Pause in accepting after the process ran out of descriptors."""
+
+READ_BYTES: Final = 4096
+
+
+class ControlSocket:
+    """The non-blocking server. It handles one request at a time and is not thread-safe.
+
+    Raises:
+        TransportError: on construction, if there is no place for the socket.
+    """
+
+    def __init__(self) -> None:
+        self.address = new_address()
+        self._listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        self._selector = selectors.DefaultSelector()
+        self._askers: dict[socket.socket, bytearray] = {}
+        """Bytes received from each client, oldest client first."""
+        self._asker: socket.socket | None = None
+        """The client whose complete request awaits its answer."""
+        self._unsent: dict[socket.socket, memoryview] = {}
+        """Unsent remainders of answers."""
+        self._deaf_until_s: float | None = None
+        try:
+            self._listening.bind(path_of(self.address))
+            protect(self.address)
+            self._listening.listen()
+        except OSError as error:
+            self.close()
+            raise TransportError(
+                expected="a place for the control socket",
+                got=error.strerror or str(error),
+                at=f"`{self.address}`",
+            ) from None
+        self._listening.setblocking(False)
+        self._selector.register(self._listening, selectors.EVENT_READ)
+
+    def fileno(self) -> int:
+        """A descriptor that is readable when `look` has work (Linux and BSD)."""
+        found = self._selector.fileno()  # not all systems have one
+        assert isinstance(found, int)
+        return found
+
+    def look(self) -> bytes | None:
+        """Returns a complete request, if there is one. `answer` must follow."""
+        for key, _ in self._selector.select(0):
+            source = key.fileobj
+            assert isinstance(source, socket.socket)
+            if source is self._listening:
+                self._accept()
+            elif source in self._unsent:
+                self._send(source)
+            elif source in self._askers and self._asker is None and self._is_whole(source):
+                self._asker = source
+                return bytes(self._askers[source])
+        return None
+
+    def wake(self) -> None:
+        """Resumes accepting once `DEAF_S` has passed."""
+        if self._deaf_until_s is not None and time.monotonic() >= self._deaf_until_s:
+            self._deaf_until_s = None
+            self._selector.register(self._listening, selectors.EVENT_READ)
+
+    def answer(self, body: bytes) -> None:
+        """Answers the latest request, if its client is still connected."""
+        if self._asker is not None:
+            asker, self._asker = self._asker, None
+            self._unsent[asker] = memoryview(body)
+            self._selector.modify(asker, selectors.EVENT_WRITE)
+            self._send(asker)
+
+    def _send(self, asker: socket.socket) -> None:
+        rest = self._unsent[asker]
+        try:
+            sent = asker.send(rest)
+        except OSError as error:
+            sent = 0 if isinstance(error, BlockingIOError) else len(rest)
+        self._unsent[asker] = rest[sent:]
+        if sent == len(rest):
+            self._forget(asker)
+
+    def close(self) -> None:
+        for asker in [*self._askers]:
+            self._forget(asker)
+        self._selector.close()
+        self._listening.close()
+        remove(self.address)
+
+    def _accept(self) -> None:
+        try:
+            asker, _ = self._listening.accept()
+        except OSError:  # gone already, or no descriptor is left
+            self._selector.unregister(self._listening)
+            self._deaf_until_s = time.monotonic() + DEAF_S
+            return
+        asker.setblocking(False)
+        if len(self._askers) >= ASKERS_MAX:
+            self._forget(next(one for one in self._askers if one is not self._asker))
+        self._askers[asker] = bytearray()
+        self._selector.register(asker, selectors.EVENT_READ)
+
+    def _is_whole(self, asker: socket.socket) -> bool:
+        said = self._askers[asker]
+        try:
+            part = asker.recv(READ_BYTES)
+        except OSError:
+            self._forget(asker)
+            return False
+        said += part
+        if len(said) > MAX_BYTES or not (said or part):  # too long, or a liveness probe
+            self._forget(asker)
+            return False
+        return not part
+
+    def _forget(self, asker: socket.socket) -> None:
+        del self._askers[asker]
+        self._unsent.pop(asker, None)
+        self._selector.unregister(asker)
+        asker.close()
+
+
+def ask(address: str, body: bytes, timeout_s: float) -> bytes:
+    """Sends one request to a control socket and returns the answer.
+
+    Raises:
+        TransportError: if the node is gone or does not answer in time.
+    """
+    check_alive(address)
+    until_s = time.monotonic() + timeout_s
+    answer = bytearray()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking, _told(address, timeout_s):
+        asking.settimeout(timeout_s)
+        asking.connect(path_of(address))
+        asking.sendall(body)
+        asking.shutdown(socket.SHUT_WR)
+        while len(answer) <= ANSWER_BYTES:
+            asking.settimeout(max(0.001, until_s - time.monotonic()))
+            part = asking.recv(READ_BYTES)
+            if not part:
+                break
+            answer += part
+    if answer:
+        return bytes(answer)
+    raise _unanswered(address, timeout_s)
+
+
+@contextlib.contextmanager
+def _told(address: str, timeout_s: float) -> Iterator[None]:
+    """Translates socket errors into `TransportError`."""
+    try:
+        yield
+    except TimeoutError:
+        raise _unanswered(address, timeout_s) from None
+    except OSError as error:
+        raise TransportError(
+            expected="a control address, as a node has printed it",
+            got=error.strerror or str(error),
+            at=f"`{address}`",
+        ) from None
+
+
+def _unanswered(address: str, timeout_s: float) -> TransportError:
+    return TransportError(
+        expected=f"an answer within {timeout_s:g} s", got="none", at=f"control socket `{address}`"
+    )

@@ -1,0 +1,202 @@
+"""A blocking client for a node that is no neighbor: for joining, reading logs and the doctor."""
+
+import socket
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Final, Literal
+from urllib.parse import urlsplit
+
+import zmq
+from zmq.utils.monitor import recv_monitor_message
+
+from p2pgan.daemon.network.keys import Keyring
+from p2pgan.daemon.network.names import look_up
+from p2pgan.daemon.network.sockets import Connection, Context, CurveKeys, call, hear
+from p2pgan.errors import TransportError
+from p2pgan.protocol.frames import decode, encode
+from p2pgan.protocol.messages import Message
+
+HandshakeResult = Literal["welcome", "unknown_key", "unlike", "other_key", "silent"]
+"""Result of a handshake: accepted; our key is unknown; only one side has keys; the node's key is
+not the expected one; no answer."""
+
+VERDICTS: Final[dict[int, HandshakeResult]] = {
+    zmq.EVENT_HANDSHAKE_SUCCEEDED: "welcome",
+    zmq.EVENT_HANDSHAKE_FAILED_AUTH: "unknown_key",
+    zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: "unlike",
+    zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL: "other_key",
+}
+
+
+SIGNATURE: Final = b"\xff" + bytes(8) + b"\x7f"
+GREETING_BYTES: Final = 32
+
+
+@contextmanager
+def conversation(
+    address: str, timeout_s: float, keys: Keyring | None = None, node: str | None = None
+) -> Iterator[Callable[[Message], Message]]:
+    """Connects to a node and yields a function that sends a message and returns the answer.
+
+    Args:
+        timeout_s: for the handshake, and for each answer.
+        keys: ours, and the candidates for the node's.
+        node: the expected node; `None`: all known keys are tried in turn.
+    Raises:
+        TransportError: if the address is malformed, or the node rejects us or times out.
+        RemoteProtocolError: if an answer is malformed.
+    """
+    with zmq.Context() as context:
+        welcome, connection = _knock(context, address, timeout_s, _pairs(keys, node))
+        if connection is None:
+            raise _shut(welcome, address, timeout_s, keys)
+
+        def say(message: Message) -> Message:
+            connection.dealer.send_multipart(encode(message))
+            if not connection.dealer.poll(round(timeout_s * 1000)):
+                raise _silent(address, timeout_s)
+            return decode(hear(connection.dealer).parts)[0]
+
+        try:
+            yield say
+        finally:
+            connection.close(linger_ms=0)
+
+
+def welcome_of(address: str, timeout_s: float, keys: CurveKeys | None) -> HandshakeResult:
+    """Tries a handshake and returns its result.
+
+    Raises:
+        TransportError: if the address is malformed.
+    """
+    with zmq.Context() as context:
+        welcome, connection = _knock(context, address, timeout_s, [keys])
+        if connection is not None:
+            connection.close(linger_ms=0)
+    return welcome
+
+
+def numeric(address: str, timeout_s: float) -> str:
+    """The first numeric address of a name at which a node answers, or else the first.
+
+    Raises:
+        TransportError: if the name does not resolve.
+    """
+    found = look_up(address, timeout_s)
+    if not found.addresses:
+        raise TransportError(
+            expected="a host that can be looked up",
+            got=found.problem,
+            at=f"`{address}`",
+            hint="check its spelling, or give its IP address",
+        )
+    others = len(found.addresses) - 1
+    share_s = timeout_s / (others + 2)
+    heard = (one for one in found.addresses if others and _wants_key(one, share_s) is not None)
+    return next(heard, found.addresses[0])
+
+
+def _pairs(keys: Keyring | None, node: str | None) -> Sequence[CurveKeys | None]:
+    """The keys to try for a node whose identity may be unknown."""
+    if keys is None:
+        return [None]
+    known = (keys.key_of(node) for node in ([node] if node else sorted(keys.nodes())))
+    return [CurveKeys(keys.own, key) for key in known if key not in (None, keys.own.public)]
+
+
+def _knock(
+    context: Context, address: str, timeout_s: float, tried: Sequence[CurveKeys | None]
+) -> tuple[HandshakeResult, Connection | None]:
+    """Connects with one key after the other."""
+    ends_s = time.monotonic() + timeout_s
+    address = numeric(address, timeout_s)
+    welcome: HandshakeResult = "other_key"
+    for pair in tried:
+        connection = call(context, "member", address, pair)
+        welcome = _verdict(connection, ends_s)
+        if welcome == "welcome":
+            return welcome, connection
+        connection.close(linger_ms=0)
+        if welcome != "other_key":
+            break
+    if welcome == "other_key" and _wants_key(address, timeout_s) == (tried == [None]):
+        welcome = "unlike"  # it was faster to hang up than we to see that
+    return welcome, None
+
+
+def _wants_key(address: str, timeout_s: float) -> bool | None:
+    """Whether the listener uses CURVE; `None` if it sends no greeting."""
+    parts = urlsplit(address)
+    if parts.scheme != "tcp" or parts.hostname is None or parts.port is None:
+        return None
+    with suppress(OSError):
+        greeting = greeting_of(parts.hostname, parts.port, timeout_s)
+        return greeting[12:].rstrip(b"\0") == b"CURVE" if greeting else None
+    return None
+
+
+def greeting_of(host: str, port: int, timeout_s: float) -> bytes:
+    """The ZMTP greeting at a port: 12 bytes, then 20 that name the mechanism (ZMTP 3.1, section
+    3.2). Empty if the listener is not ZeroMQ.
+
+    Raises:
+        OSError: if the connection fails or times out.
+    """
+    heard = b""
+    with socket.create_connection((host, port), timeout=timeout_s) as asking:
+        asking.sendall(SIGNATURE + b"\3\0")
+        with suppress(ConnectionError):
+            while len(heard) < GREETING_BYTES and (
+                part := asking.recv(GREETING_BYTES - len(heard))
+            ):
+                heard += part
+                if heard[:1] != SIGNATURE[:1]:
+                    return b""
+    is_whole = len(heard) == GREETING_BYTES and heard[9:10] == SIGNATURE[9:]
+    return heard if is_whole else b""
+
+
+def _verdict(connection: Connection, ends_s: float) -> HandshakeResult:
+    while connection.monitor.poll(max(0, round(1000 * (ends_s - time.monotonic())))):
+        event = int(recv_monitor_message(connection.monitor)["event"])
+        if event in VERDICTS:
+            return VERDICTS[event]
+    return "silent"
+
+
+def _shut(
+    welcome: HandshakeResult, address: str, timeout_s: float, keys: Keyring | None
+) -> TransportError:
+    """The error for a failed handshake."""
+    expected, got, hint = {
+        "unknown_key": (
+            "to be let in",
+            "a refusal of our key",
+            f"every member needs our public key, which is in {keys and keys.folder}",
+        ),
+        "other_key": (
+            "a member whose public key we have",
+            "another one",
+            f"put the public keys of all members into {keys and keys.folder}",
+        ),
+        "unlike": (
+            "a run with keys" if keys else "a run without keys",
+            "one without" if keys else "one with keys",
+            "leave out `--keys`"
+            if keys
+            else "`p2pgan keys new` makes a key: give it to the members, and start with `--keys`",
+        ),
+    }.get(welcome, ("", "", ""))
+    if not expected:
+        return _silent(address, timeout_s)
+    return TransportError(expected=expected, got=got, at=f"`{address}`", hint=hint)
+
+
+def _silent(address: str, timeout_s: float) -> TransportError:
+    return TransportError(
+        expected=f"an answer within {timeout_s:g} s",
+        got="none",
+        at=f"`{address}`",
+        hint="is a node of the run listening there, and does it admit newcomers?",
+    )

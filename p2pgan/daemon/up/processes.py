@@ -1,0 +1,495 @@
+"""The node processes of a supervised run: starting, watching, restarting and stopping them."""
+
+import os
+import signal
+import time
+from collections import deque
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from multiprocessing import connection
+from multiprocessing.context import ForkServerProcess
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from p2pgan.config.daemon import DaemonConfig, http_place
+from p2pgan.config.toml import flat, to_tables
+from p2pgan.config.values import check_least
+from p2pgan.daemon.process import EXIT_ALONE
+from p2pgan.daemon.startup import NodePlan
+from p2pgan.daemon.up import children
+from p2pgan.daemon.up.children import ChildPlan, grace_s, guard
+from p2pgan.daemon.up.forks import warm_up
+from p2pgan.data.datasets import OWN, SITES, kind_of
+from p2pgan.inspect.progress import time_left_s
+from p2pgan.inspect.terminal.sentences import MergedView, node_name
+from p2pgan.inspect.text import count_text
+from p2pgan.node.roles import whole_overlay
+from p2pgan.record.reader import Follower, in_time
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, Scores
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import place_of
+from p2pgan.run.own_code.loading import sources_of
+from p2pgan.types import COORDINATOR
+
+WINDOW_S: Final = 60.0
+"""The window in which restarts are counted."""
+
+RESTARTS_MAX: Final = 5
+"""Default limit of a node's restarts within `WINDOW_S`."""
+
+BACKOFF_S: Final = 1.0
+"""Wait before the first restart within `WINDOW_S`; it doubles with each further one."""
+
+BACKOFF_MAX_S: Final = 16.0
+"""With five restarts the waits are 1, 2, 4, 8 and 16 s: 31 s, so that the limit is reached."""
+
+When = Literal["never", "on-failure"]
+
+
+@dataclass(frozen=True, kw_only=True)
+class RestartPolicy:
+    """What a supervisor does with nodes that fail."""
+
+    when: When = "never"
+    most: int = RESTARTS_MAX
+    """Restarts of one node within `WINDOW_S`; one more failure, and it stays down."""
+
+    def __post_init__(self) -> None:
+        check_least("--restart-max", self.most, 1)
+
+
+@dataclass
+class Restarts:
+    """The restarts of one node."""
+
+    policy: RestartPolicy
+    count: int = 0
+    _recent_s: deque[float] = field(default_factory=deque)
+
+    def after_failure(self, now_s: float) -> float | None:
+        """Takes note of a failure.
+
+        Returns:
+            The time of the restart; `None`: the node stays down.
+        """
+        while self._recent_s and self._recent_s[0] <= now_s - WINDOW_S:
+            self._recent_s.popleft()
+        if self.policy.when == "never" or len(self._recent_s) >= self.policy.most:
+            return None
+        wait_s = min(BACKOFF_MAX_S, BACKOFF_S * 2.0 ** len(self._recent_s))
+        self._recent_s.append(now_s)
+        self.count += 1
+        return now_s + wait_s
+
+
+WATCH_S: Final = 0.2
+"""Interval between reads of the logs."""
+
+ABORT_S: Final = 3.0
+"""Time to exit after a second Ctrl-C."""
+
+ERROR_LINES: Final = 200
+"""Last lines of a failed node's stderr that are searched for its error."""
+
+EXIT_NO_FORK_SERVER: Final = 255
+"""What `multiprocessing` reports of a process whose fork server has ended."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Progress:
+    """The progress of all nodes together."""
+
+    iterations: int
+    """The sum over all nodes, or the coordinator's count."""
+    iterations_total: int
+    ready: int
+    """Nodes that are up."""
+    nodes: int
+    fid: float | None = None
+    """Mean over nodes of their latest scores."""
+    ms: float | None = None
+    latest: Sequence[Scores] = ()
+    """The latest scores of each node that has not failed."""
+    scorings: Sequence[Sequence[Scores]] = ()
+    """Scores of each iteration that all living nodes have been scored at since the last report."""
+    iterations_each: int = 0
+    left_s: float | None = None
+    """Until the slowest living node is done; `None`: it is too early to say."""
+    directory: RunDirectory | None = None
+
+
+@dataclass(kw_only=True)
+class Child:
+    """The supervisor's view of one node."""
+
+    node: str
+    follower: Follower
+    restarts: Restarts
+    process: ForkServerProcess | None = None
+    """`None` while the node is down."""
+    again_at_s: float | None = None
+    """When it is started again."""
+    is_up: bool = False
+    iterations: int = 0
+    scores: Scores | None = None
+    gone_s: float | None = None
+    """When it ended; `None` while it runs, even if it was restarted by hand."""
+    first_round: tuple[int, float] | None = None
+    """Iterations and time at the end of the first round since its start."""
+    round_s: float = 0.0
+    """Time at the end of its latest round."""
+    stderr_start: int = 0
+    """Bytes that its earlier processes have written to stderr."""
+
+    def left_s(self, total: int) -> float | None:
+        """Estimated seconds until `total` iterations, at its pace since its first round."""
+        first, first_s = self.first_round or (self.iterations, 0.0)
+        return time_left_s(self.iterations - first, total - first, self.round_s - first_s)
+
+    @property
+    def is_over(self) -> bool:
+        return self.process is None and self.again_at_s is None
+
+
+@dataclass(kw_only=True)
+class NodeProcesses:
+    """All node processes of a run.
+
+    Args:
+        directory: must hold the overlay with all addresses.
+        resume: whether the nodes continue an earlier start.
+    """
+
+    experiment: Experiment
+    directory: RunDirectory
+    run: str
+    data_dir: Path
+    policy: RestartPolicy = field(default_factory=RestartPolicy)
+    resume: bool = False
+    children: list[Child] = field(default_factory=list)
+    failed: dict[str, str] = field(default_factory=dict)
+    is_interrupted: bool = False
+    is_aborted: bool = False
+    ready_s: float | None = None
+    """Seconds until all nodes were up; `None`: they are not yet."""
+
+    def __post_init__(self) -> None:
+        self._begun_s = time.monotonic()
+        self._kill_at_s: float | None = None
+        self._wish: signal.Signals | None = None
+        """The latest stop signal, which a node that is just starting must get too."""
+        self._scores: dict[int, dict[str, Scores]] = {}
+        """Unreported scores by iterations and node."""
+        self._reported = 0
+        self._left: set[str] = set()
+        """Workers killed for outliving their coordinator."""
+        context = warm_up()
+        self._lifelines, self._lifeline = context.Pipe(duplex=False)
+        self._guard: ForkServerProcess | None = None
+
+    @property
+    def restarts(self) -> dict[str, int]:
+        """Restart counts of the nodes that have any."""
+        return {child.node: child.restarts.count for child in self.children if child.restarts.count}
+
+    @contextmanager
+    def whole(self) -> Iterator[None]:
+        """Kills all remaining processes on exit."""
+        try:
+            yield
+        finally:
+            there = [child.process for child in self.children if child.process is not None]
+            for process in (*there, *([self._guard] if self._guard is not None else [])):
+                process.kill()
+                process.join()
+            self._lifelines.close()
+            self._lifeline.close()
+
+    def start(self, but: Collection[str] = ()) -> None:
+        """Starts all nodes except those in `but`, until a stop is requested."""
+        for node in whole_overlay(self.experiment).nodes:
+            if self.is_interrupted:
+                break
+            if node in but:
+                continue
+            follower = Follower(self.directory.node_events(node))
+            if self.resume:
+                follower.skip()  # earlier records are not shown again
+            child = Child(node=node, follower=follower, restarts=Restarts(self.policy))
+            self.start_child(child, resume=self.resume)
+            self.children.append(child)
+        if self.is_interrupted:
+            self.stop()  # again: the first time there were fewer children, or none
+
+    def start_child(self, child: Child, *, resume: bool) -> None:
+        """Starts the process of a node that has none.
+
+        Raises:
+            OSError: if the system has no room for one more.
+            EOFError: if the fork server went meanwhile.
+        """
+        context = warm_up()
+        if self._guard is None or self._guard.exitcode is not None:  # it ends with its fork server
+            patience_s = grace_s(self.experiment.config.daemon.drain_s)
+            watching = context.Process(
+                target=guard, args=(self._lifelines, patience_s), name="guard", daemon=True
+            )
+            watching.start()
+            self._guard = watching
+        stderr = self._stderr(child.node)
+        stderr.parent.mkdir(parents=True, exist_ok=True)
+        child.stderr_start = stderr.stat().st_size if stderr.exists() else 0
+        plan = self._plan(child.node, resume=resume)
+        code = sources_of(flat(to_tables(plan.config)))
+        post = ChildPlan(plan=plan, stderr=stderr, lifeline=self._lifeline, code=code)
+        process = context.Process(
+            target=children.run_child, args=(post,), name=child.node, daemon=True
+        )
+        process.start()
+        child.process, child.is_up, child.again_at_s = process, False, None
+        if self._wish is not None:
+            _signal(child, self._wish)
+
+    def _plan(self, node: str, *, resume: bool) -> NodePlan:
+        overlay_file = self.directory.overlay_json
+        # The overlay is drawn already, so children read it from the file.
+        config, nodes = self.experiment.config, self.experiment.nodes
+        has_own = kind_of(config.dataset) == SITES  # a coordinator scores by the tests of all
+        config = msgspec.structs.replace(
+            config,
+            dataset=OWN if has_own and node != COORDINATOR else config.dataset,
+            data=place_of(config, nodes, node),
+            overlay=str(overlay_file),
+            allow_disconnected=True,
+            daemon=self._daemon_config(node),
+        )
+        return NodePlan(
+            config=config,
+            node=node,
+            run=self.run,
+            directory=self.directory.path,
+            data_dir=self.data_dir,
+            overlay_file=overlay_file,
+            resume=resume,
+        )
+
+    def _daemon_config(self, node: str) -> DaemonConfig:
+        """Gives the nodes consecutive HTTP ports."""
+        daemon = self.experiment.config.daemon
+        if not daemon.http:
+            return daemon
+        host, port = http_place(daemon.http)
+        number = whole_overlay(self.experiment).nodes.index(node)
+        place = f"{host}:{port + number if port else 0}"
+        return msgspec.structs.replace(daemon, http=place)
+
+    def _stderr(self, node: str) -> Path:
+        return self.directory.node_events(node).with_name("stderr.log")
+
+    # -- watching ----------------------------------------------------------------------------------
+
+    def watch(
+        self, on_progress: Callable[[Progress], None], view: MergedView, say: Callable[[str], None]
+    ) -> None:
+        """Reports progress, records and failures until all processes have ended for good."""
+        while not all(child.is_over for child in self.children):
+            there = [child.process for child in self.children if child.process is not None]
+            connection.wait([process.sentinel for process in there], timeout=WATCH_S)
+            self._look(view)
+            on_progress(self._progress())
+            for child in self.children:
+                if child.process is not None and child.process.exitcode is not None:
+                    self._reap(child, view, say)
+            self._start_again(say)
+            self._kill_overdue()
+            self._kill_orphans()
+        if self._scores:
+            on_progress(self._progress())
+
+    def _look(self, view: MergedView) -> None:
+        """Reads and shows new records, in order of time."""
+        new: list[Record] = []
+        for child in self.children:
+            for record in child.follower.poll():
+                _note(child, record)
+                new.append(record)
+                if isinstance(body := record.body, Scores) and body.iterations > self._reported:
+                    self._scores.setdefault(body.iterations, {})[child.node] = body
+        view.show(sorted(new, key=in_time))
+        present = [child.is_up or child.process is None for child in self.children]
+        if self.ready_s is None and all(present):
+            self.ready_s = time.monotonic() - self._begun_s
+
+    def _reap(self, child: Child, view: MergedView, say: Callable[[str], None]) -> None:
+        """Joins an ended process and reports a failure at once."""
+        assert child.process is not None
+        child.process.join()
+        self._look(view)  # its last records come before the report
+        code = child.process.exitcode
+        child.process, child.gone_s = None, time.monotonic()
+        asked = self._kill_at_s is not None
+        expected = {0, 130, -signal.SIGTERM, -signal.SIGINT} if asked else {0}
+        if code == EXIT_ALONE:  # it is done: another start would change nothing
+            self.failed[child.node] = "it never met a neighbor"
+            say(f"{node_name(child.node)} failed: {self.failed[child.node]}")
+        elif code not in expected:
+            view.narrator.explain(child.node)
+            self._fail(child, self._cause(child, code), say)
+
+    def _fail(self, child: Child, cause: str, say: Callable[[str], None]) -> None:
+        """Schedules a failed node's restart, or gives it up."""
+        asked, now = self._kill_at_s is not None, time.monotonic()
+        child.is_up, child.again_at_s = False, None
+        if not asked and child.node not in self._left:
+            child.again_at_s = child.restarts.after_failure(now)
+        if child.again_at_s is not None:
+            wait_s = child.again_at_s - now
+            say(f"{node_name(child.node)} died: {cause}; it is started again in {wait_s:g} s")
+            return
+        if child.restarts.count and not asked:
+            times = count_text(self.policy.most, "restart")
+            cause += f", after {times} within {WINDOW_S:g} s"
+        self.failed[child.node] = cause
+        say(f"{node_name(child.node)} died: {cause}")
+
+    def _start_again(self, say: Callable[[str], None]) -> None:
+        """Makes due restarts, or cancels them if the run is stopping."""
+        for child in self.children:
+            if child.again_at_s is None:
+                continue
+            if self._kill_at_s is not None:
+                child.again_at_s = None
+                self.failed[child.node] = "it was down when the run was stopped"
+            elif time.monotonic() >= child.again_at_s:
+                try:
+                    self.start_child(child, resume=True)
+                except (OSError, EOFError) as error:  # the others need not suffer for it
+                    self._fail(child, f"no process for it: {error!r}", say)
+                else:
+                    say(f"{node_name(child.node)} is started again")
+
+    def _cause(self, child: Child, code: int | None) -> str:
+        """Why a node failed, from its exit code and stderr."""
+        if child.node in self._left:
+            return f"still there {self._left_after_s:g} s after its coordinator had ended: killed"
+        if code is not None and code < 0:
+            return f"ended by signal {-code} ({signal.strsignal(-code) or 'unknown'})"
+        if code == EXIT_NO_FORK_SERVER:
+            return "its parent process, the fork server, has ended"
+        error = error_line(self._stderr(child.node), child.stderr_start) if code == 1 else ""
+        return error or f"ended with exit status {code}"
+
+    def _progress(self) -> Progress:
+        scores = [child.scores for child in self.children if child.scores is not None]
+        system = self.experiment.system
+        counted = [child for child in self.children if system.is_owner(child.node)]
+        living = [child for child in counted if not child.is_over]
+        total = self.experiment.config.iterations
+        lefts_s = [child.left_s(total) for child in living]
+        return Progress(
+            iterations=sum(child.iterations for child in counted),
+            iterations_total=self.experiment.config.iterations * len(counted),
+            ready=sum(child.is_up for child in self.children),
+            nodes=len(self.children),
+            fid=_mean([score.fid for score in scores]),
+            ms=_mean([score.ms for score in scores]),
+            latest=[child.scores for child in counted if child.scores and child.is_up],
+            scorings=self._take_scorings(living),
+            iterations_each=total,
+            left_s=max((left_s for left_s in lefts_s if left_s is not None), default=None),
+            directory=self.directory,
+        )
+
+    def _take_scorings(self, living: Sequence[Child]) -> list[list[Scores]]:
+        whole = [
+            step
+            for step, scores in sorted(self._scores.items())
+            if all(child.node in scores or child.iterations > step for child in living)
+        ]
+        self._reported = max([self._reported, *whole])
+        return [list(self._scores.pop(step).values()) for step in whole]
+
+    # -- stopping ----------------------------------------------------------------------------------
+
+    def stop(self) -> None:
+        """Asks all nodes to stop gracefully."""
+        self.is_interrupted = True
+        self._ask(signal.SIGTERM, grace_s(self.experiment.config.daemon.drain_s))
+
+    def abort(self) -> None:
+        """Tells all nodes to stop at once."""
+        self.is_interrupted = self.is_aborted = True
+        self._ask(signal.SIGINT, ABORT_S)
+
+    def _ask(self, wish: signal.Signals, patience_s: float) -> None:
+        self._kill_at_s, self._wish = time.monotonic() + patience_s, wish
+        for child in self.children:
+            _signal(child, wish)
+
+    def _kill_overdue(self) -> None:
+        """Kills nodes that take too long to stop."""
+        if self._kill_at_s is not None and time.monotonic() >= self._kill_at_s:
+            for child in self.children:
+                _signal(child, signal.SIGKILL)
+
+    def _kill_orphans(self) -> None:
+        """Kills workers long after their coordinator has ended; a frozen one would never exit."""
+        hubs = self.experiment.system.hubs
+        hub = next((child for child in self.children if child.node in hubs), None)
+        if hub is None or hub.again_at_s is not None or hub.gone_s is None:
+            return
+        if time.monotonic() < hub.gone_s + self._left_after_s:
+            return
+        for child in self.children:
+            if child.process is not None:
+                self._left.add(child.node)
+                _signal(child, signal.SIGKILL)
+
+    @property
+    def _left_after_s(self) -> float:
+        """What a worker may need to end after its coordinator: to wait for it, drain and save."""
+        config = self.experiment.config
+        return config.coordinator.wait_s + grace_s(config.daemon.drain_s)
+
+
+def error_line(path: Path, start: int = 0) -> str:
+    """The last error of a node from byte `start` on, without our prefix; empty if there is none."""
+    try:
+        lines = path.read_bytes()[start:].decode(errors="replace").splitlines()[-ERROR_LINES:]
+    except OSError:
+        return ""
+    told = [line for line in lines if line.startswith("p2pgan: ")]
+    shown = (told or [line for line in lines if line.strip()] or [""])[-1]
+    return "".join(c if c.isprintable() else "?" for c in shown.removeprefix("p2pgan: "))
+
+
+def _note(child: Child, record: Record) -> None:
+    match record.body:
+        case NodeStarted():
+            child.is_up, child.gone_s, child.scores = True, None, None
+            child.first_round = None
+        case NodeStopped():
+            child.gone_s = time.monotonic()
+        case RoundFinished():
+            child.iterations, child.round_s = record.body.iterations, record.time_s
+            child.first_round = child.first_round or (child.iterations, child.round_s)
+        case Scores():
+            child.scores = record.body
+        case _:
+            pass
+
+
+def _signal(child: Child, number: signal.Signals) -> None:
+    process = child.process
+    if process is not None and process.pid is not None and process.exitcode is None:
+        with suppress(ProcessLookupError):
+            os.kill(process.pid, number)
+
+
+def _mean(values: Sequence[float | None]) -> float | None:
+    numbers = [value for value in values if value is not None]
+    return sum(numbers) / len(numbers) if numbers else None

@@ -1,0 +1,100 @@
+"""The node panel and the exchange matrix."""
+
+from typing import Any, Final
+
+import numpy as np
+
+from p2pgan.dashboard.state.frames import TOTALS, counted, messages_by_pair, messages_by_peer
+from p2pgan.dashboard.state.rows import thinned
+from p2pgan.dashboard.state.timeline import DROPPED, MIXED, RECEIVED, SENT, UNKNOWN, Timeline
+from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.inspect.vectors.exchanges import What
+
+STORY_MAX: Final = 500
+"""Lines of a node's story; the latest stay."""
+
+POINTS_MAX: Final = 300
+
+
+def node_of(run: WatchedRun, node: str, at_s: float | None) -> dict[str, Any] | None:
+    """A node's panel at `at_s` (`None`: the latest); `None` for an unknown node."""
+    timeline = run.timeline
+    index = timeline.index(node)
+    if index is None:
+        return None
+    end = timeline.count if at_s is None else timeline.number_at(at_s)
+    story = [news for news in timeline.chronicle.stories.get(node, ()) if news.id < end]
+    return {
+        "id": node,
+        "story": story[-STORY_MAX:],
+        "curves": _curves(timeline, index, end),
+        "samples": [
+            {
+                "iterations": saved.iterations,
+                "url": run.picture_url(node, saved.iterations),
+                "count": saved.count,
+                "columns": saved.columns,
+            }
+            for saved in timeline.samples_of(node, end)
+        ],
+        "peers": _peers(timeline, index, end),
+    }
+
+
+def _curves(timeline: Timeline, index: int, end: int) -> dict[str, list[list[float]]]:
+    """A node's curves in the format of the run's, with mean, minimum and maximum equal."""
+    curves = {}
+    for table, names, times in (
+        (timeline.scores, ("fid", "ms"), 3),
+        (timeline.scores, ("scored",), 1),
+        (timeline.rounds, ("loss_d", "loss_g", "iterations"), 1),
+        (timeline.distances, ("distance",), 1),
+    ):
+        rows = table.between(0, end)
+        rows = rows[rows["node"] == index]
+        rows = rows[thinned(len(rows), POINTS_MAX)]
+        at_s = [timeline.at_s(record) for record in rows["record"].tolist()]
+        for name in names:
+            values = rows[name].tolist()
+            curves[name] = [[t, *[value] * times] for t, value in zip(at_s, values, strict=True)]
+    curves["trained"] = curves.pop("iterations")
+    return curves
+
+
+def _peers(timeline: Timeline, index: int, end: int) -> list[dict[str, Any]]:
+    """A node's vector counts by peer."""
+    vectors, nodes = timeline.vectors.between(0, end), timeline.nodes
+    outward, inward = (vectors[vectors[side] == index] for side in ("sender", "receiver"))
+    columns = {}
+    for name, step in TOTALS.items():
+        rows, other = (outward, "receiver") if name == "sent" else (inward, "sender")
+        columns[name] = counted(rows["step"], step, rows[other], len(nodes))
+    for name, counts in messages_by_peer(timeline, index, end).items():
+        columns[name] += counts
+    met = np.flatnonzero(sum(columns.values()))
+    return [
+        {
+            "id": timeline.nodes[peer],
+            **{name: int(column[peer]) for name, column in columns.items()},
+        }
+        for peer in met.tolist()
+    ]
+
+
+def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
+    """As `inspect.vectors.exchanges.exchange_matrix`, in the order of the page's nodes."""
+    vectors, ids = timeline.vectors.between(0, timeline.count), timeline.nodes
+    count = len(ids)
+    step = {"sent": SENT, "dropped": DROPPED, "staleness": MIXED}.get(what, RECEIVED)
+    if what == "staleness":
+        vectors = vectors[vectors["staleness"] != UNKNOWN]
+    pairs = vectors["sender"].astype(np.int64) * count + vectors["receiver"]
+    times = counted(vectors["step"], step, pairs, count * count)
+    values = times.astype(float)
+    if what in ("bytes", "staleness"):
+        is_it = vectors["step"] == step
+        values = np.bincount(pairs[is_it], vectors[what][is_it], minlength=count * count)
+    if what == "staleness":
+        values = np.divide(values, times, out=np.full(len(values), np.nan), where=times > 0)
+    values = values + messages_by_pair(timeline, what)
+    return {"what": what, "ids": ids, "values": values.reshape(count, count).tolist()}

@@ -1,0 +1,115 @@
+"""The film card and the map's faces: a node's saved samples, or else new ones from a checkpoint."""
+
+import math
+import threading
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from starlette.concurrency import run_in_threadpool
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+
+from p2pgan.config.training import SAMPLED_MAX
+from p2pgan.dashboard.answers import Json, number
+from p2pgan.dashboard.state.timeline import SavedSamples
+from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.data.sheets import PIXELS_MAX, rearranged
+from p2pgan.errors import RecordError
+from p2pgan.inspect.pictures import file_inside
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.types import COORDINATOR
+
+if TYPE_CHECKING:
+    from p2pgan.run.results.saved import SampleStrip
+
+_GENERATING: Final = threading.Lock()
+"""A map asks for thirty nodes at once; one generator at a time is in memory."""
+
+
+async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
+    """A node's pictures after `end` records, the earliest first; the coordinator's for a worker
+    that saved none."""
+    saved = _saved(run, node, end)
+    if not saved and (saved := _saved(run, COORDINATOR, end)):
+        node = COORDINATOR
+    frames = [
+        {"iterations": one.iterations, "count": one.count, "record": one.record + 1}
+        for one in saved
+    ]
+    made = None if frames else await _from_checkpoint(run, node, end)
+    if made is not None:
+        frames = [{"iterations": made.iterations, "count": made.count, "record": end}]
+    return {"node": node, "frames": frames, "is_from_checkpoint": made is not None}
+
+
+async def sheet_of(run: WatchedRun, node: str, end: int, images: int, columns: int) -> bytes | None:
+    """The first images of a node's newest picture after `end` records, as a PNG file."""
+    for one in reversed(run.timeline.samples_of(node, end)):
+        if path := run.picture(node, one.iterations):
+            return await run_in_threadpool(_sheet_in, path, one, images, columns)
+    made = await _from_checkpoint(run, node, end)
+    return rearranged(made.png, made.count, made.count, images, columns) if made else None
+
+
+def _sheet_in(path: Path, saved: SavedSamples, images: int, columns: int) -> bytes | None:
+    if path.stat().st_size > 4 * PIXELS_MAX:
+        return None
+    return rearranged(path.read_bytes(), saved.count, saved.columns, images, columns)
+
+
+def _saved(run: WatchedRun, node: str, end: int) -> list[SavedSamples]:
+    """The saved samples whose files exist; a copied log may lack them."""
+    return [one for one in run.timeline.samples_of(node, end) if run.picture(node, one.iterations)]
+
+
+async def _from_checkpoint(run: WatchedRun, node: str, end: int) -> "SampleStrip | None":
+    """Samples generated from a checkpoint that is no newer than record `end`."""
+    own = run.timeline.pictures.between(0, run.timeline.count)
+    own = own[own["node"] == run.timeline.index(node)]
+    rows = own[own["record"] < end]
+    if not len(rows) or not isinstance(run.log, RunDirectory):
+        return None
+    try:
+        last = run.log.checkpoint(node)
+    except RecordError:  # a name that no folder can have
+        return None
+    kept = last, last.with_name("best.safetensors")
+    paths = [path for path in kept if file_inside(run.log.path, path)]
+    iterations = math.inf if len(rows) == len(own) else int(rows["iterations"].max())
+    return await run_in_threadpool(_make, run.log.run_toml, paths, iterations) if paths else None
+
+
+def _make(run_toml: Path, paths: list[Path], iterations: float) -> "SampleStrip | None":
+    with _GENERATING:
+        from p2pgan.run.results.saved import kept_samples  # PyTorch takes seconds to load
+
+        return kept_samples(run_toml, paths, iterations)
+
+
+def _asked(run: WatchedRun, request: Request) -> tuple[str, int]:
+    """The node, and the number of records."""
+    node, record = request.path_params["node"], number(request, "record")
+    if run.timeline.index(node) is None:
+        raise HTTPException(404, "expected a node of the run")
+    count = run.timeline.count
+    return node, count if record is None else int(min(max(record, 0), count))
+
+
+def _count(request: Request, name: str, usual: int) -> int:
+    value = number(request, name)
+    if value is not None and value not in range(1, SAMPLED_MAX + 1):
+        raise HTTPException(400, f"expected a whole number from 1 to {SAMPLED_MAX} as `{name}`")
+    return int(value or usual)
+
+
+async def get_film(run: WatchedRun, request: Request) -> Response:
+    return Json(await film_of(run, *_asked(run, request)))
+
+
+async def get_sheet(run: WatchedRun, request: Request) -> Response:
+    layout = _count(request, "images", SAMPLED_MAX), _count(request, "columns", 8)
+    png = await sheet_of(run, *_asked(run, request), *layout)
+    if png is None:
+        raise HTTPException(404, "expected a node that has saved samples or a generator by then")
+    return Response(png, media_type="image/png")

@@ -1,0 +1,159 @@
+"""ASGI middleware: the token and host guard, and the path prefix of a reverse proxy.
+
+The token comes in the printed URL, then in a same-site cookie. The `Host` check defeats DNS
+rebinding.
+
+The page's links are relative, which suffices for a proxy (JupyterHub, Open OnDemand, nginx) that
+strips its path and host name. If it passes either on, the server must know it.
+"""
+
+import hmac
+import ipaddress
+from contextlib import suppress
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from typing import Final
+from urllib.parse import quote, unquote, urlsplit
+
+from starlette.datastructures import Headers, MutableHeaders, QueryParams
+from starlette.requests import HTTPConnection
+from starlette.responses import PlainTextResponse, RedirectResponse
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from p2pgan.dashboard.cards import saving
+from p2pgan.errors import ConfigError
+
+HEADERS: Final = {
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; "
+        "font-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
+        "frame-ancestors 'none'"
+    ),
+    "X-Content-Type-Options": "nosniff",
+    "X-Frame-Options": "DENY",
+    "Referrer-Policy": "no-referrer",
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+}
+"""Security headers of every response."""
+
+OPEN: Final = "/healthz"
+"""The health check, the only path that needs no token."""
+
+
+class Guard:
+    """Admits requests with the token whose host is an IP address or matches one of `names`."""
+
+    def __init__(self, app: ASGIApp, token: str, names: frozenset[str]) -> None:
+        self._app, self._token = app, token
+        self._names = names | {"localhost", "*.localhost"}
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "lifespan":
+            await self._app(scope, receive, send)
+            return
+        if scope["type"] != "http":
+            return
+        asked = HTTPConnection(scope)
+        cookie = f"p2pgan_{(scope.get('server') or ('', 0))[1]}"
+        given = QueryParams(scope["query_string"]).get("token", "")
+
+        async def send_safely(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                headers.update(HEADERS)
+                headers.setdefault("Cache-Control", "no-store")
+                if self._is_token(given):
+                    # No `Path`: a browser takes that of the page, and sends the cookie to nothing
+                    # else behind the same proxy.
+                    value = f"{cookie}={self._token}; HttpOnly; SameSite=Strict"
+                    headers.append("Set-Cookie", value)
+            await send(message)
+
+        # A link may hold an earlier token, or that of a proxy.
+        token = given if self._is_token(given) else asked.cookies.get(cookie, "")
+        refusal = self._refusal(scope, asked.headers, token)
+        await (refusal or self._app)(scope, receive, send_safely)
+
+    def _refusal(self, scope: Scope, headers: Headers, token: str) -> PlainTextResponse | None:
+        is_saving = (scope["method"], scope["path"]) == ("POST", saving.PATH)  # stores nothing
+        if scope["method"] not in ("GET", "HEAD") and not is_saving:
+            return _say(405, f"expected GET, got {scope['method'][:20]}", {"Allow": "GET, HEAD"})
+        if not self._is_ours(headers.get("host", "")):
+            return _say(
+                421,
+                "expected an address of this machine, or `localhost`, as host (hint: start "
+                "`p2pgan dashboard` with `--allow-host` and the name in your browser, or behind a "
+                "proxy with `--url` and the whole address)",
+            )
+        if scope["path"] != OPEN and not self._is_token(token):
+            return _say(403, "expected the token: open the address that `p2pgan dashboard` printed")
+        return None
+
+    def _is_token(self, given: str) -> bool:
+        return hmac.compare_digest(given.encode(errors="replace"), self._token.encode())
+
+    def _is_ours(self, host: str) -> bool:
+        """Whether the host is an allowed name, or an IP address, which cannot be rebound."""
+        name = host.rpartition("]")[0].removeprefix("[") or host.partition(":")[0]
+        if any(fnmatchcase(name.lower().removesuffix("."), ours) for ours in self._names):
+            return True
+        try:
+            ipaddress.ip_address(name)
+        except ValueError:
+            return False
+        return True
+
+
+def _say(status: int, line: str, headers: dict[str, str] | None = None) -> PlainTextResponse:
+    return PlainTextResponse(f"{line}\n", status, headers)
+
+
+def prefix_of(path: str) -> str:
+    """A path without its last slash; raises `ConfigError` for anything else."""
+    parts = path.removesuffix("/").split("/")
+    if parts[0] or {"", ".", ".."} & {*parts[1:]} or {*"?#\\"} & {*path}:
+        raise ConfigError(
+            expected="a path that begins with `/`",
+            got=f"`{path}`",
+            at="--prefix",
+            hint="such as `/node/gpu7/8765`; a whole address goes into `--url`",
+        )
+    return quote(unquote("/".join(parts)), safe="/@")
+
+
+@dataclass(frozen=True)
+class Proxy:
+    """Where browsers find the page; neither `url` nor `path` ends in a slash."""
+
+    url: str
+    host: str
+    path: str
+
+    @classmethod
+    def from_url(cls, url: str) -> "Proxy":
+        """Raises `ConfigError` for anything but an HTTP address without a query."""
+        with suppress(ValueError):
+            parts = urlsplit(url)
+            if parts.scheme in ("http", "https") and parts.hostname and not {*"?#"} & {*url}:
+                return cls(url.rstrip("/"), parts.hostname, unquote(parts.path).rstrip("/"))
+        raise ConfigError(
+            expected="the address of the page in a browser",
+            got=f"`{url}`",
+            at="--url",
+            hint="such as `https://hub.example/proxy/8765/`",
+        )
+
+    def before(self, app: ASGIApp) -> ASGIApp:
+        """Wraps `app` so that the proxy's path is stripped from requests."""
+
+        async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+            if scope["path"] == self.path:  # relative links need the slash
+                page = f"{quote(self.path)}/?{scope['query_string'].decode('latin-1')}"
+                await RedirectResponse(page)(scope, receive, send)
+                return
+            if scope["path"].startswith(f"{self.path}/"):
+                scope = {**scope, "path": scope["path"].removeprefix(self.path)}
+            await app(scope, receive, send)
+
+        return answer

@@ -1,0 +1,266 @@
+"""The list of runs, and the progress of comparisons.
+
+A finished run is described by its summary. Logs are read only for other runs and for the curves of
+a comparison, a little with each request.
+"""
+
+import math
+import statistics
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from p2pgan.comparison.read import Group, median_of, read
+from p2pgan.dashboard.cards.glance import glance
+from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
+from p2pgan.dashboard.state.timeline import Timeline
+from p2pgan.dashboard.state.watched import WatchedRun, is_live, is_summed_up
+from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.inspect.progress import mean_fid
+from p2pgan.record.rundir import Log, RunDirectory, event_files
+
+T = TypeVar("T")
+
+READING_S: Final = 0.3
+"""Time that one request may spend reading logs."""
+
+SCORES: Final = ("fid", "ms")
+
+Scores = dict[int, dict[str, float]]
+"""By iterations: `at_s` and the scores, as means over nodes."""
+
+
+class RunRow(msgspec.Struct, kw_only=True):
+    """One run. `None`: not known."""
+
+    name: str
+    state: str = "unread"
+    """A standing of the report, `diverged`, `unread` or `unreadable`."""
+    note: str = ""
+    """Time left, nodes in trouble, or why it is unreadable."""
+    begun_s: float = 0.0
+    """When its settings were written, in seconds since 1970."""
+    about: str = ""
+    nodes: int = 0
+    iterations: int | None = None
+    total: int = 0
+    fid: float | None = None
+
+
+class _Settings(msgspec.Struct):
+    algorithm: str = ""
+    dataset: str = ""
+    partition: str = ""
+    nodes: int = 0
+    iterations: int = 0
+
+
+class _Spread(msgspec.Struct):
+    mean: float | None = None
+
+
+class _Virtual(msgspec.Struct):
+    faults: dict[str, int] = {}
+
+
+class _Summary(msgspec.Struct):
+    virtual: _Virtual | None = None
+    failed: dict[str, Any] = {}
+    iterations: int | None = None
+    interrupted: bool = False
+    scores: dict[str, _Spread | None] | None = None
+
+
+@dataclass
+class _Entry:
+    """The cached state of a run, valid for the `stamp` of its files."""
+
+    log: Log
+    edition: Stamp
+    row: RunRow
+    stamp: Stamp | None = None
+    has_summary: bool = False
+    is_read: bool = False
+    run: WatchedRun | None = None
+    """Kept while there is more to read."""
+    scores: Scores = field(default_factory=dict)
+
+    def refresh(self) -> None:
+        """Updates the row from the settings and the summary."""
+        log, row = self.log, self.row
+        stamp = _written(log)
+        if stamp == self.stamp and row.state != "running":
+            return
+        self.stamp, self.is_read, self.has_summary = stamp, False, False
+        row.begun_s = (self.edition or stamp or [(0,)])[0][0] / 1e9
+        try:
+            row.state = "running" if is_live(log, time.time()) else "unread"
+            if isinstance(log, RunDirectory):
+                self._take_settings(_as(_Settings, log.read_run_toml(), log.run_toml))
+                if is_summed_up(log):
+                    self._take_summary(_as(_Summary, log.read_summary(), log.summary))
+        except (P2PGanError, OSError) as error:
+            self._fail(error)
+
+    def read(self, until_s: float) -> None:
+        """Updates the row from the log, until the monotonic deadline."""
+        row = self.row
+        try:
+            run = self.run = self.run or WatchedRun(row.name, self.log)
+            if any(time.monotonic() > until_s for _ in run.look()):
+                return
+            self.scores, self.is_read = _scores_of(run.timeline), True
+            if not self.has_summary:
+                self._take_log(run)
+            self.run = run if row.state == "running" else None
+        except (P2PGanError, OSError) as error:
+            self._fail(error)
+
+    def _take_settings(self, told: _Settings) -> None:
+        row = self.row
+        row.about = " · ".join(filter(None, (told.algorithm, told.dataset, told.partition)))
+        row.nodes, row.total = told.nodes, told.iterations
+
+    def _take_summary(self, summary: _Summary) -> None:
+        row, fid = self.row, (summary.scores or {}).get("fid")
+        row.iterations, row.fid = summary.iterations, fid.mean if fid else None
+        crashes = summary.virtual.faults.get("crash") if summary.virtual else 0
+        troubles = {"crashes": crashes, "failed nodes": len(summary.failed)}
+        row.note = " · ".join(f"{name}: {count}" for name, count in troubles.items() if count)
+        ended = "stopped" if summary.interrupted else "finished"
+        row.state = "diverged" if fid and fid.mean is None else ended
+        self.has_summary, self.run = True, None
+
+    def _take_log(self, run: WatchedRun) -> None:
+        row, seen = self.row, glance(run, None)
+        if not isinstance(self.log, RunDirectory):
+            self._take_settings(_as(_Settings, run.timeline.settings, self.log))
+        row.state, row.iterations, row.fid = seen.standing, seen.iterations, seen.fid
+        if seen.trend == "diverged" and seen.standing != "running":
+            row.state = "diverged"
+        notes = [f"{len(nodes)} {trouble}" for trouble, nodes in seen.troubles.items()]
+        row.note = " · ".join([seen.time, *notes] if seen.left_s else notes)
+
+    def _fail(self, error: Exception) -> None:
+        self.row.state, self.row.note = "unreadable", str(error)
+        self.is_read, self.run = True, None
+
+
+class Overview:
+    """Describes the runs of a catalog; not thread-safe."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._entries: dict[str, _Entry] = {}
+
+    def rows(self) -> list[RunRow]:
+        """All runs, the newest first. No log is read."""
+        entries = []
+        for name, log in self._catalog.logs.items():
+            entry, edition = self._entries.get(name), edition_of(log)
+            if entry is None or entry.edition != edition:
+                entry = _Entry(log, edition, RunRow(name=name))
+            entry.refresh()
+            entries.append(entry)
+        entries.sort(key=lambda entry: -entry.row.begun_s)
+        self._entries = {entry.row.name: entry for entry in entries}
+        return [entry.row for entry in entries]
+
+    def everything(self) -> dict[str, Any]:
+        """Runs and comparisons; `is_whole` once no log is left to read."""
+        rows = self.rows()
+        is_whole = _read(entry for entry in self._entries.values() if not entry.has_summary)
+        return {"runs": rows, "comparisons": [*self._catalog.comparisons], "is_whole": is_whole}
+
+    def comparison(self, name: str) -> dict[str, Any] | None:
+        """A comparison's medians over seeds, as in its tables; `None` for an unknown name.
+
+        Raises:
+            P2PGanError: if its `compare.toml` cannot be read.
+        """
+        directory = self._catalog.comparisons.get(name)
+        if directory is None:
+            return None
+        self.rows()
+        comparison = read(directory)
+        at = {str(entry.log): entry for entry in self._entries.values()}
+        places = {row.cell.run: str(directory.run(row.cell)) for row in comparison.rows}
+        begun = {cell: at[place] for cell, place in places.items() if place in at}
+        is_whole = _read(begun.values())
+        groups = [_group(group, begun, comparison.judged) for group in comparison.groups]
+        return {"groups": groups, "is_whole": is_whole}
+
+
+def _as(kind: type[T], tables: Mapping[str, Any], file: Path) -> T:
+    try:
+        return msgspec.convert(tables, kind)
+    except msgspec.ValidationError as error:
+        raise RecordError(expected="what a run writes", got=str(error), at=str(file)) from None
+
+
+def _written(log: Log) -> Stamp:
+    if not isinstance(log, RunDirectory):
+        return stamp_of(log)
+    return stamp_of(log.summary) + (stamp_of(log.events) or stamp_of(*event_files(log)))
+
+
+def _read(entries: Iterable[_Entry]) -> bool:
+    """Reads logs for a while, live ones first; whether all are read."""
+    until_s = time.monotonic() + READING_S
+    unread = sorted((e for e in entries if not e.is_read), key=lambda e: e.row.state != "running")
+    for entry in unread:
+        entry.read(until_s)
+        if entry.row.state != "running" and time.monotonic() > until_s:
+            break
+    return all(entry.is_read for entry in unread)
+
+
+def _scores_of(timeline: Timeline) -> Scores:
+    """Mean scores of the honest nodes, without the repeated ones after a last step."""
+    keys = ("at_s", *SCORES)
+    firsts: defaultdict[int, dict[int, list[float]]] = defaultdict(dict)
+    rows = timeline.scores.between(0, timeline.count)[["scored", "node", "record", *SCORES]]
+    hostile = {*map(timeline.index, timeline.hostile)}
+    for iterations, node, record, *values in rows.tolist():
+        if math.isfinite(iterations) and node not in hostile:
+            firsts[int(iterations)].setdefault(node, [timeline.at_s(record), *values])
+    return {
+        iterations: {
+            key: mean
+            for key, values in zip(keys, zip(*nodes.values(), strict=True), strict=True)
+            if (mean := mean_fid(values)) is not None and math.isfinite(mean)
+        }
+        for iterations, nodes in firsts.items()
+    }
+
+
+def _group(group: Group, begun: Mapping[str, _Entry], judged: str) -> dict[str, Any]:
+    entries = {row.cell.seed: begun.get(row.cell.run) for row in group.rows}
+    return {
+        "method": group.name,
+        "nodes": group.nodes,
+        "vary": group.vary,
+        "runs": [{"seed": seed, "run": entry and entry.row} for seed, entry in entries.items()],
+        **{score: group.median(f"{judged}.{score}.mean") for score in SCORES},
+        "bytes": group.median("traffic.bytes_per_node"),
+        "curves": _over_seeds([entry.scores for entry in entries.values() if entry]),
+    }
+
+
+def _over_seeds(runs: list[Scores]) -> dict[str, list[list[float]]]:
+    """Curves as of one run, with median and range of the seeds that have come so far."""
+    curves: defaultdict[str, list[list[float]]] = defaultdict(list)
+    at_s = 0.0
+    for iterations in sorted({iterations for run in runs for iterations in run}):
+        points = [run[iterations] for run in runs if iterations in run]
+        at_s = max(at_s + 1e-3, statistics.median(point["at_s"] for point in points))
+        curves["scored"].append([at_s, iterations])
+        for score in SCORES:
+            if found := median_of(point.get(score) for point in points):
+                curves[score].append([at_s, found.median, found.min, found.max])
+    return curves

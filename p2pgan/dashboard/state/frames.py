@@ -1,0 +1,282 @@
+"""Frames: a run's state after some of its records, and the changes between two of them.
+
+The page advances by differences, both live and in playback, so a slow page loses nothing.
+"""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+from p2pgan.dashboard.state.rows import thinned
+from p2pgan.dashboard.state.timeline import (
+    DISCARDED,
+    DROPPED,
+    FOUND,
+    MIXED,
+    NETS,
+    RECEIVED,
+    SENT,
+    Timeline,
+)
+from p2pgan.inspect.liveness import STATUSES
+from p2pgan.inspect.vectors.traffic import COUNTED
+from p2pgan.types import COORDINATOR
+
+FIGURES: Final[Mapping[str, Any]] = {
+    "status": 0,
+    "diverged": False,
+    "round": 0,
+    "iterations": 0,
+    "scored": np.nan,
+    "pictured": 0,
+    "sampled": False,
+    "fid": np.nan,
+    "ms": np.nan,
+    "distance": np.nan,
+    "loss_d": np.nan,
+    "loss_g": np.nan,
+    "received": 0,
+    "discarded": 0,
+    "dropped": 0,
+}
+"""The per-node values, with their defaults."""
+
+TOTALS: Final = {
+    "sent": SENT,
+    "received": RECEIVED,
+    "mixed": MIXED,
+    "discarded": DISCARDED,
+    "dropped": DROPPED,
+}
+"""Counted as in `inspect.vectors.exchanges.Edge`."""
+
+SPREAD: Final = ("fid", "ms")
+"""Curves with mean, least and greatest."""
+
+MEANS: Final = ("loss_d", "loss_g")
+
+AXES: Final = ("scored", "trained", "compared")
+"""Curves of the iterations at the points of scores, of losses, and of the consensus distance."""
+
+FLIGHTS_MAX: Final = 200
+"""Most vectors, and most other messages, animated in one frame."""
+
+POINTS_MAX: Final = 200
+"""Most points of a curve."""
+
+
+class Frame:
+    """The values of all nodes after the first `record` records of a run."""
+
+    def __init__(self, timeline: Timeline, record: int = 0) -> None:
+        self._timeline = timeline
+        self.record = 0
+        self.figures: dict[str, npt.NDArray[Any]] = {
+            name: np.full(0, value) for name, value in FIGURES.items()
+        }
+        """The values of the known nodes by name, each of shape (N,)."""
+        self.totals = dict.fromkeys([*TOTALS, "bytes"], 0)
+        self.advance(record)
+
+    @property
+    def at_s(self) -> float:
+        """When its last record was written."""
+        return self._timeline.at_s(self.record - 1) if self.record else 0.0
+
+    def advance(self, end: int) -> None:
+        """Applies the records before `end`."""
+        run, first = self._timeline, self.record
+        count = run.known(end)
+        self._grow(count)
+        for table, names in (
+            (run.rounds, ("round", "iterations", "loss_d", "loss_g")),
+            (run.scores, ("fid", "ms", "scored")),
+            (run.divergences, ("diverged",)),
+            (run.pictures, ("pictured", "sampled")),
+            (run.distances, ("distance",)),
+            (run.statuses, ("status",)),
+        ):
+            rows = table.between(first, end)
+            for name in names:
+                # Where a node comes several times, its last value stays.
+                self.figures[name][rows["node"]] = rows[name]
+        vectors = run.vectors.between(first, end)
+        for name, step in TOTALS.items():
+            counts = counted(vectors["step"], step, vectors["receiver"], count)
+            self.totals[name] += int(counts.sum())
+            if name in self.figures:
+                self.figures[name] += counts
+        self.totals["bytes"] += int(vectors["bytes"][vectors["step"] == SENT].sum())
+        self.record = end
+
+    @property
+    def known(self) -> int:
+        """How many nodes there are."""
+        return len(self.figures["status"])
+
+    def _grow(self, count: int) -> None:
+        for name, values in self.figures.items():
+            if len(values) < count:
+                more = np.full(count - len(values), FIGURES[name])
+                self.figures[name] = np.concatenate([values, more])
+
+    def copy(self) -> "Frame":
+        other = Frame(self._timeline)
+        other.record, other.totals = self.record, dict(self.totals)
+        other.figures = {name: values.copy() for name, values in self.figures.items()}
+        return other
+
+    def changes(self, before: "Frame") -> dict[int, dict[str, Any]]:
+        """The values that differ from `before`, by node index."""
+        changed: dict[int, dict[str, Any]] = {}
+        before._grow(self.known)
+        for name, values in self.figures.items():
+            old = before.figures[name]
+            is_new = (values != old) & ~((values != values) & (old != old))
+            for index in np.flatnonzero(is_new).tolist():
+                changed.setdefault(index, {})[name] = plain(name, values[index].item())
+        return changed
+
+    @property
+    def iterations(self) -> float:
+        """The run's progress: the mean over the nodes that set its pace."""
+        made_N = self.figures["iterations"]
+        pacers_N = self._timeline.pacers(made_N, self.figures["status"] == STATUSES.index("dead"))
+        return float(made_N[pacers_N].mean()) if pacers_N.any() else 0.0
+
+    def point(self, name: str) -> list[float]:
+        """Mean, minimum and maximum of a value over living nodes; scores omit hostile nodes."""
+        values, run = self.figures[name], self._timeline
+        counts_N = ~np.isnan(values) & (self.figures["status"] != STATUSES.index("dead"))
+        if run.hostile and name in SPREAD:
+            counts_N &= ~np.isin(run.nodes[: self.known], [*run.hostile])
+        values = values[counts_N]
+        if not len(values):
+            return [np.nan] * 3
+        return [float(values.mean()), float(values.min()), float(values.max())]
+
+
+def counted(
+    steps: npt.NDArray[Any], step: int, places: npt.NDArray[Any], size: int
+) -> npt.NDArray[np.int64]:
+    """Counts the rows with `step` into `size` bins, given by `places` (nodes or pairs).
+
+    A dropped vector that arrived after all does not count as dropped.
+    """
+    counts = np.bincount(places[steps == step], minlength=size)
+    return counts - np.bincount(places[steps == FOUND], minlength=size) * (step == DROPPED)
+
+
+def plain(name: str, value: Any) -> Any:
+    """A figure as the page reads it."""
+    return STATUSES[value] if name == "status" else value
+
+
+def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[float]]:
+    """The points that the records from `first` on, up to a moment, add to the run's curves."""
+    added: dict[str, list[float]] = {}
+    scores = timeline.scores.between(first, moment.record)
+    if len(scores):
+        at_s = timeline.at_s(int(scores["record"][-1]))
+        added |= {name: [at_s, *moment.point(name)] for name in SPREAD}
+        mean, _, latest = moment.point("scored")
+        added["scored"] = [at_s, latest if timeline.is_lockstep else mean]
+    rounds = timeline.rounds.between(first, moment.record)
+    if len(rounds):
+        at_s = timeline.at_s(int(rounds["record"][-1]))
+        added |= {name: [at_s, moment.point(name)[0]] for name in MEANS}
+        added["trained"] = [at_s, moment.iterations]
+    consensus = timeline.consensus.between(first, moment.record)
+    if len(consensus):
+        record, g, d, iterations = consensus[-1].item()
+        at_s = timeline.at_s(record)
+        added |= {"consensus_g": [at_s, g], "consensus_d": [at_s, d]}
+        added["compared"] = [at_s, iterations or moment.iterations]
+    return added
+
+
+def curves(timeline: Timeline, end: int) -> dict[str, list[list[float]]]:
+    """The run's curves up to its first `end` records, of some hundred points at most."""
+    found: dict[str, list[list[float]]] = {
+        name: [] for name in (*SPREAD, *MEANS, *AXES, "consensus_g", "consensus_d")
+    }
+    moment = Frame(timeline)
+    end_s = timeline.at_s(end - 1) if end else 0.0
+    for step in range(1, POINTS_MAX + 1):
+        first = moment.record
+        upto = timeline.number_at(end_s * step / POINTS_MAX) if step < POINTS_MAX else end
+        moment.advance(min(end, upto))
+        for name, point in points(timeline, moment, first).items():
+            found[name].append(point)
+    return found
+
+
+def flights(timeline: Timeline, first: int, end: int) -> tuple[list[list[Any]], int]:
+    """A sample of the vectors sent or dropped in the records `[first, end)`, and their total.
+
+    Each is `[sender, receiver, networks, outcome]`; dropped and discarded ones come first.
+    """
+    vectors = timeline.vectors.between(first, end)
+    sent, dropped = (
+        vectors[np.isin(vectors["step"], steps)] for steps in ((SENT,), (DROPPED, DISCARDED))
+    )
+    shown: list[list[Any]] = []
+    for rows, what in ((dropped, "dropped"), (sent, "sent")):
+        for place in thinned(len(rows), FLIGHTS_MAX - len(shown)):
+            row = rows[place]
+            ends = int(row["sender"]), int(row["receiver"])
+            shown.append([*ends, NETS[row["nets"]], what])
+    return shown, len(sent) + len(dropped)
+
+
+# Images, feedback and keys: messages that a log counts but does not record one by one.
+#
+# N nodes.
+
+
+def message_totals(timeline: Timeline, end: int) -> dict[str, list[int]]:
+    """Number and bytes of the messages sent in the first `end` records, by kind."""
+    rows = timeline.messages.between(0, end)
+    sent = rows[rows["is_sent"]]
+    counts, sizes = (np.bincount(sent["kind"], sent[column]) for column in ("count", "bytes"))
+    return {COUNTED[kind]: [int(counts[kind]), int(sizes[kind])] for kind in np.flatnonzero(counts)}
+
+
+def message_flights(timeline: Timeline, first: int, end: int) -> list[list[Any]]:
+    """As `flights`; one flight stands for all messages of a kind over an edge."""
+    rows, senders, receivers = _spokes(timeline, first, end)
+    ways = np.unique(np.column_stack([senders, receivers, rows["kind"]]), axis=0)
+    shown = ways[thinned(len(ways), FLIGHTS_MAX)].tolist()
+    return [[sender, receiver, COUNTED[kind], "sent"] for sender, receiver, kind in shown]
+
+
+def messages_by_pair(timeline: Timeline, what: str) -> npt.NDArray[Any]:
+    """What the messages add to the matrix of `what`: shape (N * N,), a row for each sender."""
+    rows, senders, receivers = _spokes(timeline, 0, timeline.count)
+    count = len(timeline.nodes)
+    if what not in ("count", "sent", "bytes"):
+        return np.zeros(count * count)
+    weights = rows["bytes" if what == "bytes" else "count"]
+    return np.bincount(senders * count + receivers, weights, minlength=count * count)
+
+
+def messages_by_peer(timeline: Timeline, index: int, end: int) -> dict[str, npt.NDArray[np.int64]]:
+    """Messages that a node has `sent` to each peer and `received` from it: shape (N,)."""
+    rows, senders, receivers = _spokes(timeline, 0, end)
+    count = len(timeline.nodes)
+    return {
+        name: np.bincount(peers, rows["count"] * (own == index), minlength=count).astype(np.int64)
+        for name, own, peers in (("sent", senders, receivers), ("received", receivers, senders))
+    }
+
+
+def _spokes(timeline: Timeline, first: int, end: int) -> tuple[npt.NDArray[Any], ...]:
+    """The workers' rows with their senders and receivers; none without a coordinator."""
+    rows, hub = timeline.messages.between(first, end), timeline.index(COORDINATOR)
+    if hub is None or hub >= timeline.known(end):
+        rows, hub = rows[:0], 0
+    rows = rows[rows["node"] != hub]
+    workers, is_sent = rows["node"].astype(np.int64), rows["is_sent"]
+    return rows, np.where(is_sent, workers, hub), np.where(is_sent, hub, workers)

@@ -1,0 +1,80 @@
+"""The news feed of a run, and the story of each node."""
+
+from typing import Final
+
+import msgspec
+
+from p2pgan.inspect.terminal.sentences import ABOUT_PEERS as ABOUT_PEERS
+from p2pgan.inspect.terminal.sentences import (
+    DETAILS,
+    Narrator,
+    StatusChange,
+    Weight,
+    text_of,
+    weigh,
+)
+from p2pgan.record.schema import Record
+
+UNTOLD: Final = (DETAILS - {"run_started"}) | {"round_finished"}
+"""Frequent record kinds that are counted and drawn but make no line."""
+
+OWN: Final = frozenset({"scores", "checkpoint_saved", "samples_saved", "agreed", "overlay_changed"})
+"""Routine record kinds, shown in a node's story but not in the run's news."""
+
+
+class NewsLine(msgspec.Struct, frozen=True, kw_only=True):
+    """One line."""
+
+    id: int
+    """Number of its record."""
+    at_s: float
+    node: str
+    kind: str
+    weight: Weight
+    text: str
+    about: str = ""
+    """The node that the line is about, if `text` begins with its name."""
+    predicate: str = ""
+    """The text after that name, used to group equal news of several nodes."""
+
+
+class Chronicle:
+    """Collects the news lines of a run."""
+
+    def __init__(self) -> None:
+        self.run: list[NewsLine] = []
+        """The lines of general interest."""
+        self.stories: dict[str, list[NewsLine]] = {}
+        """The lines of each node."""
+        self._narrator = Narrator()
+
+    def tell(self, record: Record, number: int, at_s: float, *, is_turn: bool = False) -> None:
+        """Adds record `number`: one outside `UNTOLD`, or any of a suspected node.
+
+        `is_turn` is accepted for compatibility and ignored.
+        """
+        told = self._narrator.retell(record)
+        if record.kind in UNTOLD or weigh(record) == "detail":
+            return
+        if record.node:
+            self.stories.setdefault(record.node, []).append(_news(record, number, at_s))
+        if told is not None and record.kind not in OWN:
+            self.run.append(news := _news(told, number, at_s))
+            if news.about not in ("", record.node):
+                self.stories.setdefault(news.about, []).append(news)
+
+
+def _news(record: Record, number: int, at_s: float) -> NewsLine:
+    about, predicate = (
+        (record.about, record.predicate) if isinstance(record, StatusChange) else ("", "")
+    )
+    return NewsLine(
+        id=number,
+        at_s=at_s,
+        node=record.node,
+        kind=record.kind,
+        weight=weigh(record),
+        text=text_of(record),
+        about=about,
+        predicate=predicate.partition(", process")[0],
+    )

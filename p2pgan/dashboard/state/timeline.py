@@ -1,0 +1,486 @@
+"""A run's log as compact tables of numbers.
+
+Any frame can be rebuilt from them. A vector event takes some 40 bytes here and 300 in the log.
+"""
+
+import math
+from array import array
+from bisect import bisect_right
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+from typing import Any, Final
+
+import msgspec
+import numpy as np
+import numpy.typing as npt
+
+from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
+from p2pgan.dashboard.state.news import UNTOLD, Chronicle
+from p2pgan.dashboard.state.rows import BEFORE, Rows
+from p2pgan.inspect.algorithms import LogTraits, traits_of
+from p2pgan.inspect.liveness import STATUSES, Liveness, Status
+from p2pgan.inspect.scores import KINDS as OF_SCORES
+from p2pgan.inspect.scores import LatestScores
+from p2pgan.inspect.vectors.accounts import Accounts, Drop
+from p2pgan.inspect.vectors.exchanges import AnyVector
+from p2pgan.inspect.vectors.traffic import COUNTED, counted_in
+from p2pgan.overlay.graph import Overlay
+from p2pgan.record.schema import (
+    UNRECORDED,
+    CheckpointSaved,
+    Consensus,
+    FaultInjected,
+    NodeStarted,
+    NodeStopped,
+    PeerJoined,
+    Record,
+    RoundFinished,
+    RunStarted,
+    SamplesSaved,
+    Scores,
+    Traffic,
+    VectorDropped,
+    VectorJudged,
+    VectorMixed,
+    VectorReceived,
+    VectorSent,
+)
+from p2pgan.types import COORDINATOR
+
+STEPS: Final = ("sent", "received", "mixed", "judged", "dropped", "discarded", "found")
+"""The events of a vector, by code. `found`: given up by its sender, yet received."""
+
+SENT, RECEIVED, MIXED, JUDGED, DROPPED, DISCARDED, FOUND = range(len(STEPS))
+
+NETS: Final = ("", "G", "D", "GD")
+"""Networks that a vector carries, by number: 1 for the generator, 2 for the discriminator."""
+
+TICK_S: Final = 1e-9
+"""Offset between records with equal times."""
+
+UNKNOWN: Final = -(2**31)
+"""Marks a missing staleness."""
+
+WHOLE_MAX: Final = 2**31 - 1
+"""The range of the tables' integers; larger values, which a peer may claim, are clipped."""
+
+SETTLED_EVERY: Final = 8192
+"""Records after which new rows are packed into their tables."""
+
+PAUSE_S: Final = 60.0
+"""A longer silence of all logs before a node starts again is a pause of the run."""
+
+_BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "fault_injected"})
+"""Kinds of records that a daemon may write before it is up."""
+
+_NAN: Final = float("nan")
+
+
+class SavedSamples(msgspec.Struct, frozen=True, kw_only=True):
+    """A picture that a node saved."""
+
+    record: int
+    path: str
+    iterations: int
+    count: int
+    columns: int
+
+
+class Timeline:
+    """Consumes records in order; the `overlay` gives the initial nodes and edges."""
+
+    def __init__(self, overlay: Overlay | None = None) -> None:
+        self.count = BEFORE
+        """Records so far."""
+        self.end_s = 0.0
+        self.settings: dict[str, object] = {}
+        """The configuration of the run, as its log says it."""
+        self.traits = LogTraits()
+        self.scorer = ""
+        """The scorer's name; empty if the log has none."""
+        self.starts: list[tuple[int, RunStarted]] = []
+        """The first records of the logs, with their numbers."""
+        self.is_virtual = self.is_lockstep = False
+        self.wall = self._first_wall = datetime.fromtimestamp(0, UTC)
+        """Wall time of the last record."""
+        self.started: set[str] = set()
+        """Nodes whose own records are here."""
+        self.hostile: set[str] = set()
+        self.births = Rows()
+        """A row for each node: the record that named it first."""
+        self.vectors = Rows(
+            sender="i4", receiver="i4", step="i1", nets="i1", bytes="i8", staleness="i4"
+        )
+        self.messages = Rows(node="i4", kind="i1", is_sent="?", count="f8", bytes="f8")
+        """Messages that are only counted; `kind` is an index into `COUNTED`."""
+        self.rounds = Rows(
+            **dict.fromkeys(("node", "round", "iterations", "first"), "i4"),
+            **dict.fromkeys(("loss_d", "loss_g", "at_s", "real_s", "spent_s", "round_s"), "f4"),
+        )
+        """`first`: iterations after the first round since the node's start; `spent_s` has passed
+        since then, `round_s` a round. `real_s` is `at_s` on the wall."""
+        self.scores = Rows(node="i4", fid="f8", ms="f8", scored="f8")
+        """`scored`: after how many iterations."""
+        self.divergences = Rows(node="i4", diverged="?")
+        self.restarts = Rows(node="i4", paused_s="f8")
+        """`paused_s`: how long the whole run was down before it."""
+        self.round_s = 0.0
+        """Real seconds a round of the node that finished one last; 0: not known."""
+        self.stops = Rows(node="i4", is_finished="?")
+        self.pictures = Rows(node="i4", pictured="i8", iterations="i4", sampled="?")
+        """When a node has `sampled`, or has new networks to do so; `pictured` counts records."""
+        self.consensus = Rows(g="f8", d="f8", iterations="i4")
+        self.distances = Rows(node="i4", distance="f8")
+        self.statuses = Rows(node="i4", status="i1")
+        self.links = Rows(one="i4", other="i4")
+        """Pairs that the overlay joins, before the first record, and those that have met since."""
+        self.chronicle = Chronicle()
+        self.samples: dict[str, dict[int, SavedSamples]] = {}
+        """Saved samples by node and iterations."""
+        self._tables = [table for table in vars(self).values() if isinstance(table, Rows)]
+        self._times = array("d")
+        self._clock = _Clock()
+        self._worked_s = 0.0
+        self._index = _Index(self._is_born)
+        self._linked: set[tuple[int, int]] = set()
+        self._standing = Liveness()
+        self._shown: dict[str, str] = {}
+        self._accounts = Accounts()
+        self._latest = LatestScores()
+        self._first_rounds: dict[str, tuple[int, int, float]] = {}
+        """Round, iterations and time of each node's first one since its start."""
+        self._had_losses: set[str] = set()
+        self._diverged: set[str] = set()
+        self._handlers = self._handlers_by_kind()
+        if overlay is not None:
+            self._begin(overlay)
+        self.count = 0
+
+    def _begin(self, overlay: Overlay) -> None:
+        ends = [self._index[node] for node in overlay.nodes]
+        for one, peers in zip(ends, overlay.neighbor_indices(), strict=True):
+            for other in peers:
+                self._link(one, other)
+
+    # -- questions ---------------------------------------------------------------------------------
+
+    @property
+    def nodes(self) -> list[str]:
+        """Ids by index, in the order in which they became known."""
+        return list(self._index)
+
+    @property
+    def is_stand_in(self) -> bool:
+        """Whether the run tries the protocol without networks."""
+        virtual = self.settings.get("virtual") if self.is_virtual else None
+        return isinstance(virtual, dict) and virtual.get("train", "networks") != "networks"
+
+    def index(self, node: str) -> int | None:
+        """The index of a node; `None` if unknown."""
+        return self._index.get(node)
+
+    def known(self, count: int) -> int:
+        """How many nodes the overlay and the first `count` records name."""
+        return len(self.births.between(BEFORE, count))
+
+    def number_at(self, at_s: float) -> int:
+        """How many records there are up to a moment."""
+        return bisect_right(self._times, at_s)
+
+    def at_s(self, record: int) -> float:
+        """When a record was written; before the first one: 0."""
+        return self._times[record] if record >= 0 else 0.0
+
+    def samples_of(self, node: str, end: int) -> list[SavedSamples]:
+        """The pictures that a node has saved by the first `end` records, the earliest first."""
+        saved = (one for one in self.samples.get(node, {}).values() if one.record < end)
+        return sorted(saved, key=lambda one: one.record)
+
+    def pacers(self, iterations_N: npt.NDArray[Any], dead_N: npt.NDArray[Any]) -> npt.NDArray[Any]:
+        """A mask of the nodes that define the run's progress.
+
+        That is the coordinator; in lockstep the nodes of the latest round; else all living nodes
+        that have trained.
+        """
+        hub, begun_N = self.index(COORDINATOR), iterations_N > 0
+        if hub is not None and hub < len(begun_N) and begun_N[hub]:
+            begun_N &= np.arange(len(begun_N)) == hub
+        elif self.is_lockstep:
+            begun_N &= iterations_N == iterations_N.max(initial=0)
+        elif (begun_N & ~dead_N).any():
+            begun_N &= ~dead_N
+        return begun_N
+
+    # -- records -----------------------------------------------------------------------------------
+
+    def add(self, record: Record) -> None:
+        at_s = self._clock.at_s(record)
+        if at_s <= self.end_s:
+            # Always later than the one before, so that a moment says exactly which records it has.
+            at_s = self.end_s + max(math.ulp(self.end_s), TICK_S)
+        self.end_s, self.wall = at_s, record.wall
+        self._times.append(at_s)
+        kind = record.kind
+        if (take := self._handlers.get(kind)) is not None:
+            take(record.node, record.body)
+        if kind not in _BEFORE_START:
+            self._worked_s = at_s
+        if kind in OF_SCORES:
+            self._scored(record)
+        if kind not in UNTOLD or record.node in self._standing.doubts:
+            self._update_status(record)
+            self.chronicle.tell(record, self.count, self.end_s)
+        self.count += 1
+        if self.count % SETTLED_EVERY == 0:
+            for table in self._tables:
+                table.settle()
+
+    def _handlers_by_kind(self) -> Mapping[str, Callable[[str, Any], None]]:
+        """Handlers by record kind; a lookup is faster than `match` over millions of records."""
+        return {
+            "vector_sent": self._sent,
+            "vector_received": self._received,
+            "vector_mixed": self._mixed,
+            "vector_judged": self._judged,
+            "vector_dropped": self._dropped,
+            "round_finished": self._round_finished,
+            "consensus": self._consensus,
+            "samples_saved": self._samples_saved,
+            "peer_joined": self._peer_joined,
+            "run_started": self._run_started,
+            "node_started": self._node_started,
+            "node_stopped": self._node_stopped,
+            "fault_injected": self._fault_injected,
+            "checkpoint_saved": self._networks_saved,
+            "scores": self._networks_saved,
+            "traffic": self._traffic,
+        }
+
+    def _is_born(self) -> None:
+        self.births.add((self.count,))
+
+    def _link(self, one: int, other: int) -> None:
+        pair = (min(one, other), max(one, other))
+        if pair not in self._linked:
+            self._linked.add(pair)
+            self.links.add((self.count, *pair))
+
+    def _update_status(self, record: Record) -> None:
+        """Records changes of node status."""
+        for node in self._standing.add(record):
+            status = self._standing.status(node)
+            if self._shown.get(node, "waiting") != status:
+                self._shown[node] = status
+                self.statuses.add((self.count, self._index[node], STATUSES.index(status)))
+                if self.is_lockstep and status != "dead":
+                    self._update_coordinator(status)
+
+    def _update_coordinator(self, status: Status) -> None:
+        """FL-GAN's coordinator writes no records in lockstep, so it takes its workers' status."""
+        hub = self.index(COORDINATOR)
+        if hub is not None and COORDINATOR not in self.started:
+            self.statuses.add((self.count, hub, STATUSES.index(status)))
+
+    # -- vectors -----------------------------------------------------------------------------------
+
+    def _sent(self, node: str, body: VectorSent) -> None:
+        self._accounts.sent(node, body)
+        self._add_vector(node, body.peer, SENT, body)
+
+    def _received(self, node: str, body: VectorReceived) -> None:
+        if self._accounts.received(node, body):
+            self._add_vector(body.peer, node, FOUND, body)
+        self._add_vector(body.peer, node, RECEIVED, body)
+
+    def _mixed(self, node: str, body: VectorMixed) -> None:
+        self._accounts.used(node, body)
+        self._add_vector(body.peer, node, MIXED, body)
+
+    def _judged(self, node: str, body: VectorJudged) -> None:
+        self._accounts.used(node, body)
+        self._add_vector(body.peer, node, JUDGED, body)
+
+    def _dropped(self, node: str, body: VectorDropped) -> None:
+        """Counts a drop once, though both ends may record it and duplicates are refused too."""
+        if body.purpose in UNRECORDED:
+            return
+        match self._accounts.dropped(node, body):
+            case Drop.GIVEN_UP:
+                self._add_vector(node, body.peer, DROPPED, body)
+            case Drop.REFUSED:
+                self._add_vector(body.peer, node, DROPPED, body)
+            case Drop.DISCARDED:
+                self._add_vector(body.peer, node, DISCARDED, body)
+            case Drop.KNOWN | Drop.COPY:
+                pass
+
+    def _add_vector(self, sender: str, receiver: str, step: int, body: AnyVector) -> None:
+        ends = self._index[sender], self._index[receiver]
+        nets = ("G" in body.nets) + 2 * ("D" in body.nets)  # of a refused one, in any order
+        staleness = UNKNOWN
+        if body.staleness_rounds is not None:
+            staleness = _whole(body.staleness_rounds)
+        self.vectors.add((self.count, *ends, step, nets, _whole(body.bytes or 0), staleness))
+
+    def _traffic(self, node: str, body: Traffic) -> None:
+        for kind, is_sent, tally in counted_in(body):
+            what = COUNTED.index(kind), is_sent, tally.messages, tally.payload_bytes
+            self.messages.add((self.count, self._index[node], *what))
+
+    # -- the rest ----------------------------------------------------------------------------------
+
+    def _round_finished(self, node: str, body: RoundFinished) -> None:
+        losses = _number(body.loss_d), _number(body.loss_g)
+        round_, done, at_s = _whole(body.round), _whole(body.iterations), self.end_s
+        if self.is_lockstep and self.traits.is_federated:
+            # A worker counts only the rounds for which it was selected.
+            config = self.starts[-1][1].config
+            of_run = min(
+                round_ * figure_in(config, "exchange_every"), figure_in(config, "iterations")
+            )
+            done = max(done, _whole(int(of_run)))
+        first_round, first, first_s = self._first_rounds.setdefault(node, (round_, done, at_s))
+        round_s = (at_s - first_s) / (round_ - first_round) if round_ > first_round else _NAN
+        times = at_s, (self.wall - self._first_wall).total_seconds(), at_s - first_s, round_s
+        self.rounds.add((self.count, self._index[node], round_, done, first, *losses, *times))
+        if not self.is_virtual:
+            self.round_s = (body.train_s or 0.0) if math.isnan(round_s) else round_s
+        if not all(map(math.isnan, losses)):
+            self._had_losses.add(node)
+        elif node in self._had_losses and node != COORDINATOR:
+            self._diverge(node, is_diverged=True)
+
+    def _diverge(self, node: str, *, is_diverged: bool) -> None:
+        if is_diverged != (node in self._diverged):
+            self._diverged ^= {node}
+            self.divergences.add((self.count, self._index[node], is_diverged))
+
+    def _node_started(self, node: str, _: NodeStarted) -> None:
+        self._note_restart(node)
+        self.started.add(node)
+        self._first_rounds.pop(node, None)
+        self._diverge(node, is_diverged=False)
+
+    def _note_restart(self, node: str) -> None:
+        """Only the clock of daemons goes on while a run is down."""
+        if node in self.started:
+            silent_s = self.end_s - self._worked_s
+            is_pause = silent_s > PAUSE_S and not (self.is_virtual or self.is_lockstep)
+            self.restarts.add((self.count, self._index[node], silent_s * is_pause))
+
+    def _node_stopped(self, node: str, body: NodeStopped) -> None:
+        if body.reason != "crash":
+            self.stops.add((self.count, self._index[node], body.reason == "finished"))
+
+    def _fault_injected(self, node: str, body: FaultInjected) -> None:
+        if body.fault == "attack":
+            self.hostile.add(node)
+
+    def _networks_saved(self, node: str, body: CheckpointSaved | Scores) -> None:
+        """Notes that a node has saved networks; a scored node saves its best ones."""
+        if isinstance(body, Scores) and body.samples:
+            self._diverge(node, is_diverged=not math.isfinite(_number(body.fid)))
+        has_generator = node == COORDINATOR or self.traits.workers_generate
+        if has_generator and node not in self.samples and not self.is_stand_in:
+            self._picture(node, body.iterations, is_sampled=False)
+
+    def _picture(self, node: str, iterations: int, *, is_sampled: bool) -> None:
+        what = self.count + 1, _whole(iterations), is_sampled
+        self.pictures.add((self.count, self._index[node], *what))
+
+    def _scored(self, record: Record) -> None:
+        """Notes new scores, and those that are left after a crash or a restart."""
+        before = self._latest.current.get(record.node)
+        self._latest.add(record)
+        body = self._latest.current.get(record.node)
+        if body is before:
+            return
+        fid, ms = (None, None) if body is None else (body.fid, body.ms)
+        ms = None if self.scorer in WITHOUT_CLASSES else ms
+        scored = _NAN if body is None else _whole(body.iterations)
+        self.scores.add((self.count, self._index[record.node], _number(fid), _number(ms), scored))
+
+    def _consensus(self, _: str, body: Consensus) -> None:
+        iterations = _whole(body.iterations or 0)
+        self.consensus.add((self.count, _number(body.g), _number(body.d), iterations))
+        for node, distance in (body.distances or {}).items():
+            self.distances.add((self.count, self._index[node], _number(distance)))
+
+    def _samples_saved(self, node: str, body: SamplesSaved) -> None:
+        self._picture(node, body.iterations, is_sampled=True)
+        self.samples.setdefault(node, {})[body.iterations] = SavedSamples(
+            record=self.count,
+            path=body.path,
+            iterations=body.iterations,
+            count=body.count,
+            columns=body.columns,
+        )
+        is_matrix = (
+            self.is_lockstep and COORDINATOR in self._index and COORDINATOR not in self.started
+        )
+        if is_matrix and COORDINATOR != node == next(iter(self.samples)):
+            self._samples_saved(COORDINATOR, body)  # FL-GAN's workers hold its generator
+
+    def _peer_joined(self, node: str, body: PeerJoined) -> None:
+        self._link(self._index[node], self._index[body.peer])
+
+    def _run_started(self, node: str, body: RunStarted) -> None:
+        if not self.starts:
+            self._first_wall, self.is_virtual = self.wall, body.time == "virtual"
+            self.is_lockstep = not (node or self.is_virtual)
+        self.starts.append((self.count, body))
+        self.settings = self.settings or body.config
+        self.traits = traits_of(self.settings.get("algorithm"))
+        self.scorer = scorer_of(self.settings)
+
+
+class _Index(dict[str, int]):
+    """Node indices by id; looking up a new id calls `is_born` and adds it."""
+
+    def __init__(self, is_born: Callable[[], None]) -> None:
+        super().__init__()
+        self._is_born = is_born
+
+    def __missing__(self, node: str) -> int:
+        self._is_born()
+        index = self[node] = len(self)
+        return index
+
+
+class _Clock:
+    """Seconds since the first record.
+
+    Daemons use wall time, since their own clocks start at different moments. Simulators use the
+    run's clock, continued across resumes.
+    """
+
+    def __init__(self) -> None:
+        self._first: datetime | None = None
+        self._is_wall = False
+        self._first_s = self._last_s = 0.0
+
+    def at_s(self, record: Record) -> float:
+        if self._first is None:
+            self._first, self._first_s = record.wall, record.time_s
+            self._is_wall = record.node != ""
+        if self._is_wall:
+            return (record.wall - self._first).total_seconds()
+        if record.kind == "run_started":
+            self._first_s = record.time_s - self._last_s
+        self._last_s = record.time_s - self._first_s
+        return self._last_s
+
+
+def figure_in(tables: object, *keys: str) -> float:
+    """The positive number at `keys` in untrusted nested tables; else 0."""
+    for key in keys:
+        tables = tables.get(key) if isinstance(tables, Mapping) else None
+    return tables if isinstance(tables, int | float) and 0 < tables <= WHOLE_MAX else 0
+
+
+def _whole(value: int) -> int:
+    return max(-WHOLE_MAX, min(value, WHOLE_MAX))
+
+
+def _number(value: float | None) -> float:
+    return _NAN if value is None else value

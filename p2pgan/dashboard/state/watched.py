@@ -1,0 +1,362 @@
+"""A watched run: follows its log, and builds the states and frames that the page receives."""
+
+import time
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from itertools import chain
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote
+
+import numpy as np
+import numpy.typing as npt
+
+from p2pgan.dashboard.state.frames import (
+    FIGURES,
+    Frame,
+    curves,
+    flights,
+    message_flights,
+    message_totals,
+    plain,
+    points,
+)
+from p2pgan.dashboard.state.news import NewsLine
+from p2pgan.dashboard.state.rows import BEFORE, thinned
+from p2pgan.dashboard.state.timeline import Timeline
+from p2pgan.errors import OverlayError, P2PGanError, RecordError
+from p2pgan.inspect.algorithms import as_used
+from p2pgan.inspect.pictures import file_inside
+from p2pgan.overlay.files import read
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.layout import NODE_SHARE, Form, bends, form_of, positions, star_around
+from p2pgan.record.order import LogMerger
+from p2pgan.record.reader import Follower
+from p2pgan.record.rundir import Log, RunDirectory, event_files
+from p2pgan.record.schema import Record
+from p2pgan.types import COORDINATOR
+
+# --------------------------------------------------------------------------------------------------
+# Node positions on the page: x and y in [0, 1], y downwards.
+
+MARGIN = 0.04
+"""Room between the outermost nodes and the border."""
+
+_SIDE = 24
+"""Side of the grid of candidate positions for late nodes."""
+
+
+class Places:
+    """Positions by node index: the overlay's layout, and the emptiest spots for late nodes."""
+
+    def __init__(self, overlay: Overlay | None) -> None:
+        self._overlay = overlay
+        self._xy_N2 = np.zeros((0, 2))
+        self.form: Form = "free" if overlay is None else form_of(overlay)
+        self._drawn: tuple[object, dict[str, Any]] = None, {}
+
+    def upto(self, count: int) -> npt.NDArray[np.float64]:
+        """The places of the first `count` nodes, shape (count, 2)."""
+        if self._overlay is not None:
+            self._xy_N2, self._overlay = _fitted(positions(self._overlay), self.form), None
+        while len(self._xy_N2) < count:
+            self._xy_N2 = np.vstack([self._xy_N2, self._emptiest()])
+        return self._xy_N2[:count]
+
+    def surround(self, hub: int, count: int) -> None:
+        """Lays out a star of so many nodes, unless an overlay or a page has fixed their places."""
+        if self._overlay is None and not len(self._xy_N2):
+            star_N2 = _fitted(positions(star_around(map(str, range(count - 1)))), "star")
+            self._xy_N2, self.form = np.insert(star_N2[1:], hub, star_N2[0], axis=0), "star"
+
+    def drawing(self, count: int, edges: list[list[int]]) -> dict[str, Any]:
+        """As `drawing_of`, for the first `count` nodes; the latest answer is kept."""
+        if self._drawn[0] != (count, edges):
+            self._drawn = (count, edges), drawing_of(self.form, self.upto(count), edges)
+        return self._drawn[1]
+
+    def _emptiest(self) -> npt.NDArray[np.float64]:
+        line = np.linspace(MARGIN, 1 - MARGIN, _SIDE)
+        free_K2 = np.stack(np.meshgrid(line, line), axis=-1).reshape(-1, 2)
+        if not len(self._xy_N2):
+            return np.array([[0.5, 0.5]])
+        away_KN = np.linalg.norm(free_K2[:, None] - self._xy_N2[None], axis=2)
+        return free_K2[[int(away_KN.min(axis=1).argmax())]]
+
+
+def drawing_of(
+    form: Form, xy_N2: npt.NDArray[np.float64], edges: list[list[int]]
+) -> dict[str, Any]:
+    """The layout's form, the node size and the edge curves, for the page."""
+    found = bends(form, xy_N2, xy_N2[np.array(edges, dtype=np.intp)], center=0.5)
+    rounded = [[[round(x, 4), round(y, 4)] for x, y in bend] for bend in found]
+    return {"form": form, "node_share": NODE_SHARE[form], "bends": rounded}
+
+
+def _fitted(where_N2: npt.NDArray[np.float64], form: Form) -> npt.NDArray[np.float64]:
+    """Scales positions into the unit square, keeping proportions and flipping `y`."""
+    low, high = where_N2.min(axis=0), where_N2.max(axis=0)
+    if form in ("circle", "star"):  # their center lies in the middle
+        low, high = -np.ones(2), np.ones(2)
+    extent = max(float((high - low).max()), 1e-9)
+    middle = (where_N2 - (low + high) / 2) / extent
+    placed_N2: npt.NDArray[np.float64] = 0.5 + (1 - 2 * MARGIN) * middle * [1.0, -1.0]
+    return placed_N2
+
+
+NEWS_MAX: Final = 200
+
+EDGES_MAX: Final = 10_000
+
+SETTINGS: Final = ("algorithm", "dataset", "partition", "model", "nodes", "iterations", "seed")
+"""Keys of the configuration that the page shows."""
+
+AT_ONCE: Final = 1000
+"""Records read before yielding to other requests: some milliseconds."""
+
+QUIET_S: Final = 300.0
+"""A run without a summary counts as over once its log is idle this long."""
+
+QUIET_ROUNDS: Final = 3
+"""It must also be idle for this many rounds: a simulation writes nothing during one."""
+
+LAST_WORDS_S: Final = 10.0
+"""Records may follow the summary for this long; later ones mean that the run was resumed."""
+
+
+class WatchedRun:
+    """A run or single log, with its `name` in URLs; `clock` gives Unix time."""
+
+    def __init__(self, name: str, log: Log, clock: Callable[[], float] = time.time) -> None:
+        self.name, self.log, self._clock = name, log, clock
+        overlay = _overlay_of(log)
+        self.timeline, self.places = Timeline(overlay), Places(overlay)
+        self._followers: dict[Path, Follower] = {}
+        self._reading: Iterator[Record] | None = None
+        self._failure: RecordError | None = None
+        self._made = 0, curves(self.timeline, 0)
+        """The cached curves, after the number of records that they cover."""
+        self._order = LogMerger(is_growing=True)
+
+    @property
+    def is_live(self) -> bool:
+        """Whether the log may still grow."""
+        return is_live(self.log, self._clock(), self.timeline.round_s)
+
+    def look(self) -> Iterator[None]:
+        """Reads new records, yielding after every `AT_ONCE` of them.
+
+        Raises:
+            RecordError: if a line is no record.
+        """
+        if self._failure is not None:
+            raise self._failure.with_traceback(None)  # else that grows each time
+        # A request may be cancelled midway; the next one continues the iterator.
+        self._reading = self._reading or self._news()
+        try:
+            for number, record in enumerate(self._reading, 1):
+                self.timeline.add(record)
+                if number % AT_ONCE == 0:
+                    yield
+        except RecordError as error:
+            self._failure = error
+            raise
+        self._reading = None
+
+    def _news(self) -> Iterator[Record]:
+        """Records that were written since the last look, in order."""
+        for path in event_files(self.log):
+            self._followers.setdefault(path, Follower(path))
+        news = {path: follower.gulps() for path, follower in self._followers.items()}
+        batches = self._order.merge(news) if len(news) > 1 else chain(*news.values())
+        return chain.from_iterable(batches)
+
+    def state(self, at_s: float | None) -> dict[str, Any]:
+        """All that the page shows of a moment; `None`: the latest."""
+        run = self.timeline
+        record = run.count if at_s is None else run.number_at(at_s)
+        moment = Frame(run, record)
+        if (hub := run.index(COORDINATOR)) is not None:
+            self.places.surround(hub, len(run.nodes))
+        x_N, y_N = self.places.upto(moment.known).round(4).T
+        figures = {
+            name: [plain(name, value) for value in moment.figures[name].tolist()]
+            for name in FIGURES
+        }
+        return {
+            "run": self.name,
+            "settings": {
+                **{key: run.settings[key] for key in SETTINGS if key in run.settings},
+                **({"scorer": run.scorer} if run.scorer else {}),
+            },
+            "is_live": self.is_live,
+            "end_s": run.end_s,
+            "at_s": run.end_s if at_s is None else min(at_s, run.end_s),
+            "nodes": {
+                "ids": run.nodes[: moment.known],
+                "x": x_N.tolist(),
+                "y": y_N.tolist(),
+                **figures,
+            },
+            **self._network(moment),
+            "messages": message_totals(run, record),
+            "totals": moment.totals,
+            "curves": self._curves(record),
+            "news": self.news(0, record),
+        }
+
+    def _curves(self, record: int) -> dict[str, list[list[float]]]:
+        """The curves up to a record, cut from the cached whole so that seeking is fast."""
+        made, whole = self._made
+        if record > made:
+            made = self.timeline.count
+            whole = curves(self.timeline, made)
+            self._made = made, whole
+        at_s = self.timeline.at_s(record - 1)
+        return {
+            name: line[: bisect_right(line, at_s, key=lambda point: point[0])]
+            for name, line in whole.items()
+        }
+
+    def edges(self, record: int) -> list[list[int]]:
+        """The initial edges and the pairs that have met since, thinned to `EDGES_MAX`."""
+        pairs_E2 = self._pairs(record)
+        edges: list[list[int]] = pairs_E2[thinned(len(pairs_E2), EDGES_MAX)].tolist()
+        return edges
+
+    def _pairs(self, record: int) -> npt.NDArray[Any]:
+        """All edges. With a coordinator they are its star, also where workers have met."""
+        hub, count = self.timeline.index(COORDINATOR), self.timeline.known(record)
+        if hub is not None and hub < count:
+            return np.array([sorted((hub, node)) for node in range(count) if node != hub])
+        links = self.timeline.links.between(BEFORE, record)
+        return np.column_stack([links["one"], links["other"]])
+
+    def _network(self, moment: Frame) -> dict[str, Any]:
+        edges = self.edges(moment.record)
+        left_out = {"left_out": len(self._pairs(moment.record)) - len(edges)}
+        return {"edges": edges, "drawing": self.places.drawing(moment.known, edges) | left_out}
+
+    def news(self, first: int, end: int) -> list[NewsLine]:
+        """The latest lines of the records from `first` on, before `end`."""
+        told = self.timeline.chronicle.run
+        low, high = (bisect_left(told, number, key=lambda news: news.id) for number in (first, end))
+        return told[max(low, high - NEWS_MAX) : high]
+
+    def frame(self, before: Frame, after: Frame) -> dict[str, Any]:
+        """The changes and the vector flights between two frames."""
+        run, first, end = self.timeline, before.record, after.record
+        shown, flown = flights(run, first, end)
+        frame: dict[str, Any] = {"end_s": run.end_s}
+        known, count = before.known, after.known
+        frame["nodes"] = {str(index): new for index, new in after.changes(before).items()}
+        if count > known:
+            x_N, y_N = self.places.upto(count)[known:].round(4).T
+            frame["joined"] = {"ids": run.nodes[known:count], "x": x_N.tolist(), "y": y_N.tolist()}
+        if count > known or len(run.links.between(first, end)):
+            frame |= self._network(after)
+        if len(run.messages.between(first, end)):
+            frame["messages"] = message_totals(run, end)
+            shown += message_flights(run, first, end)
+        added = points(run, after, first)
+        return frame | {
+            "flights": shown,
+            "flown": flown,
+            "totals": after.totals,
+            "points": {name: [point] for name, point in added.items()},
+            "news": self.news(first, end),
+        }
+
+    def picture_url(self, node: str, iterations: int) -> str:
+        """Where the page finds a picture that a node has saved."""
+        return f"/api/runs/{quote(self.name)}/nodes/{quote(node)}/samples/{iterations}.png"
+
+    def picture(self, node: str, iterations: int) -> Path | None:
+        """The PNG file of saved samples; `None` if it is missing or outside the run."""
+        saved = self.timeline.samples.get(node, {}).get(iterations)
+        if saved is None or not isinstance(self.log, RunDirectory):
+            return None
+        path = file_inside(self.log.path, self.log.path / saved.path)
+        return path if path and path.suffix == ".png" else None
+
+
+def is_live(log: Log, now_s: float, round_s: float = 0.0) -> bool:
+    """Whether a log may still grow, at the Unix time `now_s`."""
+    is_quiet = now_s - _last_written_s(log) >= max(QUIET_S, QUIET_ROUNDS * round_s)
+    return not (is_quiet or is_summed_up(log))
+
+
+def is_summed_up(log: Log) -> bool:
+    """Whether a run has a summary, and has not been resumed since."""
+    if not isinstance(log, RunDirectory) or not log.summary.is_file():
+        return False
+    return _last_written_s(log) <= log.summary.stat().st_mtime + LAST_WORDS_S
+
+
+def _last_written_s(log: Log) -> float:
+    return max(map(_written_s, event_files(log)), default=0.0)
+
+
+def _written_s(log: Path) -> float:
+    """A log's modification time; its folder's during a rotation."""
+    try:
+        return log.stat().st_mtime
+    except FileNotFoundError:
+        return log.parent.stat().st_mtime
+
+
+def _overlay_of(log: Log) -> Overlay | None:
+    if not isinstance(log, RunDirectory) or not log.overlay_json.is_file():
+        return None
+    try:
+        overlay = read(log.overlay_json)
+    except OverlayError:
+        return None
+    with suppress(P2PGanError):
+        return as_used(overlay, log.read_run_toml().get("algorithm"))
+    return overlay
+
+
+# --------------------------------------------------------------------------------------------------
+# Playback from any moment and at any speed, then live.
+#
+# A frame is built when the page is ready for it. A slow page gets fewer and larger frames, so
+# nothing is queued.
+
+FRAME_S: Final = 0.1
+"""Interval between frames."""
+
+
+class Playback:
+    """Plays a run for a page that has `record` records, at `speed` run seconds per second."""
+
+    def __init__(self, run: WatchedRun, record: int, speed: float, now_s: float) -> None:
+        self._run, self._speed = run, speed
+        self._moment = Frame(run.timeline, min(record, run.timeline.count))
+        self._from_s, self._begun_s = self._moment.at_s, now_s
+        self._is_past = record < run.timeline.count
+
+    @property
+    def record(self) -> int:
+        """The number of records that the page has."""
+        return self._moment.record
+
+    @property
+    def is_over(self) -> bool:
+        """Whether nothing is left, and nothing will come."""
+        return self.record >= self._run.timeline.count and not self._run.is_live
+
+    def frame(self, now_s: float) -> dict[str, Any] | None:
+        """The next frame; `None` if nothing changed. During playback, time always advances."""
+        timeline = self._run.timeline
+        end, at_s = timeline.count, timeline.end_s
+        if self._is_past:
+            at_s = min(at_s, self._from_s + (now_s - self._begun_s) * self._speed)
+            end = max(self.record, timeline.number_at(at_s))
+            self._is_past = end < timeline.count
+        elif end == self.record:
+            return None
+        before, self._moment = self._moment, self._moment.copy()
+        self._moment.advance(end)
+        return {"at_s": at_s, **self._run.frame(before, self._moment)}

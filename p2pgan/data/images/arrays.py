@@ -1,0 +1,253 @@
+"""Reads images from NumPy files: one array in `.npy`, or several with labels in `.npz`.
+
+Arrays are recognized by their customary names: `images` and `labels`, `x_train` and `y_train`,
+`train_images`, `val_images`. Ambiguous files are refused.
+"""
+
+import re
+import zipfile
+import zlib
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+from p2pgan.data.images.decode import WHITES
+from p2pgan.data.images.tree import TESTS, TRAINING
+from p2pgan.data.types import ImagesU8
+from p2pgan.errors import DataError
+
+SUFFIXES: Final = (".npy", ".npz")
+
+IMAGES: Final = ("", "data", "image", "images", "img", "imgs", "x")
+LABELS: Final = ("label", "labels", "target", "targets", "y")
+CLASSES: Final = ("class_names", "classes", "label_names")
+GROUPS: Final = ("group", "groups", "patient", "patients")
+"""Recognized array names without their split; `""` matches a bare `train` or `test`."""
+
+CHANNELS: Final = (1, 3, 4)
+"""Grey, coloured, and coloured with transparency."""
+
+_AT_ONCE: Final = 1 << 24
+"""Values that are turned into bytes in one go."""
+
+
+@dataclass(frozen=True, eq=False)
+class ArrayPart:
+    """The images of one split, with their labels and groups."""
+
+    images: ImagesU8
+    """`[M, C, H, W]`, C one of `CHANNELS`."""
+    labels: Sequence[str]
+    """The class name of each image; empty without classes."""
+    groups: Sequence[str] = ()
+    """The group of each image, such as its patient; empty without groups."""
+    is_test: bool | None = None
+    """`None` if the file defines no split."""
+
+
+@dataclass(frozen=True)
+class _Key:
+    """An array name, parsed into split and kind."""
+
+    part: str
+    """`train`, `val`, …, or empty."""
+    kind: str
+
+    @classmethod
+    def of(cls, name: str) -> "_Key":
+        words = [word for word in re.split(r"[_\W]+", name.lower()) if word]
+        part = next((word for word in words if word in (*TRAINING, *TESTS)), "")
+        return cls(part, "_".join(word for word in words if word != part))
+
+
+def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
+    """The images of a file by split, and the names of ignored arrays.
+
+    Raises:
+        DataError: if it cannot be read, holds no images, or can be understood in two ways.
+    """
+    arrays = _arrays(path)
+    if path.suffix.lower() == ".npy" or set(arrays) <= {"arr_0", "arr_1"}:
+        names = ("images", "labels")  # as `np.savez(file, images, labels)` leaves them
+        arrays = dict(zip(names, arrays.values(), strict=False))
+    keys = {name: _Key.of(name) for name in arrays}
+    images = [name for name, key in keys.items() if key.kind in IMAGES and arrays[name].ndim > 1]
+    parts = [keys[name].part for name in images]
+    if not images or len(set(parts)) < len(parts) or ("" in parts and len(parts) > 1):
+        listed = ", ".join(f"`{name}` {_times(array)}" for name, array in arrays.items())
+        raise DataError(
+            expected="one array of images, such as `images`, or one for each part, such as "
+            "`x_train` and `x_test`",
+            got=listed or "no arrays",
+            at=str(path),
+        )
+    used = set(images)
+
+    def beside(part: str, kinds: Sequence[str]) -> str | None:
+        name = next((n for n, key in keys.items() if key.part == part and key.kind in kinds), None)
+        used.update([name] if name else [])
+        return name
+
+    classes = beside("", CLASSES)
+    ordered = {name: channels_first(arrays[name], f"`{name}` in {path}") for name in images}
+    ends = {name: ends_of(array, f"`{name}` in {path}") for name, array in ordered.items()}
+    found = []
+    for name, part in zip(images, parts, strict=True):
+        labels, groups = beside(part, LABELS), beside(part, GROUPS)
+        count = len(arrays[name])
+        # Parts with numbers of one type have one scale: a dark part stays darker.
+        alike = [ends[other] for other in images if arrays[other].dtype == arrays[name].dtype]
+        lowest, highest = float(np.min(alike)), float(np.max(alike))
+        found.append(
+            ArrayPart(
+                images=as_bytes(ordered[name], lowest, highest, f"`{name}` in {path}"),
+                labels=label_names(arrays, labels, count, path, classes) if labels else (),
+                groups=label_names(arrays, groups, count, path) if groups else (),
+                is_test=part in TESTS if len(parts) > 1 else None,
+            )
+        )
+    bare = [name for name, part in zip(images, found, strict=True) if not part.labels]
+    if 0 < len(bare) < len(found):
+        raise DataError(
+            expected="labels for all parts, or for none",
+            got=f"none for `{bare[0]}`",
+            at=str(path),
+            hint="add them, or leave that part out",
+        )
+    return found, Counter({f"`{name}`": 1 for name in arrays if name not in used})
+
+
+def _arrays(path: Path) -> dict[str, npt.NDArray[Any]]:
+    """All arrays of a file by name, without unpickling."""
+    try:
+        if path.suffix.lower() == ".npy":
+            with path.open("rb") as file:
+                return {"images": np.lib.format.read_array(file, allow_pickle=False)}
+        found = {}
+        with zipfile.ZipFile(path) as archive:
+            for name in archive.namelist():
+                if name.endswith(".npy"):
+                    with archive.open(name) as member:
+                        array = np.lib.format.read_array(member, allow_pickle=False)
+                    found[name.removesuffix(".npy")] = array
+        return found
+    except (
+        OSError,
+        MemoryError,
+        EOFError,
+        ValueError,
+        RuntimeError,
+        zlib.error,
+        zipfile.BadZipFile,
+    ) as error:
+        reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+        raise DataError(
+            expected="a file of arrays that NumPy reads without running code",
+            got=reason.splitlines()[0] if reason else type(error).__name__,
+            at=str(path),
+        ) from None
+
+
+def channels_first(array: npt.NDArray[Any], at: str) -> npt.NDArray[Any]:
+    """The images as `[M, C, H, W]`."""
+    shape = array.shape
+    if array.ndim == 3 and shape[-1] not in CHANNELS:
+        return array[:, None]
+    if array.ndim == 4 and (shape[1] in CHANNELS) != (shape[3] in CHANNELS):
+        return array if shape[1] in CHANNELS else array.transpose(0, 3, 1, 2)
+    raise DataError(
+        expected="the shape (images, height, width), and 1, 3 or 4 channels before or behind the "
+        "height and width, but not both",
+        got=_times(array),
+        at=at,
+        hint="`numpy.reshape` gives it that shape",
+    )
+
+
+def ends_of(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
+    """The lowest and the highest value."""
+    if array.dtype.kind not in "buif" or not array.size:
+        raise DataError(expected="images of numbers", got=f"{_times(array)} {array.dtype}", at=at)
+    return float(array.min()), float(array.max())
+
+
+def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
+    """Values of any usual range as `0 … 255`."""
+    offset, white = range_of(lowest, highest, is_float=array.dtype.kind == "f", at=at)
+    if array.dtype == np.uint8 and white == WHITES[0]:
+        return np.ascontiguousarray(array)
+    pixels = np.empty(array.shape, dtype=np.uint8)
+    step = max(1, _AT_ONCE // array[0].size)
+    for first in range(0, len(array), step):
+        values = array[first : first + step].astype(np.float32)
+        pixels[first : first + step] = np.rint((values + offset) * (255 / white))
+    return pixels
+
+
+def range_of(lowest: float, highest: float, *, is_float: bool, at: str) -> tuple[float, float]:
+    """The offset to add to the values, and the white level after that."""
+    if is_float and -1 <= lowest < 0 and highest <= 1:
+        return 1, 2
+    if lowest >= 0 and highest <= 1:
+        return 0, 1
+    if lowest >= 0 and not is_float:
+        for white in WHITES:
+            if highest <= white:
+                return 0, white
+    # Above 1 by little may be anything; a picture without any bright spot is rare.
+    if lowest >= 0 and 16 <= highest <= 255:
+        return 0, 255
+    raise DataError(
+        expected="values in 0 … 1, -1 … 1 or 0 … 255, or whole numbers up to 65535",
+        got=f"{lowest:g} … {highest:g}",
+        at=at,
+    )
+
+
+def label_names(
+    arrays: Mapping[str, npt.NDArray[Any]],
+    name: str,
+    count: int,
+    path: Path | str,
+    classes: str | None = None,
+) -> list[str]:
+    """The labels or groups in an array as text; numbers index `classes`, if given."""
+    array = arrays[name]
+    if array.ndim == 2 and array.shape[1] == 1:
+        array = array[:, 0]
+    is_whole = array.dtype.kind in "biuUS" or (
+        array.dtype.kind == "f" and bool((array == np.rint(array)).all())
+    )
+    if array.shape != (count,) or not is_whole:
+        raise DataError(
+            expected=f"{count:,} names or whole numbers, one for each image",
+            got=f"{_times(array)} {array.dtype}",
+            at=f"`{name}` in {path}",
+        )
+    if array.dtype.kind == "S":
+        return [each.decode("utf-8", "replace") for each in array.tolist()]
+    if array.dtype.kind == "U":
+        return [str(each) for each in array.tolist()]
+    places = [int(each) for each in array.tolist()]
+    if classes is None:
+        return [str(place) for place in places]
+    listed = [
+        each.decode("utf-8", "replace") if isinstance(each, bytes) else str(each)
+        for each in arrays[classes].ravel().tolist()
+    ]
+    if min(places, default=0) < 0 or max(places, default=0) >= len(listed):
+        raise DataError(
+            expected=f"labels from 0 to {len(listed) - 1}, the places in `{classes}`",
+            got=f"{min(places)} to {max(places)}",
+            at=f"`{name}` in {path}",
+        )
+    return [listed[place] for place in places]
+
+
+def _times(array: npt.NDArray[Any]) -> str:
+    return " x ".join(map(str, array.shape)) or "one value"

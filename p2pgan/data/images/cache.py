@@ -1,0 +1,215 @@
+"""The owner-only store on this machine: resized images, and the paths of nodes' images.
+
+A cache file holds the images, then an entry per source file, then a digest of the entries. An image
+that fails its own digest is decoded again. Images removed from their folder leave the cache.
+"""
+
+import hashlib
+import math
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Final
+
+import msgspec
+import numpy as np
+from platformdirs import user_cache_path
+
+from p2pgan.data.images.decode import DIGEST_BYTES
+from p2pgan.data.types import ImagesU8
+from p2pgan.errors import DataError
+from p2pgan.files import made_whole
+
+MAGIC: Final = b"p2pgan images 2\n"
+"""The trailer that identifies this file layout."""
+
+SUFFIX: Final = ".images"
+
+_TAIL: Final = 8 + 32 + len(MAGIC)
+"""Bytes behind the entries: their length, their SHA-256, and `MAGIC`."""
+
+
+class PageEntry(msgspec.Struct, frozen=True, array_like=True):
+    """The metadata of a `Page`."""
+
+    digest: bytes
+    """Digest of the pixels."""
+    white: int
+    is_negative: bool
+    is_float: bool
+
+
+class FileEntry(msgspec.Struct, frozen=True, array_like=True):
+    """The metadata of a source file."""
+
+    inside: tuple[str, ...]
+    """Its path in the folder."""
+    stamp: tuple[int, int, int]
+    """Size, modification time and inode; used to detect changes."""
+    digest: bytes
+    """Digest of the file's bytes."""
+    pages: tuple[PageEntry, ...]
+
+
+@dataclass(frozen=True, eq=False)
+class Cache:
+    """An open cache. `Cache.opened` finds one, `with` closes it."""
+
+    file: IO[bytes] | None
+    """`None` for an empty cache."""
+    entries: Mapping[tuple[str, ...], tuple[FileEntry, int]]
+    """Each file's entry and the place of its first image."""
+
+    @classmethod
+    def opened(cls, path: Path | None, image_bytes: int) -> "Cache":
+        """Opens a cache of images of `image_bytes` each (0: any size); empty if missing or
+        damaged."""
+        if path is not None:
+            with suppress(OSError, ValueError, msgspec.DecodeError):
+                file = path.open("rb")
+                try:
+                    return cls(file, _entries(file, image_bytes))
+                except BaseException:
+                    file.close()
+                    raise
+        return cls(None, {})
+
+    def __enter__(self) -> "Cache":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self.file is not None:
+            self.file.close()
+
+    def read(self, inside: tuple[str, ...], stamp: tuple[int, int, int]) -> FileEntry | None:
+        """The entry of a file, unless the file has changed."""
+        entry, _ = self.entries.get(inside, (None, 0))
+        return entry if entry is not None and entry.stamp == stamp else None
+
+    def pixels(self, entry: FileEntry, into: ImagesU8) -> bool:
+        """Reads a file's images into a contiguous array; returns whether their digests match."""
+        assert self.file is not None
+        try:
+            self.file.seek(self.entries[entry.inside][1] * into[0].nbytes)
+            count = self.file.readinto(into.data)  # type: ignore[attr-defined]
+        except OSError:
+            return False
+        digests = [digest_of(image) for image in into]
+        return count == into.nbytes and digests == [page.digest for page in entry.pages]
+
+
+def write_cache(path: Path, images: ImagesU8, entries: Sequence[FileEntry]) -> None:
+    """Replaces a cache atomically; `images` are in the order of `entries`.
+
+    Raises:
+        DataError: if the disk refuses.
+    """
+    packed = msgspec.msgpack.encode(entries)
+    with made_whole(path, DataError) as part, private(part) as file:
+        file.write(images.data)
+        file.write(packed)
+        file.write(len(packed).to_bytes(8) + hashlib.sha256(packed).digest() + MAGIC)
+
+
+def forget_withdrawn(folder: Path, files: Mapping[tuple[str, ...], tuple[int, int, int]]) -> None:
+    """Removes the caches in `folder` with an image that is not in `files` (path to stamp)."""
+    for path in sorted(folder.glob(f"*{SUFFIX}")):
+        with Cache.opened(path, 0) as cache:
+            is_whole = all(
+                files.get(inside) == entry.stamp for inside, (entry, _) in cache.entries.items()
+            )
+        if cache.file is None or not is_whole:
+            path.unlink(missing_ok=True)
+
+
+def private(path: Path) -> IO[bytes]:
+    """A new file that only its owner can read, open for writing."""
+    return os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb")
+
+
+def private_folder(store: Path, path: Path) -> Path:
+    """The owner-only subfolder of `store` for the images at `path`.
+
+    Raises:
+        DataError: if it cannot be made.
+    """
+    name = hashlib.sha256(os.fsencode(path.resolve())).hexdigest()[:16]
+    try:
+        for folder in (store, store / name):
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        (store / name).chmod(0o700)
+    except OSError as error:
+        raise DataError(
+            expected="a folder that can be written",
+            got=error.strerror or str(error),
+            at=str(store / name),
+        ) from None
+    return store / name
+
+
+def digest_of(image: np.ndarray) -> bytes:
+    """The digest of an image's pixels."""
+    return hashlib.sha256(np.ascontiguousarray(image).data).digest()[:DIGEST_BYTES]
+
+
+def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[FileEntry, int]]:
+    """Reads a cache's index: each file's entry and the position of its first image.
+
+    Raises:
+        ValueError: if it is damaged, of another layout, or has images of another size.
+    """
+    size = file.seek(0, os.SEEK_END)
+    file.seek(max(0, size - _TAIL))
+    tail = file.read()
+    length = int.from_bytes(tail[:8])
+    if tail[40:] != MAGIC or length > size - _TAIL:
+        raise ValueError("no cache of this layout")
+    file.seek(size - _TAIL - length)
+    packed = file.read(length)
+    if hashlib.sha256(packed).digest() != tail[8:40]:
+        raise ValueError("damaged entries")
+    found, place = {}, 0
+    for entry in msgspec.msgpack.decode(packed, type=list[FileEntry]):
+        found[entry.inside] = (entry, place)
+        place += len(entry.pages)
+    if image_bytes and place * image_bytes != size - _TAIL - length:
+        raise ValueError("images of another size")
+    return found
+
+
+def shape_name(shape: tuple[int, int, int]) -> str:
+    """Name of the cache of images of a shape."""
+    assert math.prod(shape) > 0
+    return "x".join(map(str, shape)) + SUFFIX
+
+
+def usual_store() -> Path:
+    """The default store, in the user's cache."""
+    return user_cache_path("p2pgan", appauthor=False) / "own"
+
+
+def remember(run: Path, node: str, data: str) -> None:
+    """Stores the path of a node's images for resuming; the run directory must not hold it.
+
+    Raises:
+        DataError: if the disk refuses.
+    """
+    note = _note(run, node)
+    with suppress(OSError):  # `made_whole` says why
+        note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with made_whole(note, DataError) as part, private(part) as file:
+        file.write(os.fsencode(Path(data).expanduser().absolute()))
+
+
+def remembered(run: Path, node: str) -> str | None:
+    """The path that `remember` stored on this machine, if any."""
+    with suppress(OSError):
+        return os.fsdecode(_note(run, node).read_bytes())
+    return None
+
+
+def _note(run: Path, node: str) -> Path:
+    name = hashlib.blake2b(repr((str(run.resolve()), node)).encode(), digest_size=16).hexdigest()
+    return usual_store() / "runs" / name

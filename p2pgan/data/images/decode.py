@@ -1,0 +1,262 @@
+"""Decodes one image file, of any mode and bit depth, into arrays of a given shape."""
+
+import hashlib
+import io
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Any, Final
+
+import numpy as np
+import numpy.typing as npt
+from PIL import Image, ImageOps
+
+from p2pgan.data.images import dicom
+from p2pgan.data.images.archive import HEAD_BYTES
+from p2pgan.data.types import ImagesU8
+from p2pgan.errors import DataError
+
+# White levels of greyscale images with more than 8 bits.
+#
+# Files do not record how many bits they use. Each image is scaled by the smallest common white
+# level that fits; `evened` then rescales a folder to one level, so that dark scans stay dark.
+
+WHITES: Final = (255, 1023, 4095, 16_383, 65_535)
+"""Brightest values of scanners and cameras: 8, 10, 12, 14 and 16 bits."""
+
+FLOAT_WHITES: Final = (1, 2, 4, 8, 16, *WHITES)
+
+OVERSHOOT: Final = 0.1
+"""Share of white by which resampled floats may exceed their range; the excess is clipped."""
+
+OUTLIER_SHARE: Final = 0.05
+OUTLIER_FACTOR: Final = 8
+"""That share of images (at least one) keeps its own white if it exceeds the rest by this factor."""
+
+Whites = npt.NDArray[np.int64]
+Flags = npt.NDArray[np.bool_]
+
+
+def white_of(lowest: float, highest: float, *, is_float: bool) -> int:
+    """The white level of an image with this value range.
+
+    Raises:
+        ValueError: if no level fits.
+    """
+    whites, slack = (FLOAT_WHITES, OVERSHOOT) if is_float else ((1, *WHITES), 0)
+    white = next((white for white in whites if highest <= white * (1 + slack)), 0)
+    if white and lowest >= -slack * max(1, highest):
+        return white
+    raise ValueError(f"values from {lowest:g} to {highest:g}, where greys lie in 0 … 65535")
+
+
+def evened(pixels: ImagesU8, whites: Whites, negatives: Flags, floats: Flags) -> Whites:
+    """Brings greys of more than 8 bits to a common white, in place.
+
+    Floats and whole numbers have one each, and floats in 0 … 1 keep theirs unless they are the few
+    dark images among other floats.
+
+    Args:
+        pixels: `[M, C, H, W]`, each by its own white.
+        whites: of each image; 0 for one of 8 bits.
+        negatives: which images have 0 for white.
+        floats: which had floats.
+    Returns:
+        The value that is 255 now in each image; 0 for one of 8 bits.
+    """
+    common = whites.copy()
+    units = floats & (whites == 1)
+    scaled = floats & ~units if 4 * units.sum() >= floats.sum() else floats
+    for group in ((whites > 0) & ~floats, scaled):
+        if group.any():
+            common[group] = np.maximum(whites[group], _common(whites[group]))
+    for place in np.flatnonzero((whites < common) | negatives).tolist():
+        levels = pixels[place] * (whites[place] / common[place])
+        pixels[place] = np.rint(255 - levels if negatives[place] else levels)
+    return common
+
+
+def _common(whites: Whites) -> int:
+    """The highest white level, ignoring outliers and blank images."""
+    ordered = np.sort(whites[whites > 1])
+    if len(ordered) < 4:
+        return int(whites.max())
+    usual = ordered[-1 - max(1, int(OUTLIER_SHARE * len(ordered)))]
+    return int(ordered[ordered < OUTLIER_FACTOR * usual][-1])
+
+
+SUFFIXES: Final = frozenset(
+    {
+        *(".avif", ".bmp", ".gif", ".j2k", ".jfif", ".jp2", ".jpe", ".jpeg", ".jpg"),
+        *(".pbm", ".pgm", ".png", ".pnm", ".ppm", ".tif", ".tiff", ".webp"),
+    }
+)
+
+MODES: Final = {1: "L", 3: "RGB"}
+"""Pillow's names of grey and coloured images, by number of channels."""
+
+DIGEST_BYTES: Final = 16
+
+_DEEP: Final = ("I;16", "I;16B", "I;16L", "I;16N", "I", "F")
+"""Pillow's modes of one grey value with more than 8 bits."""
+
+_UNREADABLE: Final = (
+    *(OSError, ValueError, SyntaxError, EOFError, Image.DecompressionBombError),
+    *(TypeError, LookupError, RuntimeError),
+)
+"""What Pillow raises for a damaged file; the last three for later pages of TIFF, and for AVIF."""
+
+_PHOTOMETRIC: Final = 262
+_WHITE_IS_ZERO: Final = 0
+"""TIFF's tag for what a value means; Pillow minds it in images of 8 bits only."""
+
+_SUBFILE: Final = 254
+_NO_PAGE: Final = 0b101
+"""TIFF's tag for what a page is, and its bits for a smaller copy or a mask of another page."""
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Page:
+    """One image of a file."""
+
+    pixels: ImagesU8
+    """`[C, H, W]`."""
+    white: int = 0
+    """The source value that maps to 255; 0 for 8-bit files."""
+    is_negative: bool = False
+    """Whether 0 is white in the file; `pixels` are not inverted yet."""
+    is_float: bool = False
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class ImageFile:
+    """The decoded images of a file."""
+
+    digest: bytes
+    """Digest of the file's bytes."""
+    pages: tuple[Page, ...]
+
+
+def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = None) -> ImageFile:
+    """Every image of a file, rotated by its EXIF tag, cropped and resized.
+
+    Each page of a TIFF file and each frame of a DICOM file is an image. Of an animation the first
+    picture is taken.
+
+    Args:
+        path: the file.
+        shape: `(C, H, W)` of what comes out, C 1 or 3. Of each image the largest part of these
+            proportions is taken, from its middle. What is transparent becomes white.
+        content: its bytes, where `path` leads into an archive.
+    Raises:
+        dicom.PassedOverError: if it has nothing to train on.
+        DataError: if it cannot be read, with the reason.
+    """
+    try:
+        with path.open("rb") if content is None else io.BytesIO(content) as file:
+            digest = hashlib.file_digest(file, "sha256").digest()[:DIGEST_BYTES]
+            return ImageFile(digest, _pages(file, shape))
+    except dicom.UnreadableError as error:
+        got, hint = error.args
+    except _UNREADABLE as error:
+        got, hint = _reason(error), ""
+    raise DataError(
+        expected="an image that can be read",
+        got=got,
+        at=str(path),
+        hint=hint or "remove it, or put a whole one in its place",
+    )
+
+
+def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, int] | None:
+    """`(C, H, W)` of a file's first image, or `None` if unreadable; grey in RGB has C = 1."""
+    with (
+        suppress(dicom.UnreadableError, dicom.PassedOverError, *_UNREADABLE),
+        path.open("rb") if content is None else io.BytesIO(content) as file,
+    ):
+        head = file.read(HEAD_BYTES)
+        file.seek(0)
+        if dicom.is_dicom(head):
+            values = next(iter(dicom.frames(file))).values
+            return 3 if values.ndim == 3 else 1, values.shape[0], values.shape[1]
+        with Image.open(file) as opened:
+            width, height = opened.size
+            is_gray = np.ptp(_page(opened, (3, 32, 32)).pixels, axis=0).max() <= 2
+        return 1 if is_gray else 3, height, width
+    return None
+
+
+def _pages(file: IO[bytes], shape: tuple[int, int, int]) -> tuple[Page, ...]:
+    file.seek(0)
+    head = file.read(HEAD_BYTES)
+    file.seek(0)
+    if dicom.is_dicom(head):
+        return tuple(
+            Page(fit(Image.fromarray(frame.values), shape))
+            if frame.values.dtype == np.uint8
+            else _deep_page(frame.values, shape, is_negative=frame.is_negative)
+            for frame in dicom.frames(file)
+        )
+    with Image.open(file) as opened:
+        return tuple(_page(frame, shape) for frame in _frames(opened))
+
+
+def fit(image: Image.Image, shape: tuple[int, int, int]) -> ImagesU8:
+    """An 8-bit image composited on white, cropped and resized, `[C, H, W]`."""
+    channels, height, width = shape
+    if image.has_transparency_data:
+        image = image.convert("RGBA")
+        image = Image.alpha_composite(Image.new("RGBA", image.size, "white"), image)
+    resized = ImageOps.fit(image.convert(MODES[channels]), (width, height), _FILTER)
+    return np.asarray(resized, dtype=np.uint8).reshape(height, width, channels).transpose(2, 0, 1)
+
+
+_FILTER: Final = Image.Resampling.LANCZOS
+
+
+def _frames(opened: Image.Image) -> Iterator[Image.Image]:
+    yield opened
+    if opened.format == "TIFF":
+        for number in range(1, getattr(opened, "n_frames", 1)):
+            opened.seek(number)
+            if not _tag(opened, _SUBFILE) & _NO_PAGE:
+                yield opened
+
+
+def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
+    channels, height, width = shape
+    # Of a JPEG file, no more pixels are decoded than resizing can use.
+    frame.draft(MODES[channels], (2 * max(height, width),) * 2)
+    is_negative = _tag(frame, _PHOTOMETRIC, 1) == _WHITE_IS_ZERO
+    ImageOps.exif_transpose(frame, in_place=True)
+    if frame.mode not in _DEEP:
+        return Page(fit(frame, shape))
+    return _deep_page(np.asarray(frame), shape, is_negative=is_negative)
+
+
+def _deep_page(greys: npt.NDArray[Any], shape: tuple[int, int, int], *, is_negative: bool) -> Page:
+    _, height, width = shape
+    values, is_float = greys.astype(np.float32), greys.dtype.kind == "f"
+    white = white_of(float(values.min()), float(values.max()), is_float=is_float)
+    resized = ImageOps.fit(Image.fromarray(values), (width, height), _FILTER)
+    levels = np.asarray(resized) * (255 / white)
+    pixels = np.rint(levels.clip(0, 255)).astype(np.uint8)
+    return Page(np.broadcast_to(pixels, shape), white, is_negative, is_float)
+
+
+def _tag(frame: Image.Image, number: int, default: int = 0) -> int:
+    """A number in a TIFF file's header."""
+    value = getattr(frame, "tag_v2", {}).get(number, default)
+    return value if isinstance(value, int) else default
+
+
+def _reason(error: Exception) -> str:
+    """A short reason; Pillow's messages repeat the path or expose internals."""
+    if isinstance(error, Image.DecompressionBombError):
+        return f"one of more than {2 * (Image.MAX_IMAGE_PIXELS or 0):,} pixels"
+    if isinstance(error, OSError) and error.errno is not None:
+        return error.strerror or str(error)
+    if isinstance(error, ValueError) and "greys" in str(error):
+        return str(error)
+    return "a damaged one"

@@ -1,0 +1,251 @@
+"""Decodes DICOM frames as a viewer shows them: rescaled, windowed, MONOCHROME1 inverted.
+
+Only pixel-related tags are read. pydicom's messages are never passed on, since they may quote a
+patient's tag.
+
+Source: DICOM PS3.3, C.11.1 (modality LUT) and C.11.2 (VOI LUT).
+"""
+
+import warnings
+from collections.abc import Iterator, MutableSequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cache
+from importlib.util import find_spec
+from typing import IO, TYPE_CHECKING, Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+if TYPE_CHECKING:
+    from pydicom import Dataset
+
+SUFFIXES: Final = (".dcm", ".dicom", ".dic", ".ima")
+
+INSTALL: Final = "`pip install 'p2pgan[dicom]'` reads DICOM"
+
+FRAMES_MAX: Final = 20_000
+FRAME_PIXELS_MAX: Final = 100_000_000
+"""A mammogram has up to 30 million."""
+
+_PIXELS: Final = ("PixelData", "FloatPixelData", "DoubleFloatPixelData")
+
+_TAGS: Final = (
+    *_PIXELS,
+    *("ExtendedOffsetTable", "ExtendedOffsetTableLengths", "Modality", "BurnedInAnnotation"),
+    *("Rows", "Columns", "NumberOfFrames", "SamplesPerPixel", "PlanarConfiguration"),
+    *("BitsAllocated", "BitsStored", "PixelRepresentation", "PhotometricInterpretation"),
+    *("RescaleSlope", "RescaleIntercept", "ModalityLUTSequence", "PixelPaddingValue"),
+    *("WindowCenter", "WindowWidth", "VOILUTFunction", "VOILUTSequence"),
+    *("SharedFunctionalGroupsSequence", "PerFrameFunctionalGroupsSequence"),
+    *(
+        keyword.format(f"{colour}PaletteColorLookupTable")
+        for colour in ("Red", "Green", "Blue")
+        for keyword in ("{}Descriptor", "{}Data", "Segmented{}Data")
+    ),
+)
+
+_MAPS: Final = ("SEG", "RTDOSE")
+"""Modalities whose pixels are masks and doses."""
+
+Values = npt.NDArray[Any]
+
+
+class UnreadableError(Exception):
+    """A file cannot be decoded; the arguments are the reason and a hint, possibly empty."""
+
+
+class PassedOverError(Exception):
+    """A file has nothing to train on; the argument is the category it is counted under."""
+
+
+@dataclass(frozen=True, eq=False)
+class DicomFrame:
+    """One image of a file."""
+
+    values: Values
+    """`[H, W]` or `[H, W, 3]`: bytes as they are shown, or greys of more bits as stored."""
+    is_negative: bool = False
+    """Whether a stored 0 is white."""
+
+
+@cache
+def is_installed() -> bool:
+    """Whether pydicom (the extra `dicom`) is installed."""
+    return find_spec("pydicom") is not None
+
+
+def is_dicom(head: bytes) -> bool:
+    """Whether a file begins with DICOM's preamble or, as old ones do, with an early tag."""
+    is_tag = head[:2] in (b"\x02\0", b"\x08\0") and b"\0" <= head[2:3] <= b"\x16"
+    has_type_or_length = head[4:6].isalpha() or (head[4:5] != b"\0" and head[5:8] == bytes(3))
+    return head[128:132] == b"DICM" or (is_tag and head[3:4] == b"\0" and has_type_or_length)
+
+
+@contextmanager
+def without_warnings() -> Iterator[None]:
+    """Silences pydicom; filters are the process's, so it is entered around all reading threads."""
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", module="pydicom")
+        yield
+
+
+def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
+    """The images of a file, one at a time.
+
+    Raises:
+        PassedOverError: for a report, a mask, or an image that names its patient in its pixels.
+        UnreadableError: if it is damaged, too large, or no decoder for it is installed.
+    """
+    if not is_installed():
+        raise UnreadableError("DICOM", INSTALL)
+    try:
+        tags = _read(file)
+        _check(tags)
+        yield from _frames(tags)
+    except (PassedOverError, UnreadableError, MemoryError):
+        raise
+    except Exception:  # noqa: BLE001 - pydicom and its decoders raise all kinds for damaged files
+        raise UnreadableError("a damaged DICOM file", "") from None
+
+
+def _read(file: Any) -> "Dataset":
+    from pydicom import dcmread, uid
+
+    tags = dcmread(file, force=True, specific_tags=list(_TAGS))
+    if not tags.file_meta.get("TransferSyntaxUID"):
+        is_implicit, _ = tags.original_encoding
+        syntax = uid.ImplicitVRLittleEndian if is_implicit else uid.ExplicitVRLittleEndian
+        tags.file_meta.TransferSyntaxUID = syntax
+    return tags
+
+
+def _check(tags: "Dataset") -> None:
+    if not any(keyword in tags for keyword in _PIXELS):
+        kind = tags.file_meta.get("MediaStorageSOPClassUID")
+        if kind and "Image Storage" in kind.name:
+            raise UnreadableError("a DICOM file that ends before its pixels do", "")
+        raise PassedOverError(".dcm without an image")
+    if tags.get("Modality") in _MAPS:
+        raise PassedOverError(".dcm with a segmentation or a dose")
+    if tags.get("BurnedInAnnotation") == "YES":
+        raise PassedOverError(".dcm whose pixels identify the patient (`BurnedInAnnotation`)")
+    if tags.Rows * tags.Columns > FRAME_PIXELS_MAX:
+        raise UnreadableError(f"one of more than {FRAME_PIXELS_MAX:,} pixels", "")
+    if _frame_count(tags) > FRAMES_MAX:
+        raise UnreadableError(f"one of more than {FRAMES_MAX:,} frames", "")
+
+
+def _frame_count(tags: "Dataset") -> int:
+    return max(1, int(tags.get("NumberOfFrames") or 1))
+
+
+def _stored(tags: "Dataset") -> Iterator[Values]:
+    """The frames as the file has them, YBR as RGB."""
+    from pydicom import uid
+    from pydicom.pixels import get_decoder, pixel_array
+
+    syntax = tags.file_meta.TransferSyntaxUID
+    try:
+        plugins = set(get_decoder(syntax).available_plugins)
+    except NotImplementedError:
+        name = f"`{syntax.name}`" if syntax in uid.AllTransferSyntaxes else "a private syntax"
+        raise UnreadableError(f"DICOM in {name}", "export it without compression") from None
+    if syntax == uid.JPEGExtended12Bit and tags.BitsStored > 8:
+        plugins -= {"pillow", "gdcm"}
+    if syntax.is_compressed and not plugins:
+        raise UnreadableError(
+            f"DICOM in `{syntax.name}`, for which no decoder is installed",
+            "`pip install 'pylibjpeg[all]'` has one",
+        )
+    for number in range(_frame_count(tags)):
+        yield pixel_array(tags, index=number)
+
+
+def _frames(tags: "Dataset") -> Iterator[DicomFrame]:
+    from pydicom.pixels import apply_color_lut
+
+    ends = cache(lambda: _ends(tags))
+    is_negative = tags.PhotometricInterpretation == "MONOCHROME1"
+    for number, stored in enumerate(_stored(tags)):
+        if tags.PhotometricInterpretation == "PALETTE COLOR":
+            colours = apply_color_lut(stored, tags)
+            yield DicomFrame(_as_bytes(colours / (255 if colours.max() <= 255 else 65_535)))
+            continue
+        if stored.ndim == 3:
+            yield DicomFrame(_as_bytes(stored / (2**tags.BitsStored - 1)))
+            continue
+        values = _rescaled(stored, tags, number)
+        shown = _windowed(values, _of_frame(tags, number, "FrameVOILUTSequence"))
+        if shown is None:
+            if values is not stored or stored.dtype.kind != "u" or stored.itemsize > 2:
+                lowest, highest = ends()
+                shown = (values.astype(np.float32) - lowest) / (highest - lowest or 1)
+            elif stored.itemsize == 1:
+                shown = stored / (2**tags.BitsStored - 1)
+            else:
+                yield DicomFrame(stored, is_negative)
+                continue
+        yield DicomFrame(_as_bytes(1 - shown if is_negative else shown))
+
+
+def _of_frame(tags: "Dataset", number: int, sequence: str) -> Any:
+    """The data set with a frame's tags: a functional group in enhanced files, else `tags`."""
+    own = tags.get("PerFrameFunctionalGroupsSequence") or ()
+    shared = tags.get("SharedFunctionalGroupsSequence") or ()
+    groups = (*own[number : number + 1], *shared)
+    return next((group.get(sequence)[0] for group in groups if group.get(sequence)), tags)
+
+
+def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
+    """Converts to modality units, such as Hounsfield's; returns `stored` itself if unchanged."""
+    from pydicom.pixels import apply_modality_lut
+
+    if tags.get("ModalityLUTSequence"):
+        return apply_modality_lut(stored.astype(np.int32), tags)
+    scale = _of_frame(tags, number, "PixelValueTransformationSequence")
+    slope, intercept = _first(scale, "RescaleSlope") or 1, _first(scale, "RescaleIntercept") or 0
+    return stored if (slope, intercept) == (1, 0) else stored.astype(np.float32) * slope + intercept
+
+
+def _windowed(values: Values, tags: "Dataset") -> Values | None:
+    """Applies the first VOI table or window (0 black, 1 white); `None` if there is neither."""
+    from pydicom.pixels import apply_voi
+
+    if tables := tags.get("VOILUTSequence"):
+        white: int = 2 ** tables[0].LUTDescriptor[2] - 1
+        return apply_voi(np.rint(values.astype(np.float32)).astype(np.int32), tags) / white
+    center, width = _first(tags, "WindowCenter"), _first(tags, "WindowWidth")
+    if center is None or width is None or width <= 0:
+        return None
+    apart, function = values.astype(np.float32) - center, tags.get("VOILUTFunction")
+    if function == "SIGMOID":
+        return np.asarray(0.5 + np.tanh(2 * apart / width) / 2)
+    if function == "LINEAR_EXACT" or width <= 1:
+        return apart / width + 0.5
+    return (apart + 0.5) / (width - 1) + 0.5
+
+
+def _ends(tags: "Dataset") -> tuple[float, float]:
+    """Minimum and maximum over all frames, ignoring padding."""
+    ends: list[float] = []
+    for number, stored in enumerate(_stored(tags)):
+        is_scanned = np.isfinite(stored)
+        if (padding := tags.get("PixelPaddingValue")) is not None:
+            is_scanned &= stored != np.array(padding).astype(stored.dtype)
+        if is_scanned.any():
+            values = _rescaled(stored, tags, number)[is_scanned]
+            ends += [float(values.min()), float(values.max())]
+    return min(ends, default=0), max(ends, default=0)
+
+
+def _first(tags: "Dataset", keyword: str) -> float | None:
+    value = tags.get(keyword)
+    if isinstance(value, MutableSequence):
+        value = value[0]
+    return None if value in (None, "") else float(value)
+
+
+def _as_bytes(shown: Values) -> Values:
+    levels: Values = np.rint(np.nan_to_num(shown).clip(0, 1) * 255)
+    return levels.astype(np.uint8)

@@ -1,0 +1,297 @@
+"""Decodes, crops and resizes many images in parallel, with a cache.
+
+Threads suffice, since Pillow releases the GIL.
+"""
+
+import math
+import os
+import time
+from collections import Counter
+from collections.abc import Callable, Generator, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+from PIL import Image
+
+from p2pgan.data.images import dicom
+from p2pgan.data.images.archive import Archive, archive_of
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
+from p2pgan.data.images.decode import evened, fit, read_image
+from p2pgan.data.images.tree import ImageEntry, ImageTree
+from p2pgan.data.types import ImagesU8, Say
+from p2pgan.errors import DataError
+
+DARK: Final = 64
+"""Images with no brighter pixel are reported: their value range may have been misread."""
+
+PROGRESS_S: Final = 10.0
+"""Interval between progress lines."""
+
+ARRAYS_AT_ONCE: Final = 100
+"""Images in memory that a thread resizes in one go."""
+
+CORES: Final = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+"""Threads that read images: as many as there are cores for this process."""
+
+
+def silent(line: str) -> None:
+    """Discards the line."""
+
+
+@dataclass(frozen=True, eq=False)
+class FittedImages:
+    """Images of one shape, with their sources."""
+
+    pixels: ImagesU8
+    """`[M, C, H, W]`."""
+    files: Sequence[ImageEntry]
+    """The source of each image; a multi-page file appears once per page."""
+    keys: Sequence[bytes]
+    """File digest and page number of each image."""
+    digests: Sequence[bytes]
+    """Pixel digest of each image."""
+    damaged: Sequence[DataError]
+    """The errors of unreadable files, which are skipped."""
+    whites: Sequence[int] = ()
+    """The white level of each source image; 0 for 8-bit images."""
+    passed_over: Counter[str] = field(default_factory=Counter)
+    """Files that turned out to have nothing to train on, by kind."""
+
+    @property
+    def remarks(self) -> list[str]:
+        """Notes on how pixel values were interpreted, so that a misreading shows."""
+        lines = []
+        if counts := Counter(filter(None, self.whites)).most_common():
+            others = "".join(
+                f", but {white:,} in {count:,} of them, such as "
+                f"`{'/'.join(self.files[self.whites.index(white)].stored)}`"
+                for white, count in counts[1:]
+            )
+            lines.append(f"greys of more than 8 bits: {counts[0][0]:,} is white{others}")
+        brightest = self.pixels.max(axis=(1, 2, 3))
+        if (dark := int((brightest < DARK).sum())) == len(brightest):
+            lines.append(f"the images are dark: nothing is brighter than {brightest.max()} of 255")
+        elif counts and 2 * dark >= len(brightest):
+            lines.append(f"{dark:,} of the images are dark: nothing in them reaches {DARK} of 255")
+        return lines
+
+
+_PROGRESS: Final[ContextVar[Say | None]] = ContextVar("progress", default=None)
+
+
+@contextmanager
+def reading_progress(say: Say) -> Iterator[None]:
+    """Redirects progress lines, and only those, to `say`."""
+    token = _PROGRESS.set(say)
+    try:
+        yield
+    finally:
+        _PROGRESS.reset(token)
+
+
+def fitted(
+    tree: ImageTree, shape: tuple[int, int, int], cache: Path | None = None, say: Say = silent
+) -> FittedImages:
+    """Reads a folder's images at `shape`, `(C, H, W)`, through the `cache` file if given.
+
+    `say` gets progress lines and failures to write the cache.
+    """
+    rows = _Rows(shape, len(tree.files))
+    with Cache.opened(cache, rows.image_bytes) as kept, _decoder(tree.root, shape) as decode:
+        new = [file for file in tree.files if kept.read(file.stored, file.stamp) is None]
+        decoded = _decoded(decode, new, _PROGRESS.get() or say)
+        try:
+            for file in tree.files:
+                entry = kept.read(file.stored, file.stamp)
+                if entry is None:
+                    rows.add(file, next(decoded))
+                elif kept.pixels(entry, rows.room(len(entry.pages))):
+                    rows.keep(file, entry)
+                else:
+                    rows.add(file, decode(file))
+        except BaseException:
+            if len(rows.entries) > len(kept.entries):  # the next start goes on from here
+                _write(cache, rows, say)
+            raise
+        finally:
+            decoded.close()
+        if rows.is_new or len(rows.entries) != len(kept.entries):
+            _write(cache, rows, say)
+    return rows.result()
+
+
+def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> FittedImages:
+    """As `fitted`, for images in memory."""
+    pixels = np.empty((sum(len(part.images) for part in parts), *shape), dtype=np.uint8)
+    files: list[ImageEntry] = []
+    keys: list[bytes] = []
+    for part in parts:
+        first = len(files)
+        keys += [digest_of(image) for image in part.images]
+        _fit_all(part.images, pixels[first : first + len(part.images)])
+        for place in range(len(part.images)):
+            group = part.groups[place] if part.groups else ""
+            label = part.labels[place] if part.labels else ""
+            files.append(
+                ImageEntry((group or str(place),), (0, 0, 0), label, part.is_test, (group,))
+            )
+    digests = [digest_of(image) for image in pixels]
+    return FittedImages(pixels, files, keys, digests, damaged=())
+
+
+def _fit_all(images: ImagesU8, into: ImagesU8) -> None:
+    if images.shape == into.shape:
+        into[:] = images
+        return
+    channels, height, width = into.shape[1:]
+
+    def fit_some(first: int) -> None:
+        for place in range(first, min(first + ARRAYS_AT_ONCE, len(images))):
+            image = images[place].transpose(1, 2, 0)
+            opened = Image.fromarray(image[..., 0] if image.shape[2] == 1 else image)
+            into[place] = fit(opened, (channels, height, width))
+
+    with ThreadPoolExecutor(CORES) as pool:
+        list(pool.map(fit_some, range(0, len(images), ARRAYS_AT_ONCE)))
+
+
+def tests_first(pixels: ImagesU8, is_test: npt.NDArray[np.bool_]) -> int:
+    """Moves test images to the front, in place and in order; returns their count."""
+    tests = pixels[is_test]
+    first = len(tests)
+    training = np.flatnonzero(~is_test)
+    for place in range(len(training) - 1, -1, -1):
+        pixels[first + place] = pixels[training[place]]
+    pixels[:first] = tests
+    return first
+
+
+Decoded = tuple[FileEntry, ImagesU8] | DataError | str
+"""A file's entry and images, its error, or the category under which it is skipped."""
+
+
+class _Rows:
+    """A growing array of images that avoids a second copy."""
+
+    def __init__(self, shape: tuple[int, int, int], images: int) -> None:
+        self._pixels = np.empty((images, *shape), dtype=np.uint8)
+        self._files: list[ImageEntry] = []
+        self._damaged: list[DataError] = []
+        self._passed_over = Counter[str]()
+        self.image_bytes = math.prod(shape)
+        self.entries: list[FileEntry] = []
+        self.is_new = False
+
+    @property
+    def pixels(self) -> ImagesU8:
+        return self._pixels[: len(self._files)]
+
+    def room(self, images: int) -> ImagesU8:
+        """A writable view for the next images."""
+        first = len(self._files)
+        if first + images > len(self._pixels):
+            more = max(first + images, len(self._pixels) * 5 // 4)
+            # No view is held but what this method gave for a file before.
+            self._pixels.resize((more, *self._pixels.shape[1:]), refcheck=False)
+        return self._pixels[first : first + images]
+
+    def add(self, file: ImageEntry, decoded: Decoded) -> None:
+        if isinstance(decoded, DataError):
+            self._damaged.append(decoded)
+            return
+        if isinstance(decoded, str):
+            self._passed_over[decoded] += 1
+            return
+        entry, images = decoded
+        self.room(len(images))[:] = images
+        self.keep(file, entry)
+        self.is_new = True
+
+    def keep(self, file: ImageEntry, entry: FileEntry) -> None:
+        """Registers a file whose images were written into `room`."""
+        self._files += [file] * len(entry.pages)
+        self.entries.append(entry)
+
+    def result(self) -> FittedImages:
+        pages = [page for entry in self.entries for page in entry.pages]
+        whites = np.array([page.white for page in pages], dtype=np.int64)
+        negatives = np.array([page.is_negative for page in pages], dtype=bool)
+        floats = np.array([page.is_float for page in pages], dtype=bool)
+        return FittedImages(
+            pixels=self.pixels,
+            files=self._files,
+            keys=[
+                entry.digest + number.to_bytes(4)
+                for entry in self.entries
+                for number in range(len(entry.pages))
+            ],
+            digests=[page.digest for page in pages],
+            damaged=self._damaged,
+            whites=evened(self.pixels, whites, negatives, floats).tolist(),
+            passed_over=self._passed_over,
+        )
+
+
+def _decoded(
+    decode: Callable[[ImageEntry], Decoded], files: Sequence[ImageEntry], say: Say
+) -> Generator[Decoded]:
+    """Decodes files in a thread pool, yielding in order and reporting progress."""
+    Image.init()  # not by all threads at once
+    pool = ThreadPoolExecutor(CORES)
+    begun = told = time.monotonic()
+    try:
+        done = pool.map(decode, files)
+        for count, each in enumerate(done, start=1):
+            yield each
+            if (now := time.monotonic()) - told >= PROGRESS_S:
+                told, left_s = now, (now - begun) / count * (len(files) - count)
+                left = f"{left_s / 60:.0f} min" if left_s > 90 else f"{left_s:.0f} s"
+                say(f"read {count:,} of {len(files):,} images, about {left} left")
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+@contextmanager
+def _decoder(root: Path, shape: tuple[int, int, int]) -> Iterator[Callable[[ImageEntry], Decoded]]:
+    """A thread-safe decoder for the files of a folder or an archive."""
+    path = archive_of(root)
+    with Archive(path) if path else nullcontext() as archive, dicom.without_warnings():
+        yield partial(_decode, root, archive, shape)
+
+
+def _decode(
+    root: Path, archive: Archive | None, shape: tuple[int, int, int], file: ImageEntry
+) -> Decoded:
+    path = root.joinpath(*file.inside)
+    try:
+        if archive is None:
+            found = read_image(path, shape)
+        else:
+            found = read_image(path, shape, archive.read(path.relative_to(archive.path).parts))
+    except dicom.PassedOverError as kind:
+        return str(kind)
+    except DataError as error:  # without its traceback, which holds the file's content
+        return DataError(expected=error.expected, got=error.got, at=error.at, hint=error.hint)
+    images = np.stack([page.pixels for page in found.pages])
+    pages = tuple(
+        PageEntry(digest_of(page.pixels), page.white, page.is_negative, page.is_float)
+        for page in found.pages
+    )
+    return FileEntry(file.stored, file.stamp, found.digest, pages), images
+
+
+def _write(cache: Path | None, rows: _Rows, say: Say) -> None:
+    """Writes the cache; a failure is only reported."""
+    if cache is not None:
+        try:
+            write_cache(cache, rows.pixels, rows.entries)
+        except DataError as error:
+            say(f"the images are read anew at the next start: {error}")

@@ -1,0 +1,397 @@
+"""Lists the images of a folder or archive, and reads class, split and group from subfolders.
+
+Skipped files are counted, and ambiguous folder structures are errors.
+"""
+
+import os
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import takewhile
+from pathlib import Path
+from typing import Final
+
+from p2pgan.data.images import dicom
+from p2pgan.data.images.archive import HEAD_BYTES, Archive, archive_of, archive_stem
+from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
+from p2pgan.data.images.decode import SUFFIXES
+from p2pgan.errors import DataError, nearest, unknown_name
+from p2pgan.files import natural
+
+TRAINING: Final = ("train", "training")
+TESTS: Final = ("val", "valid", "validation", "dev", "eval", "evaluation", "test", "testing")
+"""Names of top-level folders that define a split."""
+
+DICOM: Final = ".dcm"
+"""The category under which DICOM files are skipped without pydicom."""
+
+DISC: Final = "DICOMDIR"
+"""The index of a disc or an export of DICOM files, whose folders are patients and studies."""
+
+ADVICE: Final = {
+    DICOM: dicom.INSTALL,
+    DISC: "the folders beside it are no classes unless `classes` names them",
+    ".heic": "libheif's `heif-convert` turns it into JPEG, which is read",
+    **dict.fromkeys((*ARCHIVES, ".npy", ".npz"), "name the file itself to read it"),
+}
+"""Hints for skipped files, by suffix."""
+
+_SYSTEM: Final = ("__MACOSX", "@eaDir", "#recycle", "$RECYCLE.BIN", "System Volume Information")
+"""System folders of macOS, Synology and Windows."""
+
+
+@dataclass(frozen=True, slots=True)
+class ImageEntry:
+    """A file that should hold an image."""
+
+    inside: tuple[str, ...]
+    """Its path in the folder: subfolders, then the name."""
+    stamp: tuple[int, int, int]
+    """Size, modification time in ns, and inode; used to detect changes."""
+    label: str = ""
+    """Name of its class; empty if there are no classes."""
+    is_test: bool | None = None
+    """`None` if the folder defines no split."""
+    others: tuple[str, ...] = ()
+    """Its subfolders other than split and class."""
+
+    @property
+    def stored(self) -> tuple[str, ...]:
+        """`inside` as valid UTF-8, the key in a cache."""
+        return tuple(map(as_text, self.inside))
+
+
+@dataclass(frozen=True)
+class ImageTree:
+    """The images of a folder."""
+
+    root: Path
+    files: tuple[ImageEntry, ...]
+    """In the order of their names, those of a folder before those of its subfolders."""
+    passed_over: Counter[str] = field(default_factory=Counter)
+    """Counts of skipped files, by suffix."""
+    wrapping: tuple[str, ...] = ()
+    """Meaningless folders around all images, such as the one that was zipped."""
+    is_disc: bool = False
+    """Whether it has a `DISC`."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The class names in natural order."""
+        return tuple(sorted({file.label for file in self.files if file.label}, key=natural))
+
+    @property
+    def passed_over_text(self) -> str:
+        """A summary of the skipped files, or empty."""
+        kinds = ", ".join(
+            f"{count:,} {suffix or 'without a suffix'}"
+            + (f" ({ADVICE[suffix]})" if suffix in ADVICE else "")
+            for suffix, count in self.passed_over.most_common()
+        )
+        return f"passed over: {kinds}" if kinds else ""
+
+
+@dataclass
+class _Listing:
+    """Collects files during a walk."""
+
+    files: list[ImageEntry] = field(default_factory=list)
+    others: Counter[str] = field(default_factory=Counter)
+    discs: set[tuple[str, ...]] = field(default_factory=set)
+    """Folders with a `DISC`."""
+
+    def add(self, file: ImageEntry, head: Callable[[], bytes]) -> None:
+        """Lists an image or counts a skipped file. DICOM is detected by content, not by name."""
+        name = file.inside[-1]
+        suffix = _suffix(name)
+        if name.upper() == DISC:
+            self.discs.add(file.inside[:-1])
+            self.others[DISC] += 1
+        elif suffix in SUFFIXES:
+            self.files.append(file)
+        elif not dicom.is_dicom(head()):
+            self.others[
+                f"{suffix} not in DICOM's format" if suffix in dicom.SUFFIXES else suffix
+            ] += 1
+        elif dicom.is_installed():
+            self.files.append(file)
+        else:
+            self.others[DICOM] += 1
+
+    def tree(self, root: Path, *, is_archive: bool) -> ImageTree:
+        """The listed images, without the previews and icons of a disc's viewer."""
+        scans = [file for file in self.files if _suffix(file.inside[-1]) not in SUFFIXES]
+        discs = self.discs if self.others[DICOM] else {d for f in scans for d in self._discs_of(f)}
+        files = []
+        for file in self.files:
+            suffix = _suffix(file.inside[-1])
+            if suffix in SUFFIXES and self._discs_of(file) & discs:
+                self.others[f"{suffix} beside a {DISC}"] += 1
+            else:
+                files.append(file)
+        common = _common({file.inside[:-1] for file in files})
+        # Unpacking and packing again leaves `scans/scans/`.
+        wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
+        is_disc = bool({(), wrapping} & discs)
+        return ImageTree(root, tuple(files), self.others, common if is_disc else wrapping, is_disc)
+
+    def _discs_of(self, file: ImageEntry) -> set[tuple[str, ...]]:
+        return self.discs & {file.inside[:depth] for depth in range(len(file.inside))}
+
+
+def images_below(root: Path) -> ImageTree:
+    """The images of a folder and all its subfolders, without classes.
+
+    Args:
+        root: a folder, an archive, a folder in an archive, or a `DISC`.
+    Raises:
+        DataError: if it or a subfolder cannot be read.
+    """
+    listing = _Listing()
+    if root.name.upper() == DISC and root.is_file():
+        root = root.parent
+    if archive := archive_of(root):
+        _collect_members(archive, root.relative_to(archive).parts, listing)
+    elif root.is_dir():
+        _collect(root, (), listing, frozenset())
+    elif root.is_file():
+        is_packed = root.suffix.lower() in (".7z", ".rar", ".zst", ".iso")
+        raise DataError(
+            expected="a folder of images, a zip or tar archive, or NumPy's arrays",
+            got="a file of another kind",
+            at=str(root),
+            hint="unpack it first" if is_packed else "name its folder",
+        )
+    else:
+        raise DataError(expected="a folder of images", got="no such folder", at=str(root))
+    return listing.tree(root, is_archive=archive == root)
+
+
+def is_hidden(name: str) -> bool:
+    """Whether a file or folder is the operating system's, and no part of the data."""
+    return name.startswith(".") or name in _SYSTEM
+
+
+def _common(paths: set[tuple[str, ...]]) -> tuple[str, ...]:
+    """The folders with which all paths begin."""
+    levels = zip(*paths, strict=False)
+    return tuple(names[0] for names in takewhile(lambda names: len({*names}) == 1, levels))
+
+
+def _suffix(name: str) -> str:
+    return name.removeprefix(archive_stem(name) or os.path.splitext(name)[0]).lower()
+
+
+def _collect_members(path: Path, folder: tuple[str, ...], listing: _Listing) -> None:
+    """Adds what a folder of an archive holds, in the order that it would have on the disk."""
+    with Archive(path) as archive:
+        below = [inside for inside in archive.members if inside[:-1][: len(folder)] == folder]
+        if folder and not below:
+            known = {"/".join(inside[:-1][: len(folder)]) for inside in archive.members} - {""}
+            raise unknown_name(
+                DataError, "a folder of the archive", "/".join(folder), sorted(known), str(path)
+            )
+        for inside in sorted(below, key=lambda inside: (inside[:-1], inside[-1])):
+            file = ImageEntry(inside[len(folder) :], archive.members[inside].stamp)
+            if not any(map(is_hidden, file.inside)):
+                listing.add(file, partial(archive.head, inside))
+        if archive.links:
+            listing.others["links in the archive"] = archive.links
+
+
+def _collect(
+    folder: Path, inside: tuple[str, ...], listing: _Listing, above: frozenset[tuple[int, int]]
+) -> None:
+    """Adds what a folder holds, then what its subfolders hold; links are followed, once."""
+    below = []
+    try:
+        own = folder.stat()
+        if (own.st_dev, own.st_ino) in above:
+            return
+        with os.scandir(folder) as found:
+            entries = sorted(found, key=lambda entry: entry.name)
+        for entry in entries:
+            if is_hidden(entry.name):
+                continue
+            if entry.is_dir():
+                below.append(entry.name)
+            elif entry.is_file():
+                stat = entry.stat()
+                stamp = (stat.st_size, stat.st_mtime_ns, stat.st_ino)
+                listing.add(ImageEntry((*inside, entry.name), stamp), partial(_head, entry.path))
+            elif os.path.exists(entry.path):
+                listing.others["neither file nor folder"] += 1
+            elif suffix := _suffix(entry.name):
+                listing.others[f"{suffix} link that leads nowhere"] += 1
+            else:
+                listing.others[f"link that leads nowhere, `{'/'.join((*inside, entry.name))}`"] += 1
+    except OSError as error:
+        raise DataError(
+            expected="a folder that can be read",
+            got=error.strerror or str(error),
+            at=str(error.filename or folder),
+        ) from None
+    above |= {(own.st_dev, own.st_ino)}
+    for name in below:
+        _collect(folder / name, (*inside, name), listing, above)
+
+
+def _head(path: str) -> bytes:
+    """The beginning of a file; a locked one is an error only if its name says DICOM."""
+    try:
+        with open(path, "rb") as file:
+            return file.read(HEAD_BYTES)
+    except OSError:
+        if path.lower().endswith(dicom.SUFFIXES):
+            raise
+        return b""
+
+
+def classified(tree: ImageTree, agreed: Sequence[str] = ()) -> ImageTree:
+    """Assigns a class and a split to every image.
+
+    With `agreed` class names, the class is the subfolder of such a name at any depth; otherwise the
+    top-level subfolder. Top-level `train` and `val` or `test` are splits that contain the classes.
+
+    Raises:
+        DataError: if the subfolders can be understood in two ways, or a class has no agreed name.
+    """
+    files = _parted(tree, agreed)
+    if agreed:
+        names = {plain(name): name for name in agreed}
+        return replace(tree, files=tuple(_named(tree.root, file, names) for file in files))
+    if tree.is_disc:
+        return replace(tree, files=tuple(files))
+    tops = {file.others[0] for file in files if file.others}
+    beside = [file for file in files if not file.others]
+    if tops and beside:
+        raise DataError(
+            expected="images, or subfolders with the images of a class each",
+            got="both",
+            at=f"{tree.root.joinpath(*beside[0].inside)}, beside `{min(tops)}`",
+        )
+    if not tops:
+        return replace(tree, files=tuple(files))
+    _check_one_folder(tree.root.joinpath(*tree.wrapping), tops, files)
+    spelled = spellings(tree.root, sorted(tops))
+    files = [replace(file, label=spelled[file.others[0]], others=file.others[1:]) for file in files]
+    return replace(tree, files=tuple(files))
+
+
+def plain(name: str) -> str:
+    """A name in NFC, since file systems differ in how they store accents."""
+    return unicodedata.normalize("NFC", as_text(name))
+
+
+def as_text(name: str) -> str:
+    """A file's name as it can be stored and shown: bytes that are no UTF-8 are spelled out."""
+    return name.encode(errors="surrogateescape").decode(errors="backslashreplace")
+
+
+def loose(name: str) -> str:
+    """A name without case, accents, spaces, and inner hyphens or underscores.
+
+    Signs stay: `-1` is not `1`, nor `HER2+` `HER2-`, nor `1-10` `11-0`.
+    """
+    apart = unicodedata.normalize("NFKD", name).casefold()
+    bare = "".join(sign for sign in apart if not "\u0300" <= sign <= "\u036f")
+    return re.sub(r"[\s_]|(?<=[^\W\d])-(?=\w)|(?<=\w)-(?=[^\W\d])", "", bare)
+
+
+def _parted(tree: ImageTree, agreed: Sequence[str]) -> list[ImageEntry]:
+    """Each file with its part, if the topmost folders are parts, and with its other subfolders."""
+    names = set(map(plain, agreed))
+    depth = len(list(takewhile(lambda folder: plain(folder) not in names, tree.wrapping)))
+    files = [replace(file, others=file.inside[depth:-1]) for file in tree.files]
+    tops = {file.others[0] if file.others else "" for file in files}
+    parts = _part_names(tops)
+    training = {top for top in tops if parts[top] in TRAINING}
+    tests = {top for top in tops if parts[top] in TESTS}
+    if not training or (training | tests) & set(agreed) or not (tests or tops == training):
+        return files
+    if tops - training - tests:
+        beside = min(tops - training - tests) or "images"
+        raise DataError(
+            expected=f"the parts `{min(training)}` and `{min(tests)}` alone, or classes alone",
+            got=f"`{beside}` beside them",
+            at=str(tree.root),
+            hint="if all are classes, name them: `classes = [...]`",
+        )
+    return [
+        replace(file, is_test=file.others[0] in tests if tests else None, others=file.others[1:])
+        for file in files
+    ]
+
+
+def _part_names(tops: set[str]) -> dict[str, str]:
+    """Each name without the words that all have: `train` for `train_set` beside `test_set`."""
+    words = {top: re.findall(r"[^\W\d_]+|\d+", top.lower()) for top in tops}
+    common = set.intersection(*map(set, words.values())) if len(tops) > 1 else set()
+    return {top: " ".join(word for word in words[top] if word not in common) for top in tops}
+
+
+def _check_one_folder(root: Path, tops: set[str], files: Sequence[ImageEntry]) -> None:
+    """Refuses a single top-level folder with subfolders: either level could be the classes."""
+    common = _common({file.others for file in files})
+    below = {"".join(file.others[len(common) :][:1]) for file in files}
+    if len(tops) == 1 and len(below) > 1 and "" not in below:
+        top, folder = common[0], "/".join(common)
+        some = ", ".join(f"`{name}`" for name in sorted(below, key=natural)[:3])
+        more = ", …" if len(below) > 3 else ""
+        raise DataError(
+            expected="subfolders that are classes",
+            got=f"one, `{folder}`, with {some}{more} in it",
+            at=str(root),
+            hint=f"if those are the classes, name the folder `{folder}`; if `{top}` is one, "
+            f'say so: `classes = ["{top}"]`',
+        )
+
+
+def spellings(root: Path | str, tops: Sequence[str]) -> dict[str, str]:
+    """The class that each name stands for; two that differ in their writing alone are refused."""
+    first: dict[str, str] = {}
+    for top in tops:
+        other = first.setdefault(loose(top) or top, top)
+        if plain(other) != plain(top):
+            raise DataError(
+                expected="classes with names of their own",
+                got=f"`{other}` and `{top}`",
+                at=str(root),
+                hint="if they are one class, give them one name",
+            )
+    return {top: plain(top) for top in tops}
+
+
+def _named(root: Path, file: ImageEntry, names: dict[str, str]) -> ImageEntry:
+    """The file with its class, by the agreed name among its subfolders."""
+    labels = [plain(folder) for folder in file.others]
+    known = [label for label in labels if label in names]
+    if len(set(known)) == 1:
+        others = tuple(name for name in file.others if plain(name) != known[0])
+        return replace(file, label=names[known[0]], others=others)
+    listed = ", ".join(f"`{name}`" for name in names.values())
+    if known:
+        raise DataError(
+            expected="images of one class in a folder",
+            got=f"`{known[0]}` and `{known[1]}` in its path",
+            at=str(root.joinpath(*file.inside[:-1])),
+        )
+    if not labels:
+        raise DataError(
+            expected=f"images in subfolders that are named as the classes, {listed}",
+            got=f"`{file.inside[-1]}` beside them",
+            at=str(root),
+        )
+    meant = {loose(name): name for name in names.values()}
+    depth = next((depth for depth, label in enumerate(labels) if loose(label) in meant), 0)
+    near = meant.get(loose(labels[depth]))
+    place = root.joinpath(*file.inside[: len(file.inside) - len(file.others) + depth])
+    raise DataError(
+        expected=f"subfolders that are named as the classes, {listed}",
+        got=f"`{labels[depth]}`",
+        at=str(place),
+        hint=f"it means `{near}`? Rename it" if near else nearest(labels[0], names.values()),
+    )

@@ -1,0 +1,144 @@
+"""Use of the hardware: blocks of nodes, processes, threads, and the precision of a GPU.
+
+Between two exchanges nodes are independent, so a block of nodes can run all its iterations of a
+round before the next block starts. Small networks are bound by the overhead of calls, so blocks
+should be large; but a block's networks and moments should stay in the cache from one iteration to
+the next, so they must not be larger than that.
+
+Several processors are best used by several processes with whole blocks each. Threads that share the
+work of single calls wait for each other tens of times in an iteration, and Python threads with a
+block each wait for the interpreter's lock after every call.
+
+The rules ask for sizes alone and measure nothing, so that the same run is cut in the same way every
+time.
+"""
+
+import ctypes
+import itertools
+import platform
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Literal
+
+import torch
+
+from p2pgan.gan.models import Model
+from p2pgan.gan.modules.state import EXCLUSIVE
+
+# --------------------------------------------------------------------------------------------------
+# How precisely a GPU multiplies.
+
+Precision = Literal["float32", "tf32"]
+
+_SWITCH = {"float32": "ieee", "tf32": "tf32"}
+
+_entered: list[list[str]] = []
+"""The switches as each `products_in` has found them. Threads leave in any order, and the last one
+restores what the first has found."""
+
+
+@contextmanager
+def products_in(precision: Precision) -> Iterator[None]:
+    """Sets PyTorch's switches for products and convolutions on CUDA devices, and sets them back.
+
+    They belong to the whole process. Left alone, PyTorch multiplies in float32 and convolves in
+    TF32; we round nothing unless asked to.
+    """
+    if not torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
+        yield  # no tensor is on a GPU
+        return
+    switches = (torch.backends.cuda.matmul, torch.backends.cudnn.conv)  # type: ignore[attr-defined]
+    with EXCLUSIVE:
+        _entered.append([switch.fp32_precision for switch in switches])
+        for switch in switches:
+            switch.fp32_precision = _SWITCH[precision]
+    try:
+        yield
+    finally:
+        with EXCLUSIVE:
+            for switch, value in zip(switches, _entered.pop(), strict=True):
+                switch.fp32_precision = value
+
+
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
+"""From glibc's `malloc.h`."""
+
+
+def keep_freed_memory(model: Model) -> None:
+    """Lets the process keep up to 256 MiB that it has freed, if a model has convolutions.
+
+    glibc hands their activations back to the kernel after every step, and the next step pays a
+    page fault for each 4 KiB of them.
+    """
+    has_kernels = any(len(slot.shape) == 4 for slot in model.discriminator.slots)
+    if has_kernels and platform.libc_ver()[0] == "glibc":
+        libc = ctypes.CDLL(None)
+        libc.mallopt(M_MMAP_THRESHOLD, 32 << 20)
+        libc.mallopt(M_TRIM_THRESHOLD, 256 << 20)
+
+
+BYTES_PER_PARAMETER = 12
+"""Weight and two moments in float32; gradients are there for one layer at a time."""
+
+BLOCK_BYTES_MAX = 6 * 2**20
+"""With gradients and activations, a few such blocks share a last-level cache of 32 MiB. Larger ones
+gain little: nine nodes of `mlp-digits` share each call."""
+
+BLOCK_BYTES_MIN = 2 * 2**20
+"""Nodes of less are not worth a process of their own (four nodes of `mlp-digits`)."""
+
+SHARED_WORK_MIN = 50_000_000
+"""Parameters times batch above which single calls are worth several threads."""
+
+
+@dataclass(frozen=True)
+class Hardware:
+    """The hardware that a cohort may use."""
+
+    threads: int = 1
+    block_nodes: int | None = None
+    """Nodes of a block; `None`: as many as fit the cache."""
+    is_gpu: bool = False
+    """A GPU takes all nodes in one block: it is only busy when there is much to do at once. While
+    they are trained, their networks are in its memory twice."""
+    precision: Precision = "float32"
+    share: float = 1.0
+    """The fraction of nodes that train in a round; the others take no room in the cache."""
+
+
+def node_bytes(model: Model) -> int:
+    """What a node keeps in memory while it is trained."""
+    return BYTES_PER_PARAMETER * sum(network.size for network in model.networks.values())
+
+
+def blocks(model: Model, nodes: int, machine: Hardware) -> tuple[range, ...]:
+    """The blocks of a cohort, by index: consecutive, and as equal as can be."""
+    if machine.block_nodes is not None:
+        most = machine.block_nodes
+    elif machine.is_gpu:
+        most = nodes
+    else:
+        most = max(1, int(BLOCK_BYTES_MAX // node_bytes(model) / machine.share))
+    return even(nodes, -(-nodes // most))
+
+
+def workers(model: Model, nodes: int, machine: Hardware) -> int:
+    """Processes that are worth it for so many nodes on a machine's threads, one thread each."""
+    # Beside a GPU autograd has threads, and refuses to work in a fork; users' modules need it.
+    if machine.is_gpu or (model.outline and torch.accelerator.device_count()):
+        return 1
+    least = -(-BLOCK_BYTES_MIN // node_bytes(model))  # nodes of a process
+    return max(1, min(machine.threads, int(nodes * machine.share) // least))
+
+
+def threads_of_calls(model: Model, batch: int, machine: Hardware) -> int:
+    """Threads that share the work of single calls, where there is one process."""
+    parameters = sum(network.size for network in model.networks.values())
+    return machine.threads if batch * parameters >= SHARED_WORK_MIN else 1
+
+
+def even(nodes: int, count: int) -> tuple[range, ...]:
+    """`count` consecutive ranges, as equal as can be."""
+    cuts = [nodes * i // count for i in range(count + 1)]
+    return tuple(range(a, b) for a, b in itertools.pairwise(cuts))

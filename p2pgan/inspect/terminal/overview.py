@@ -1,0 +1,241 @@
+"""`p2pgan logs summary`: a run's results, warnings and nodes in 80 columns."""
+
+import math
+import statistics
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from operator import itemgetter
+from typing import Any, Final, NamedTuple
+
+from p2pgan.inspect.summary import NodeSummary, RunSummary
+from p2pgan.inspect.terminal.tables import quality_lines, table
+from p2pgan.inspect.text import (
+    bytes_text,
+    count_text,
+    duration_text,
+    figure_text,
+    names_text,
+    printable,
+)
+from p2pgan.types import COORDINATOR
+
+NODES_MAX: Final = 20
+"""With more nodes, only the extremes are shown by default."""
+
+WARNING: Final = "warning: "
+
+
+class Column(NamedTuple):
+    """A column of the node table."""
+
+    title: str
+    field: str
+    of_traffic: bool = False
+
+    def of(self, node: NodeSummary) -> float | None:
+        value: float | None = getattr(node.traffic if self.of_traffic else node, self.field)
+        return value
+
+
+COLUMNS: Final = (
+    Column("round", "rounds"),
+    Column("FID", "fid"),
+    Column("FID (all)", "fid_all"),
+    Column("MS", "ms"),
+    Column("loss_D", "loss_d"),
+    Column("loss_G", "loss_g"),
+    Column("sent", "sent", of_traffic=True),
+    Column("received", "received", of_traffic=True),
+    Column("mixed", "mixed", of_traffic=True),
+)
+
+
+def summary_text(
+    summary: RunSummary, *, every_node: bool = False, reasons: Mapping[str, str] | None = None
+) -> str:
+    """The page; `every_node` lists all nodes, and `reasons` explains drop reasons."""
+    parts = [
+        "\n".join(_head(summary)),
+        "\n".join(f"{WARNING}{printable(warning)}" for warning in summary.warnings),
+        "\n".join((*_scores(summary), *_vectors(summary, reasons or {}), *_others(summary))),
+        _nodes(summary, every_node=every_node),
+    ]
+    return "\n\n".join(part for part in parts if part)
+
+
+def _head(summary: RunSummary) -> Iterator[str]:
+    nodes = [node for node in summary.nodes if node.node != COORDINATOR]
+    trained = sum(node.iterations > 0 for node in nodes)
+    part = "" if trained in (0, len(nodes)) else f" ({trained} trained)"
+    part += " and a coordinator" if len(nodes) < len(summary.nodes) else ""
+    run = f"run {summary.run}: " if summary.run else ""
+    took = duration_text(summary.wall_s)
+    if summary.virtual_s:
+        took = f"{duration_text(summary.virtual_s)} of virtual time"
+    yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
+    yield (
+        f"{count_text(len(nodes), 'node')}{part}, {count_text(summary.rounds, 'round')}, "
+        f"{count_text(summary.iterations, 'iteration')} in {took}: "
+        f"{_standing(nodes)}"
+    )
+
+
+def _settings(settings: Mapping[str, Any]) -> str:
+    """Such as `gossip on digits (iid), seed 0`, as far as they are known."""
+    forms = {"algorithm": "{}", "dataset": " on {}", "partition": " ({})", "seed": ", seed {}"}
+    told = [form.format(settings[name]) for name, form in forms.items() if name in settings]
+    return "".join(told).lstrip(" ,")
+
+
+def _standing(nodes: Sequence[NodeSummary]) -> str:
+    """How the nodes ended: `finished`, or `3 finished, 1 died`."""
+    # The end of a node without a log is unknown.
+    logged = [node for node in nodes if node.stopped or node.rounds]
+    ends = Counter(node.ending for node in logged)
+    if len(ends) < 2 and len(logged) == len(nodes):
+        return printable("".join(ends)) or "nothing on record"
+    return printable(
+        ", ".join(f"{count} {end}" for end, count in ends.most_common()) or "no end yet"
+    )
+
+
+def _scores(summary: RunSummary) -> Iterator[str]:
+    samples = next((spread["samples"] for spread in summary.scores.values()), 0)
+    told = {"fid": ("FID", "lower is better")}
+    if summary.has_ms:
+        told["ms"] = ("MS", "higher is better")
+    if not samples:  # stand-ins for networks generate no images
+        told = {"fid": ("distance", "from the mean of all optima")}
+    for name, (title, meaning) in told.items():
+        if name in summary.scores:
+            about = f"{meaning}, {samples} samples" if samples else meaning
+            yield f"{title:<10}{_spread(summary, name)} ({about})"
+    if (of_all := summary.scores.get("fid_all")) is not None:
+        whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
+        yield f"{'FID (all)':<10}{_spread(summary, 'fid_all')} (against {whose})"
+    if summary.scores and samples and summary.scorer:
+        yield f"{'scorer':<10}{printable(summary.scorer)}"
+    if summary.curves.consensus:
+        last = summary.curves.consensus[-1]
+        yield f"{'consensus':<10}distance of G {figure_text(last.g)}, of D {figure_text(last.d)}"
+    if summary.quality is not None:
+        yield from quality_lines(summary.quality)
+
+
+def _spread(summary: RunSummary, name: str) -> str:
+    """Mean and deviation of a score, with the nodes at its extremes."""
+    spread, column = summary.scores[name], Column(name, name)
+    if not math.isfinite(spread["mean"]):
+        return "not finite"
+    if not spread["std"]:
+        return f"{figure_text(spread['mean'])} of each node"
+    (least, one), (most, other) = _ends([n for n in summary.nodes if n.is_scored], column)
+    return (
+        f"{figure_text(spread['mean'])} ± {figure_text(spread['std'])}, "
+        f"{figure_text(least)} (`{printable(one)}`) to {figure_text(most)} (`{printable(other)}`)"
+    )
+
+
+def _ends(
+    nodes: Sequence[NodeSummary], column: Column
+) -> tuple[tuple[float, str], tuple[float, str]]:
+    """The minimum and maximum of a column, each with the first node that has it."""
+    known = [(value, node.node) for node in nodes if (value := column.of(node)) is not None]
+    return min(known, key=itemgetter(0)), max(known, key=itemgetter(0))
+
+
+def _vectors(summary: RunSummary, reasons: Mapping[str, str]) -> Iterator[str]:
+    """The balance of vectors: sent equals received, dropped and in flight."""
+    if not summary.sent and not summary.received:
+        return
+    lost = sum(not one.is_received for one in summary.unaccounted)
+    ends = {
+        "received": summary.received,
+        "dropped": summary.dropped,
+        "on their way": len(summary.on_way),
+        "to nodes without a log": sum(not one.is_received for one in summary.elsewhere),
+        "without an end": lost,
+    }
+    # The log of a single node knows what came, and not that it was sent.
+    sign, plus = (" = ", " + ") if summary.sent == sum(ends.values()) else (", ", ", ")
+    told = plus.join(f"{count} {end}" for end, count in ends.items() if count)
+    yield f"{'vectors':<10}{summary.sent} sent ({bytes_text(summary.bytes_sent)}){sign}{told}"
+    if summary.received:
+        fates = {
+            "mixed": summary.mixed,
+            "judged": summary.judged,
+            "of no use": summary.discarded,
+            "held when a log ends": len(summary.held),
+        }
+        told = ", ".join(f"{count} {fate}" for fate, count in fates.items() if count)
+        yield f"{'received':<10}{told}"
+        yield from _reasons(summary.discarded_reasons, reasons)
+    if summary.dropped:
+        yield f"{'dropped':<10}{summary.dropped}"
+        yield from _reasons(summary.dropped_reasons, reasons)
+    if summary.on_way:
+        ways = names_text({f"{one.sender}→{one.receiver}" for one in summary.on_way})
+        yield f"{'on way':<10}{len(summary.on_way)} when a log ends: {ways}"
+    if summary.copies:
+        yield f"{'repeated':<10}{summary.copies} came a second time, and were refused"
+
+
+def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[str]:
+    for reason, times in counts.items():
+        meaning = f": {reasons[reason]}" if reason in reasons else ""
+        yield f"{'':<10}{times:>5} {printable(reason)}{meaning}"
+
+
+def _others(summary: RunSummary) -> Iterator[str]:
+    """Counted messages, suspicions, broken connections and injected faults."""
+    for kind, tally in summary.unrecorded.items():
+        yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
+    suspected = [one for one in summary.troubled if one.suspected_by]
+    if suspected:
+        found = sum(one.recovered > 0 for one in suspected)
+        names = names_text([one.node for one in suspected])
+        yield f"{'suspected':<10}{names}; {found} of them answered again"
+    missed = [one for one in summary.troubled if one.lost_by]
+    if missed:
+        yield f"{'missed':<10}{names_text([one.node for one in missed])}: connections broke"
+    if summary.faults:
+        yield f"{'faults':<10}{summary.faults} injected"
+
+
+def _nodes(summary: RunSummary, *, every_node: bool) -> str:
+    nodes = summary.nodes
+    if not nodes:
+        return ""
+    columns = [
+        column
+        for column in COLUMNS
+        if any(column.of(node) is not None for node in nodes)
+        and (summary.has_ms or column.field != "ms")
+    ]
+    if len(nodes) > NODES_MAX and not every_node:
+        return _spreads(nodes, columns)
+    rows = [
+        [
+            node.node,
+            *(_cell(column.of(node)) for column in columns),
+            node.ending if node.stopped else "-",
+        ]
+        for node in nodes
+    ]
+    return table(["node", *(column.title for column in columns), "end"], rows)
+
+
+def _spreads(nodes: Sequence[NodeSummary], columns: Sequence[Column]) -> str:
+    """A row for each figure, with the nodes at its ends."""
+    rows = []
+    for column in columns:
+        (least, one), (most, other) = _ends(nodes, column)
+        known = [value for node in nodes if (value := column.of(node)) is not None]
+        whose = ("", "") if least == most else (f"`{one}`", f"`{other}`")
+        middle = _cell(statistics.median_low(known))
+        rows.append([column.title, _cell(least), whose[0], middle, _cell(most), whose[1]])
+    return table(["each node", "least", "", "median", "most", ""], rows)
+
+
+def _cell(value: float | None) -> str:
+    return str(value) if isinstance(value, int) else figure_text(value)

@@ -1,0 +1,146 @@
+"""`p2pgan logs path`: the history of one vector, from its sender to its outcome."""
+
+from collections.abc import Iterator, Mapping
+from itertools import takewhile
+from typing import Any, Literal
+
+import msgspec
+
+from p2pgan.errors import RecordError
+from p2pgan.inspect.terminal.sentences import words
+from p2pgan.inspect.terminal.tail import fields_of
+from p2pgan.inspect.text import RecordClock, printable
+from p2pgan.inspect.vectors.accounts import REPEATED
+from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
+from p2pgan.record.rundir import Log, records_of, skimmed
+from p2pgan.record.schema import NodeStarted, NodeStopped, Record, VectorDropped, VectorSent
+from p2pgan.text.escaping import shell_word
+
+Fate = Literal["mixed", "judged", "discarded", "dropped", "held", "on_way", "refused"]
+"""The outcome as `Edge` counts it; `refused` is for kinds without individual records."""
+
+
+class PathStep(msgspec.Struct, frozen=True, kw_only=True):
+    """One record of the sender or the receiver."""
+
+    node: str
+    at: str
+    """Time of day (UTC), or virtual seconds."""
+    after_s: float
+    """Time since the first step, subject to clock skew between machines."""
+    told: str
+    """The record as a sentence."""
+    record: dict[str, object]
+
+
+class VectorPath(msgspec.Struct, frozen=True, kw_only=True):
+    """The history of one vector."""
+
+    exchange: str
+    sender: str
+    receiver: str
+    fate: Fate
+    reason: str | None
+    """The receiver's drop reason, or else the sender's."""
+    disagreed: bool
+    """Whether the sender abandoned a vector that arrived, because the answer was lost."""
+    steps: list[PathStep]
+
+
+def way_of(log: Log, exchange: str) -> VectorPath:
+    """The history of the vector with this exchange id; a single log knows one end only.
+
+    Raises:
+        RecordError: if the log cannot be read, or knows no such vector.
+    """
+    tally, clock = VectorTally(), RecordClock()
+    found: list[tuple[Record, float, str]] = []
+    reasons: dict[str, str] = {}
+    for record in records_of(log):
+        clock.see(record)
+        body: Any = record.body
+        if getattr(body, "exchange", None) == exchange:
+            found.append((record, clock.since_s(record), clock.text(record)))
+            tally.add(record)
+            if isinstance(body, VectorDropped) and body.reason != REPEATED:
+                reasons[record.node] = body.reason
+        elif isinstance(body, NodeStarted | NodeStopped):
+            tally.add(record)
+    if not found:
+        raise _unknown(log, exchange)
+    first, begun_s, _ = found[0]
+    edges, other = tally.edges(), getattr(first.body, "peer", "")
+    sender, receiver = (edges[0].sender, edges[0].receiver) if edges else (other, first.node)
+    fate = _fate(edges[0]) if edges else "refused"
+    is_of_use = fate in ("mixed", "judged")
+    return VectorPath(
+        exchange=exchange,
+        sender=sender,
+        receiver=receiver,
+        fate=fate,
+        reason=None if is_of_use else reasons.get(receiver, reasons.get(sender)),
+        disagreed=sender in reasons and fate not in ("dropped", "refused"),
+        steps=[
+            PathStep(
+                node=record.node,
+                at=at,
+                after_s=since_s - begun_s,
+                told=words(record.kind, fields_of(record)).removesuffix(f": {printable(exchange)}"),
+                record=record.to_dict(),
+            )
+            for record, since_s, at in found
+        ],
+    )
+
+
+def way_text(way: VectorPath, reasons: Mapping[str, str]) -> str:
+    """The outcome, then the records of both ends; `reasons` explains drop reasons."""
+    width = max(4, *(len(printable(step.node)) for step in way.steps))
+    steps = [
+        f"{step.at} {step.after_s:>+9.3f} s  {printable(step.node):<{width}}  {step.told}"
+        for step in way.steps
+    ]
+    return "\n".join([*_verdict(way, reasons), "", *steps])
+
+
+def _verdict(way: VectorPath, reasons: Mapping[str, str]) -> Iterator[str]:
+    sender, receiver = printable(way.sender), printable(way.receiver)
+    ends = {
+        "mixed": f"mixed by `{receiver}`",
+        "judged": f"judged by `{receiver}`",
+        "discarded": f"received by `{receiver}`, and of no use",
+        "dropped": f"never taken by `{receiver}`",
+        "held": f"received by `{receiver}`, whose log breaks off before it was mixed",
+        "on_way": "no end: it was on its way when a log breaks off, or its receiver's is not here",
+        "refused": f"refused by `{receiver}`",
+    }
+    yield f"{printable(way.exchange)}, from `{sender}` to `{receiver}`"
+    yield ends[way.fate]
+    if way.reason is not None:
+        meaning = f": {reasons[way.reason]}" if way.reason in reasons else ""
+        yield f"reason: {printable(way.reason)}{meaning}"
+    if way.disagreed:
+        yield f"`{sender}` gave it up all the same: it never heard that it had come"
+
+
+def _fate(edge: Edge) -> Fate:
+    fates: tuple[Fate, ...] = ("mixed", "judged", "discarded", "dropped", "held", "on_way")
+    return next(fate for fate in fates if getattr(edge, fate))
+
+
+def _unknown(log: Log, exchange: str) -> RecordError:
+    """The error for an unknown id, suggesting the one with the longest common prefix."""
+    near, length = "", 0
+    for record in skimmed(log):
+        if isinstance(record.body, VectorSent):
+            known = record.body.exchange
+            same = sum(takewhile(bool, map(str.__eq__, known, exchange)))
+            if same > length:
+                near, length = known, same
+    like = f"did you mean `{printable(near)}`? " if near else ""
+    return RecordError(
+        expected="the id of an exchange in this log",
+        got=f"`{printable(exchange)}`",
+        at="EXCHANGE",
+        hint=f"{like}`p2pgan logs tail {shell_word(str(log))} --kind vector_sent` shows ids",
+    )

@@ -1,0 +1,558 @@
+"""Turns records into sentences, and selects those worth showing while a run goes on.
+
+A kind without a sentence is shown with its raw fields.
+"""
+
+import math
+import re
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, Literal
+
+from p2pgan.inspect.liveness import Liveness
+from p2pgan.inspect.recognition import FORGOTTEN
+from p2pgan.inspect.terminal.tail import fields_of, head_of, plain
+from p2pgan.inspect.text import RecordClock, bytes_text, count_text, number_text, printable
+from p2pgan.record.schema import (
+    FaultInjected,
+    LinkChanged,
+    NodeStarted,
+    NodeStopped,
+    PeerLost,
+    Record,
+)
+from p2pgan.types import COORDINATOR
+
+Weight = Literal["warning", "news", "progress", "detail"]
+"""A record's importance. Live output shows `progress` now and then, and `detail` never."""
+
+PROGRESS_S: Final = 5.0
+"""Least interval between progress lines of one kind and node."""
+
+LINES_PER_S: Final = 20
+"""Lines of a merged view; more cannot be read, and would slow the supervisor down."""
+
+LINES_AT_ONCE: Final = 60
+"""The burst allowance, as when twenty nodes start."""
+
+DETAILS: Final = frozenset(
+    {
+        *("vector_sent", "vector_received", "vector_mixed", "vector_judged", "vector_dropped"),
+        *("vector_returned", "traffic", "consensus", "quality", "recognition"),
+        *("samples_saved", "run_started"),
+    }
+)
+VECTORS: Final = frozenset(kind for kind in DETAILS if kind.startswith("vector_"))
+PROGRESS: Final = frozenset({"round_finished", "checkpoint_saved"})
+
+REFUSALS: Final[Mapping[str, str]] = {
+    "protocol": "another version of p2pgan",
+    "run": "it is of another run",
+    "images": "images of another size or color",
+    "classes": "other names of classes",
+    "architecture": "other settings",
+    "scorer": "it shares statistics by another scorer",
+    "identity_taken": "another process has that id",
+    "own_address": "the address is the node's own",
+    "not_neighbor": "the overlay does not join the two",
+    "wrong_node": "another node answers at that address",
+    "wrong_key": "its key is that of another node",
+    "faults": "too many messages that cannot be used",
+    "flood": "it fills our memory, and its connection was cut",
+    "no_connection": "its address makes no sense, or this machine has no room for a connection",
+}
+"""The wording for each reason of a failed handshake."""
+
+LOSSES: Final[Mapping[str, str]] = {
+    "left": "left",
+    "silent": "died or is cut off",
+    "disconnected": "lost a connection",
+    "detached": "is no longer a neighbor",
+}
+"""The wording for each reason of `peer_lost`."""
+
+ENDS: Final[Mapping[str, str]] = {
+    "finished": "finished {}",
+    "failed": "failed {}",
+    "crash": "died {}",
+    "stopped": "stopped {}, on request",
+    "interrupted": "stopped {}, interrupted",
+    "terminated": "stopped {}, on a signal",
+    "aborted": "stopped {}, without saving",
+    "refused": "gave up {}, refused by peers",
+    "alone": "gave up {}, left alone",
+    "coordinator gone": "gave up {}, without a coordinator",
+}
+"""How a node ended, by the reason; `{}` is when."""
+
+OUTAGES: Final[Mapping[str, tuple[str, str]]] = {
+    "crash": ("died", "came back"),
+    "absence": ("went offline", "came back online"),
+    "freeze": ("froze", "woke up"),
+    "pause": ("paused training", "resumed training"),
+    "full_disk": ("ran out of disk space", "got disk space back"),
+    "late": ("joined late", "joined late"),
+    "partition": ("the network split", "the network healed"),
+}
+"""The beginning and the end of each simulated fault."""
+
+ABOUT_PEERS: Final = frozenset(
+    {"peer_joined", "peer_suspected", "peer_recovered", "peer_lost", "peer_degraded"}
+)
+"""Record kinds that every neighbor of a node writes about it."""
+
+ABOUT_ITSELF: Final = frozenset({"node_started", "node_stopped", "node_degraded", "fault_injected"})
+
+
+class StatusChange(Record, frozen=True, kw_only=True):
+    """A record restated as a change in one node's status."""
+
+    about: str
+    predicate: str
+    """Such as `died`; it fits one node and several."""
+    weight: Weight
+
+
+def node_name(node: str) -> str:
+    """`node 2` or `the coordinator`; an id that could pass for words is quoted."""
+    if node == COORDINATOR:
+        return "the coordinator"
+    return f"node {node}" if re.fullmatch(r"[\w.-]+", node) else f"node `{printable(node)}`"
+
+
+def weight_of(kind: str, fields: Mapping[str, Any]) -> Weight:
+    """The importance of a record."""
+    match kind:
+        case "peer_refused":
+            # A peer that is leaving is told of a moment later than it might have been.
+            return "detail" if fields["reason"] == "leaving" else "warning"
+        case "fault_injected" if str(fields.get("detail")).startswith("ends"):
+            return "news"
+        case "checkpoint_failed" | "fault_injected" | "sum_failed" | "update_clipped":
+            return "warning"
+        case "records_dropped":
+            return "warning"
+        case "node_stopped" if fields["reason"] in {"failed", "refused"}:
+            return "warning"
+        case "peer_lost":
+            return "warning" if fields["reason"] in {"silent", "dead"} else "news"
+        case "link_changed":
+            return "warning" if "none" in (fields["outward"], fields["inward"]) else "news"
+        case "node_degraded":
+            return "warning" if fields["is_degraded"] else "news"
+        case "run_started" if fields.get("is_anew"):
+            return "warning"
+    if kind in DETAILS:
+        return "detail"
+    return "progress" if kind in PROGRESS else "news"
+
+
+def words(kind: str, fields: Mapping[str, Any]) -> str:
+    """A record as a sentence, from its kind and its fields."""
+    if kind in VECTORS:
+        told = _of_vector(kind, printable(fields["peer"]), fields)
+    elif kind == "fault_injected":
+        told = _of_fault(fields)
+    elif kind == "link_changed":
+        told = way_in_words(LinkChanged(**fields))
+    elif "peer" in fields:
+        told = _of_peer(kind, node_name(fields["peer"]), fields)
+    elif kind.startswith("node_"):
+        told = _of_node(kind, fields)
+    else:
+        told = _of_work(kind, fields)
+    return told or plain(kind, fields)
+
+
+def weigh(record: Record) -> Weight:
+    """As `weight_of`, of a whole record."""
+    return (
+        record.weight
+        if isinstance(record, StatusChange)
+        else weight_of(record.kind, fields_of(record))
+    )
+
+
+def text_of(record: Record) -> str:
+    """As `words`, of a whole record."""
+    if isinstance(record, StatusChange):
+        return f"{node_name(record.about)} {record.predicate}"
+    return words(record.kind, fields_of(record))
+
+
+def sentence(record: Record) -> str:
+    """`text_of` with the writing node's name, for output without a node column."""
+    is_clear = isinstance(record, StatusChange) or not record.node
+    return text_of(record) if is_clear else f"{node_name(record.node)}: {text_of(record)}"
+
+
+def line_in_words(record: Record, clock: RecordClock | None = None) -> str:
+    """One line: time, node, and the record as a sentence, warnings marked."""
+    mark = "warning: " if weigh(record) == "warning" else ""
+    return f"{head_of(record, clock)} {mark}{text_of(record)}"
+
+
+def way_in_words(link: LinkChanged) -> str:
+    """Describes a link's route, or its missing direction."""
+    match link.outward, link.inward:
+        case "none", "none":
+            told = "has no link with us in either direction"
+        case "none", _:
+            told = "reaches us, and we cannot reach it"
+        case _, "none":
+            told = "is reached, and cannot reach us"
+        case _ if link.relay is not None:
+            told = f"is linked through {node_name(link.relay)}"
+        case "reverse", _:
+            told = "cannot be called: its connection serves both ways"
+        case _, "reverse":
+            told = "cannot call us: our connection serves both ways"
+        case _:
+            told = "is linked directly both ways"
+    reason = f" ({printable(link.reason)})" if link.reason else ""
+    return f"{node_name(link.peer)} {told}{reason}"
+
+
+def _of_peer(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
+    match kind:
+        case "peer_joined":
+            return f"{peer} joined"
+        case "peer_suspected":
+            by = f", says {node_name(fields['by'])}" if fields.get("by") else ""
+            return f"{peer} stopped answering{by}"
+        case "peer_recovered":
+            return f"{peer} answered again"
+        case "peer_degraded":
+            return f"{peer} {_of_node('node_degraded', fields)}"
+        case "peer_lost":
+            reason = fields["reason"]
+            return f"{peer} {LOSSES.get(reason) or f'is gone ({printable(reason)})'}"
+        case "peer_refused" if fields["by"] == "us":
+            return f"refused {peer}: {refusal_text(fields.get('detail') or fields['reason'])}"
+        case "peer_refused":
+            return f"{peer} refuses us: {refusal_text(fields.get('detail') or fields['reason'])}"
+        case _:
+            return ""
+
+
+def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
+    """A sentence that ends with the exchange id, for `p2pgan logs path`."""
+    what = "+".join(fields["nets"]) or "a message"
+    purpose = f" ({printable(fields['purpose'])})" if "purpose" in fields else ""
+    vector, exchange = f"{what}{purpose}", printable(fields["exchange"])
+    match kind:
+        case "vector_sent":
+            size = bytes_text(fields["bytes"])
+            return f"sent {vector} to `{peer}`, {size}: {exchange}"
+        case "vector_received":
+            return f"received {vector} from `{peer}`: {exchange}"
+        case "vector_mixed":
+            weight = f", weight {fields['weight']:.3g}" if "weight" in fields else ""
+            return f"mixed {vector} of `{peer}`{weight}{_age(fields)}: {exchange}"
+        case "vector_returned":
+            return f"took back {vector}, which `{peer}` did not take: {exchange}"
+        case "vector_judged":
+            return f"judged {vector} of `{peer}`, FID {_figure(fields['score'], 1)}: {exchange}"
+        case "vector_dropped":
+            reason = printable(fields["reason"])
+            return f"dropped {vector}, `{peer}` at the other end, {reason}: {exchange}"
+        case _:
+            return ""
+
+
+def _age(fields: Mapping[str, Any]) -> str:
+    """The staleness of a mixed vector, as a clause."""
+    rounds = fields.get("staleness_rounds") or 0
+    if not rounds:
+        return ""
+    return f", {count_text(abs(rounds), 'round')} {'old' if rounds > 0 else 'ahead'}"
+
+
+def _of_fault(fields: Mapping[str, Any]) -> str:
+    """Describes a simulated fault of a node or an edge."""
+    if fields["fault"] in OUTAGES:
+        when, _, sides = fields.get("detail", "").partition(": ")
+        how = f", {printable(sides)}" if sides and when != "ends" else ""
+        return f"{OUTAGES[fields['fault']][when == 'ends']}{how} (simulated)"
+    peer = f" towards `{printable(fields['peer'])}`" if "peer" in fields else ""
+    detail = f" {printable(fields['detail'])}" if "detail" in fields else ""
+    return f"simulated {printable(fields['fault']).replace('_', ' ')}{peer}{detail}"
+
+
+def _of_node(kind: str, fields: Mapping[str, Any]) -> str:
+    match kind:
+        case "node_started":
+            pid = f", process {fields['pid']}" if "pid" in fields else ""
+            return f"started{pid}"
+        case "node_stopped":
+            made = count_text(fields["iterations"], "iteration")
+            if end := ENDS.get(fields["reason"]):
+                return end.format(f"after {made}")
+            return f"stopped after {made}: {printable(fields['reason'])}"
+        case "node_degraded" if fields["is_degraded"]:
+            return "got stuck in training"
+        case "node_degraded":
+            return "made progress again"
+        case _:
+            return ""
+
+
+def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
+    match kind:
+        case "run_started" if fields.get("is_anew"):
+            return "no checkpoint to go on from: the run begins anew"
+        case "run_started":
+            return f"the run begins: {printable(str(fields['config'].get('algorithm', '-')))}"
+        case "round_finished":
+            return f"round {fields['round']}, {fields['iterations']} iterations"
+        case "scores":
+            fid = f"FID {_figure(fields.get('fid'), 1)}"
+            if fields.get("nodes_all") is not None:
+                nodes = f"test images of {fields['nodes_all']} nodes"
+                fid += f" ({_figure(fields.get('fid_all'), 1)} against the {nodes})"
+            made = f"round {fields['round']}, {fields['iterations']} iterations"
+            if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
+                return f"{made}: diverged, no FID"
+            return f"{made}: {fid}, MS {_figure(fields.get('ms'), 2)}"
+        case "statistics_shared":
+            return f"scores are held against the test images of {fields['nodes']} nodes as well"
+        case "sum_failed":
+            return f"round {fields['round']} has no sum: {printable(fields['reason'])}"
+        case "update_clipped":
+            clipped = count_text(fields["values"], "value")
+            return f"round {fields['round']}: {clipped} of the update clipped to `fl.secure_limit`"
+        case "records_dropped":
+            return f"the disk hung: {count_text(sum(fields['kinds'].values()), 'record')} left out"
+        case "agreed":
+            return f"adopted the networks of {node_name(fields['origin'])}"
+        case "overlay_changed":
+            gap = fields.get("spectral_gap")
+            edges = count_text(fields["edges"], "edge")
+            nodes = count_text(fields["nodes"], "node")
+            told = "" if gap is None else f", spectral gap {number_text(gap)}"
+            return f"the overlay has {nodes} and {edges} now{told}"
+        case "quality":
+            samples = count_text(fields["samples"], "sample")
+            return f"final FID {_figure(fields.get('fid'), 1)} on {samples}"
+        case "recognition":
+            known = [share for share in fields["classes"] if share is not None]
+            forgotten = sum(share < FORGOTTEN for share in known)
+            return f"its discriminator has forgotten {forgotten} of {len(known)} classes"
+        case "consensus":
+            distances = (number_text(fields.get(net)) for net in "gd")
+            return "consensus distance of G {}, of D {}".format(*distances)
+        case "traffic":
+            counts = (
+                sum(t["messages"] for t in fields[way].values()) for way in ("sent", "received")
+            )
+            return "{} messages sent and {} received since the last count".format(*counts)
+        case "samples_saved":
+            return f"saved {count_text(fields['count'], 'sample')}: {printable(fields['path'])}"
+        case "checkpoint_saved":
+            return f"saved {printable(fields['path'])}"
+        case "checkpoint_failed":
+            return f"not saved: {printable(fields['reason'])}"
+        case "checkpoint_restored":
+            made = count_text(fields["iterations"], "iteration")
+            return f"goes on from {printable(fields['path'])}, after {made}"
+        case _:
+            return ""
+
+
+def refusal_text(reason: str) -> str:
+    """A reason in words, and as it stands in the log."""
+    return f"{REFUSALS[reason]} (`{reason}`)" if reason in REFUSALS else printable(reason)
+
+
+def _figure(value: float | None, digits: int) -> str:
+    return f"{float('nan') if value is None else value:.{digits}f}"
+
+
+class Narrator:
+    """Tells once what happens to a node, however many neighbors notice.
+
+    A neighbor cannot tell a dead peer from a broken cable; the peer's own log can. A node has
+    `died` if its connection broke, a neighbor gave it up, and its log has ended.
+    """
+
+    def __init__(self) -> None:
+        self._standing = Liveness()
+        self._told: dict[str, set[str]] = {}
+        """The reports shown about each node since it was last healthy."""
+        self._broken: set[str] = set()
+        """Doubted nodes that have lost a connection."""
+        self._explained: set[str] = set()
+        """Nodes whose silence has a cause that was told."""
+        self._overlay = ""
+
+    def explain(self, node: str) -> None:
+        """Mutes reports on a node until it restarts; the caller has explained its silence."""
+        self._explained.add(node)
+
+    def has_died(self, node: str) -> bool:
+        own, is_dead = self._standing.own_status(node), self._standing.status(node) == "dead"
+        return own == "dead" or (is_dead and own is not None and node in self._broken)
+
+    def retell(self, record: Record) -> Record | None:
+        """Returns the record, its restatement as a `StatusChange`, or `None` if it is redundant."""
+        if record.kind in ABOUT_PEERS:
+            return self._of_peer(record, fields_of(record)["peer"])
+        if record.kind in ABOUT_ITSELF and record.node:
+            return self._of_itself(record)
+        if record.node in self._standing.doubts:
+            self._standing.add(record)
+        if record.kind == "overlay_changed":  # which every member notes
+            before, self._overlay = self._overlay, text_of(record)
+            return None if before == self._overlay else record
+        return record
+
+    def _of_itself(self, record: Record) -> Record | None:
+        node, before = record.node, self._standing.own_status(record.node)
+        self._standing.add(record)
+        predicate = text_of(record)
+        match record.body:
+            case NodeStarted():
+                is_told = node in self._explained or "died" in self._told.get(node, ())
+                if before is not None:
+                    again = "restarted" if is_told or before == "stopped" else "died and restarted"
+                    predicate = predicate.replace("started", again)
+                self._forget(node)
+                self._explained.discard(node)
+            case NodeStopped() if before == "dead":
+                return None
+            case NodeStopped():
+                self.explain(node)
+            case FaultInjected() if before == "stopped":
+                return None
+            case FaultInjected(fault="crash", detail="ends"):
+                return None  # its start follows
+            case FaultInjected(fault="absence" | "freeze", detail="ends"):
+                self._explained.discard(node)
+            case FaultInjected(fault="crash" | "absence" | "freeze"):
+                self.explain(node)
+            case FaultInjected() if record.body.fault not in OUTAGES:
+                return record
+        return _turn(record, node, predicate, weigh(record))
+
+    def _of_peer(self, record: Record, peer: str) -> Record | None:
+        standing, before = self._standing, self._standing.status(peer)
+        standing.add(record)
+        status = standing.status(peer)
+        if peer in self._explained:
+            return None
+        if status in ("suspect", "dead"):
+            return self._doubted(record, peer)
+        if (told := self._forget(peer)) and status != "stopped":
+            is_wrong = "died" in told
+            return _turn(record, peer, "answered again" + ", alive after all" * is_wrong, "news")
+        if standing.own_status(peer) is None and status != before:
+            return _turn(record, peer, _predicate(record, peer), weigh(record))
+        return None
+
+    def _doubted(self, record: Record, peer: str) -> Record | None:
+        """Reports the first suspicion of a peer, and the verdict once it is given up."""
+        reason = record.body.reason if isinstance(record.body, PeerLost) else ""
+        told = self._told.setdefault(peer, set())
+        if reason == "disconnected":
+            self._broken.add(peer)
+        if reason == "silent":
+            predicate = self._verdict(peer)
+        elif not told and (reason == "disconnected" or record.kind == "peer_suspected"):
+            predicate = LOSSES.get(reason, "stopped answering")
+        else:
+            return None
+        if predicate in told:
+            return None
+        told.add(predicate)
+        return _turn(record, peer, predicate, weigh(record))
+
+    def _verdict(self, node: str) -> str:
+        if self.has_died(node):
+            return "died"
+        if self._standing.own_status(node) is None:
+            return "died or got cut off"
+        if self._standing.status(node) == "dead":
+            return "fell silent: dead, frozen or very slow"
+        return "got cut off, but kept running"
+
+    def _forget(self, node: str) -> set[str]:
+        self._broken.discard(node)
+        return self._told.pop(node, set())
+
+
+def _predicate(record: Record, peer: str) -> str:
+    return text_of(record).removeprefix(f"{node_name(peer)} ")
+
+
+def _turn(record: Record, about: str, predicate: str, weight: Weight) -> StatusChange:
+    fields = {name: getattr(record, name) for name in Record.__struct_fields__}
+    return StatusChange(**fields, about=about, predicate=predicate, weight=weight)
+
+
+class Teller:
+    """Selects records for live output: all news, and progress at intervals."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock, self._begun_s = clock, clock()
+        self._told_s: dict[tuple[str, str], float] = {}
+
+    def tell(self, node: str, kind: str, fields: Mapping[str, Any]) -> str | None:
+        """A record's line, warnings marked; `None`: it is left out."""
+        match weight_of(kind, fields):
+            case "warning":
+                return f"warning: {words(kind, fields)}"
+            case "news":
+                return words(kind, fields)
+            case "progress" if self._is_due(node, kind):
+                return words(kind, fields)
+            case _:
+                return None
+
+    def _is_due(self, node: str, kind: str) -> bool:
+        now = self._clock()
+        if now - self._told_s.get((node, kind), self._begun_s) < PROGRESS_S:
+            return False
+        self._told_s[node, kind] = now
+        return True
+
+
+class MergedView:
+    """Sends the logs of all nodes to `say` as one rate-limited stream of lines."""
+
+    def __init__(
+        self,
+        say: Callable[[str], None],
+        *,
+        warnings_only: bool = False,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._say, self._warnings_only, self._clock = say, warnings_only, clock
+        self._teller = Teller(clock)
+        self.narrator = Narrator()
+        self._free, self._filled_s = float(LINES_AT_ONCE), clock()
+        self._left_out = 0
+
+    def show(self, records: Sequence[Record]) -> None:
+        """Shows new records in the given order."""
+        self._fill()
+        for record in filter(None, map(self.narrator.retell, records)):
+            if self._warnings_only and weigh(record) != "warning":
+                continue
+            is_turn = isinstance(record, StatusChange)
+            if not (is_turn or self._teller.tell(record.node, record.kind, fields_of(record))):
+                continue
+            if self._free < 1:
+                self._left_out += 1
+                continue
+            self._free -= 1
+            self._say(line_in_words(record))
+
+    def _fill(self) -> None:
+        """Refills the token bucket, and reports how many lines were omitted."""
+        now = self._clock()
+        self._free = min(LINES_AT_ONCE, self._free + (now - self._filled_s) * LINES_PER_S)
+        self._filled_s = now
+        if self._left_out and self._free >= 1:
+            self._free -= 1
+            self._say(f"({count_text(self._left_out, 'line')} more: `p2pgan logs tail` shows all)")
+            self._left_out = 0

@@ -1,0 +1,324 @@
+"""The history of one node: its work, its peers, and what they reported about it."""
+
+from collections import Counter
+from typing import Final
+
+import msgspec
+
+from p2pgan.config.scorers import WITHOUT_CLASSES
+from p2pgan.inspect.summary import NodeSummary, RunSummary, summarise
+from p2pgan.inspect.terminal.sentences import REFUSALS, Narrator, Weight, weight_of, words
+from p2pgan.inspect.terminal.tables import table
+from p2pgan.inspect.terminal.tail import check_nodes, fields_of
+from p2pgan.inspect.text import (
+    RecordClock,
+    bytes_text,
+    count_text,
+    figure_text,
+    names_text,
+    natural,
+    printable,
+)
+from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
+from p2pgan.record.rundir import Log
+from p2pgan.record.schema import (
+    NodeStarted,
+    NodeStopped,
+    PeerDegraded,
+    PeerJoined,
+    PeerLost,
+    PeerRecovered,
+    PeerRefused,
+    PeerSuspected,
+    Record,
+    RoundFinished,
+    RunStarted,
+    Scores,
+    VectorDropped,
+    VectorReceived,
+    VectorSent,
+)
+
+TOGETHER_S: Final = 1.0
+"""Equal reports within this time are merged into one event."""
+
+PARTNERS_MAX: Final = 8
+"""Most partners listed, busiest first."""
+
+LEFT_OUT: Final = frozenset({"traffic", "overlay_changed", "run_started", "vector_mixed",
+                             "vector_judged", "checkpoint_saved", "consensus", "quality",
+                             "recognition", "samples_saved"})  # fmt: skip
+"""Record kinds that make no event of their own."""
+
+LOST: Final = {
+    "left": "{} left",
+    "silent": "took {} for dead",
+    "disconnected": "lost the connection to {}",
+    "detached": "no longer a neighbor of {}",
+}
+"""The wording for each reason of `peer_lost`."""
+
+
+class Chapter(msgspec.Struct, kw_only=True):
+    """An event, or the rounds between two events."""
+
+    at: str
+    """When it began: time of day (UTC), or virtual seconds."""
+    since_s: float
+    """The same in seconds since the run began."""
+    until_s: float
+    key: str
+    """Events with equal keys may be merged."""
+    weight: Weight = "news"
+    told: str = ""
+    """The sentence, with `{}` for the names in `others`."""
+    others: list[str] = []
+    """The other nodes involved."""
+
+    def text(self) -> str:
+        return self.told.replace("{}", names_text(self.others)) if self.others else self.told
+
+
+class Rounds(Chapter, kw_only=True):
+    """The totals of consecutive rounds."""
+
+    first: int = 0
+    last: int = 0
+    iterations: int = 0
+    sent: int = 0
+    received: int = 0
+    discarded: int = 0
+    """Received, and of no use."""
+    dropped: int = 0
+    """Vectors from or to the node that were never received."""
+    fids: list[float | None] = []
+
+    def text(self) -> str:
+        span = (
+            f"round {self.last}"
+            if self.first == self.last
+            else f"rounds {self.first} to {self.last}"
+        )
+        told = [span] if self.last else []
+        counts = {
+            "sent": self.sent,
+            "received": self.received,
+            "of no use": self.discarded,
+            "dropped": self.dropped,
+        }
+        told += [f"{count} {what}" for what, count in counts.items() if count]
+        if self.fids:
+            ends = dict.fromkeys([self.fids[0], self.fids[-1]])
+            told.append("FID " + " → ".join(map(figure_text, ends)))
+        return ", ".join(told)
+
+
+class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
+    """The events and exchanges of one node."""
+
+    run: str
+    scorer: str
+    """As in `RunSummary`."""
+    node: NodeSummary
+    chapters: list[Chapter]
+    partners: list[Edge]
+    """Vectors to and from each other node, in natural order."""
+    reasons: dict[str, int]
+    """Why vectors from it or for it were never taken."""
+    discarded_reasons: dict[str, int]
+    """Why vectors that it had received were of no use."""
+
+
+class _Teller:
+    """Gathers the chapters of a node, record by record."""
+
+    def __init__(self, node: str) -> None:
+        self._node = node
+        self._clock, self._narrator = RecordClock(), Narrator()
+        self.chapters: list[Chapter] = []
+        self.writers: set[str] = set()
+        self.discarded: Counter[str] = Counter()
+        """Vectors that it had received and that were of no use, by reason."""
+        self._is_up = False
+        self.tally = VectorTally()
+        """Counts the vectors from and to this node."""
+
+    def add(self, record: Record) -> None:
+        self._clock.see(record)
+        self.writers.add(record.node)
+        is_own = record.node == self._node
+        if not is_own and getattr(record.body, "peer", None) != self._node:
+            return
+        self._narrator.retell(record)
+        if isinstance(record.body, VectorDropped):
+            self._dropped(record, record.body, is_own=is_own)
+            return
+        self.tally.add(record)
+        if is_own:
+            self._own(record)
+        else:
+            self._of_others(record)
+
+    def _dropped(self, record: Record, body: VectorDropped, *, is_own: bool) -> None:
+        """Counts a drop only if the tally does, which ignores duplicates."""
+        dropped, discarded = self.tally.reasons.total(), self.tally.discarded.total()
+        self.tally.add(record)
+        if self.tally.reasons.total() > dropped:
+            self._rounds(record).dropped += 1
+        elif is_own and self.tally.discarded.total() > discarded:
+            self._rounds(record).discarded += 1
+            self.discarded[body.reason] += 1
+
+    def _own(self, record: Record) -> None:
+        body = record.body
+        match body:
+            case RoundFinished():
+                rounds = self._rounds(record)
+                rounds.first, rounds.last = rounds.first or body.round, body.round
+                rounds.iterations = body.iterations
+            case Scores():
+                self._rounds(record).fids.append(body.fid)
+            case VectorSent():
+                self._rounds(record).sent += 1
+            case VectorReceived():
+                self._rounds(record).received += 1
+            case PeerJoined():
+                self._event(record, "met {}", body.peer)
+            case PeerLost():
+                self._event(record, LOST.get(body.reason, "lost {}"), body.peer)
+            case PeerSuspected():
+                self._event(record, "{} stopped answering", body.peer)
+            case PeerRecovered():
+                self._event(record, "{} answered again", body.peer)
+            case NodeStarted():
+                died = ": it had died" if self._is_up else ""
+                self._event(record, f"{words(record.kind, fields_of(record))}{died}")
+                self._is_up = True
+            case NodeStopped():
+                self._event(record, words(record.kind, fields_of(record)))
+                self._is_up = False
+            case RunStarted() if body.is_anew:
+                self._event(record, words(record.kind, fields_of(record)))
+            case _ if record.kind not in LEFT_OUT:
+                self._event(record, words(record.kind, fields_of(record)).replace("{}", "{ }"))
+
+    def _of_others(self, record: Record) -> None:
+        match record.body:
+            case PeerSuspected():
+                self._event(record, "stopped answering {}", record.node)
+            case PeerRecovered():
+                self._event(record, "answered {} again", record.node)
+            case PeerLost(reason="silent"):
+                has_died = self._narrator.has_died(self._node)
+                told = "died, noticed by {}" if has_died else "taken for dead by {}"
+                self._event(record, told, record.node)
+            case PeerLost() if record.body.reason != "left":
+                self._event(record, LOST.get(record.body.reason, "lost by {}"), record.node)
+            case PeerDegraded() if record.body.is_degraded:
+                self._event(record, "seen to be stuck by {}", record.node)
+            case PeerRefused() if record.body.by == "us" and record.body.reason != "leaving":
+                why = REFUSALS.get(record.body.reason) or printable(record.body.reason)
+                self._event(record, f"refused by {{}}: {why}", record.node)
+
+    def _event(self, record: Record, told: str, other: str | None = None) -> None:
+        """Adds an event, or merges it into a recent equal one."""
+        now_s = self._clock.since_s(record)
+        if other is not None:
+            for chapter in reversed(self.chapters):
+                if now_s - chapter.until_s > TOGETHER_S:
+                    break
+                if chapter.key == told:
+                    chapter.until_s = now_s
+                    if other not in chapter.others:
+                        chapter.others.append(other)
+                    return
+        self.chapters.append(
+            Chapter(
+                at=self._clock.text(record),
+                since_s=now_s,
+                until_s=now_s,
+                key=told,
+                weight=weight_of(record.kind, fields_of(record)),
+                told=told,
+                others=[] if other is None else [other],
+            )
+        )
+
+    def _rounds(self, record: Record) -> Rounds:
+        """The current chapter of rounds; a new one after an event."""
+        now_s = self._clock.since_s(record)
+        last = self.chapters[-1] if self.chapters else None
+        if not isinstance(last, Rounds):
+            last = Rounds(at=self._clock.text(record), since_s=now_s, until_s=now_s, key="rounds",
+                          weight="progress", others=[], fids=[])  # fmt: skip
+            self.chapters.append(last)
+        last.until_s = now_s
+        return last
+
+
+def story_of(log: Log, node: str) -> NodeStory:
+    """The story of a node; its own log alone lacks the reports of its peers.
+
+    Raises:
+        RecordError: if the log cannot be read, or has no record of the node.
+    """
+    teller = _Teller(node)
+    summary: RunSummary = summarise(log, teller)
+    check_nodes([node], teller.writers, "ID")
+    (own,) = (one for one in summary.nodes if one.node == node)
+    return NodeStory(
+        run=summary.run,
+        scorer=summary.scorer,
+        node=own,
+        chapters=teller.chapters,
+        partners=teller.tally.edges(),
+        reasons={why: times for why, times in teller.tally.reasons.most_common() if times},
+        discarded_reasons=dict(teller.discarded.most_common()),
+    )
+
+
+def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
+    """The story as lines, each with its weight."""
+    node = story.node
+    made = f"{count_text(node.rounds, 'round')}, {count_text(node.iterations, 'iteration')}"
+    head = f"node {node.node} of run {story.run}: {made}, {node.ending}"
+    lines: list[tuple[str, Weight]] = [(printable(head), "news")]
+    if node.is_scored:
+        ms = "" if story.scorer in WITHOUT_CLASSES else f", MS {figure_text(node.ms)}"
+        by = f", scored by `{printable(story.scorer)}`" if story.scorer else ""
+        lines.append((f"FID {figure_text(node.fid)}{ms}{by}", "progress"))
+    lines.append(("", "progress"))
+    lines += [(f"{one.at}  {one.text()}", one.weight) for one in story.chapters]
+    rest = [
+        f"{what} {times}: {printable(why)}"
+        for what, reasons in (("dropped", story.reasons), ("of no use", story.discarded_reasons))
+        for why, times in reasons.items()
+    ]
+    for line in ("", *_partners(story), "", *rest):
+        lines.append((line, "progress"))
+    return lines if rest else lines[:-1]
+
+
+def _partners(story: NodeStory) -> list[str]:
+    """A table of the busiest partners, in both directions."""
+    node = story.node.node
+    both: dict[str, tuple[Edge, Edge]] = {}
+    for edge in story.partners:
+        other = edge.receiver if edge.sender == node else edge.sender
+        to, back = both.get(other) or (
+            Edge(sender=node, receiver=other),
+            Edge(sender=other, receiver=node),
+        )
+        both[other] = (edge, back) if edge.sender == node else (to, edge)
+    sums = {other: to.sent + back.received for other, (to, back) in both.items()}
+    most = sorted(both, key=lambda other: (-sums[other], natural(other)))
+    rows = []
+    for other in most[:PARTNERS_MAX]:
+        to, back = both[other]
+        counts = (to.sent, to.received, back.received, back.mixed + back.judged)
+        rows.append([other, *map(str, counts), bytes_text(to.bytes_sent + back.bytes_received)])
+    if not rows:
+        return ["exchanged with nobody"]
+    lines = table(["exchanged with", "sent", "arrived", "received", "used", "bytes"], rows)
+    more = [f"and with {len(most) - len(rows)} more"] if len(most) > len(rows) else []
+    return [*lines.splitlines(), *more]

@@ -1,0 +1,230 @@
+"""`p2pgan logs tail`: filters, formats and follows records."""
+
+import re
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import time
+from itertools import chain
+from pathlib import Path
+from typing import Any, Self
+
+import msgspec
+
+from p2pgan.errors import RecordError, unknown_name
+from p2pgan.inspect.text import RecordClock, bytes_text, natural, number_text, printable
+from p2pgan.record.order import LogMerger
+from p2pgan.record.reader import Follower
+from p2pgan.record.rundir import Log, event_files, records_of
+from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
+
+_ENVELOPE = set(Envelope.__struct_fields__)
+
+FOLLOW_EVERY_S = 0.5
+"""Polling interval of a followed log."""
+
+Retell = Callable[[Record], Record | None]
+"""Maps each record to the one to show, or to `None`."""
+
+
+def _as_it_is(record: Record) -> Record:
+    return record
+
+
+def line_of(record: Record, clock: RecordClock | None = None) -> str:
+    """One line: time, node, kind, and the kind's own fields."""
+    return f"{head_of(record, clock)} {plain(record.kind, fields_of(record))}".rstrip()
+
+
+def head_of(record: Record, clock: RecordClock | None = None) -> str:
+    """What a line begins with: time and node; without a clock, the time of day (UTC)."""
+    return f"{(clock or RecordClock()).text(record)} {printable(record.node) or '-':<8}"
+
+
+def fields_of(record: Record) -> dict[str, Any]:
+    """The kind's own fields, those left out that do not apply."""
+    return {name: value for name, value in record.to_dict().items() if name not in _ENVELOPE}
+
+
+def plain(kind: str, fields: Mapping[str, Any]) -> str:
+    """A kind and its fields, as they stand in the log."""
+    told = [f"{printable(name)}={_text(name, value)}" for name, value in fields.items()]
+    return " ".join([f"{printable(kind):<16}", *told]).rstrip()
+
+
+class Since(msgspec.Struct, frozen=True, kw_only=True):
+    """The start of the output; exactly one field is set."""
+
+    time_s: float | None = None
+    """Seconds since the run began."""
+    round: int | None = None
+    """The first round shown, by each node's own count."""
+    of_day: time | None = None
+    """Time of day, UTC, of the day on which the run began."""
+
+    @classmethod
+    def parsed(cls, text: str) -> Self:
+        """`round:20`, `90s`, `5m`, `1.5h`, `14:05` or `14:05:30.5`.
+
+        Raises:
+            RecordError: for anything else.
+        """
+        if found := _ROUND.fullmatch(text):
+            return cls(round=int(found[1]))
+        if found := _SECONDS.fullmatch(text):
+            return cls(time_s=float(found[1]) * _UNITS_S[found[2]])
+        try:
+            of_day = time.fromisoformat(text) if ":" in text else None
+        except ValueError:
+            of_day = None
+        if of_day is None or of_day.tzinfo is not None:
+            raise RecordError(
+                expected="a round (`round:20`), a time since the run began (`90s`, `5m`, `1.5h`) "
+                "or a time of day in UTC (`14:05:30`)",
+                got=f"`{printable(text)}`",
+                at="--since",
+            )
+        return cls(of_day=of_day)
+
+
+_ROUND = re.compile(r"round[: ]?([0-9]{1,9})")
+_SECONDS = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)([smh])")
+_UNITS_S = {"s": 1, "m": 60, "h": 3600}
+
+
+class Filter(msgspec.Struct, frozen=True, kw_only=True):
+    """Which records to show; nothing named: all of them."""
+
+    nodes: frozenset[str] = frozenset()
+    kinds: frozenset[str] = frozenset()
+    peers: frozenset[str] = frozenset()
+    """Nodes at the other end of what a record is about."""
+    exchange: str = ""
+    since: Since | None = None
+
+    def __post_init__(self) -> None:
+        for kind in sorted(self.kinds - set(KINDS)):
+            raise unknown_name(RecordError, "a kind of record", kind, KINDS, "--kind")
+
+    def passes(self, record: Record) -> bool:
+        """Whether a record matches, ignoring `since`."""
+        return (
+            (not self.nodes or record.node in self.nodes)
+            and (not self.kinds or record.kind in self.kinds)
+            and (not self.peers or getattr(record.body, "peer", None) in self.peers)
+            and (not self.exchange or getattr(record.body, "exchange", None) == self.exchange)
+        )
+
+
+class Sieve:
+    """Applies a `Filter` including `since`; it must see every record to track time."""
+
+    def __init__(self, wanted: Filter) -> None:
+        self.clock = RecordClock()
+        self.writers: set[str] = set()
+        """Nodes with a record so far."""
+        self._wanted = wanted
+        self._is_due = wanted.since is None
+        self._rounds: dict[str, int] = {}
+        """The last finished round of each node."""
+
+    def passes(self, record: Record) -> bool:
+        """Whether to show the next record."""
+        self.clock.see(record)
+        self.writers.add(record.node)
+        return self._has_begun(record) and self._wanted.passes(record)
+
+    def _has_begun(self, record: Record) -> bool:
+        since = self._wanted.since
+        if since is None or self._is_due:
+            return True
+        if since.round is not None:
+            finished = self._rounds.get(record.node, 0)
+            if isinstance(record.body, RoundFinished):
+                self._rounds[record.node] = record.body.round
+            return finished + 1 >= since.round
+        if since.of_day is not None:
+            self._is_due = record.wall >= self.clock.on_first_day(since.of_day)
+        else:
+            self._is_due = self.clock.since_s(record) >= (since.time_s or 0.0)
+        return self._is_due
+
+
+def last_records(
+    log: Log, wanted: Filter, last: int, retell: Retell = _as_it_is
+) -> tuple[list[Record], RecordClock]:
+    """The `last` matching records (0: all) in time order, and the run's clock.
+
+    Raises:
+        RecordError: if the log cannot be read, or has no record of a node that is asked for.
+    """
+    kept: deque[Record] = deque(maxlen=last or None)
+    sieve = Sieve(wanted)
+    for record in records_of(log):
+        shown = retell(record)
+        if sieve.passes(record) and shown:
+            kept.append(shown)
+    check_nodes(wanted.nodes, sieve.writers, "--node")
+    return list(kept), sieve.clock
+
+
+def check_nodes(asked: Iterable[str], writers: set[str], at: str) -> None:
+    """Refuses nodes of which there is no record.
+
+    Raises:
+        RecordError: it names those that are there.
+    """
+    for node in sorted(set(asked) - writers):
+        known = sorted(writers - {""}, key=natural)
+        raise unknown_name(RecordError, "a node with records in this log", node, known, at)
+
+
+def follow(
+    log: Log,
+    wanted: Filter,
+    sleep: Callable[[float], None],
+    last: int = 0,
+    retell: Retell = _as_it_is,
+) -> Iterator[tuple[list[Record], RecordClock]]:
+    """Yields the `last` matching records (0: all), then the new ones of each poll, for ever.
+
+    Logs of late nodes are picked up, and merged as by `records_of`. `sleep` is called after a poll
+    that found nothing.
+
+    Raises:
+        RecordError: if a line is no record.
+    """
+    followers: dict[Path, Follower] = {}
+    order = LogMerger(is_growing=True)
+    sieve = Sieve(wanted)
+    while True:
+        for path in event_files(log):
+            followers.setdefault(path, Follower(path))
+        news = order.merge({path: follower.gulps() for path, follower in followers.items()})
+        found: deque[Record] = deque(maxlen=last or None)
+        count = 0
+        for count, record in enumerate(chain.from_iterable(news), 1):  # noqa: B007
+            shown = retell(record)
+            if sieve.passes(record) and shown:
+                found.append(shown)
+        yield list(found), sieve.clock
+        last = 0
+        if not count:
+            sleep(FOLLOW_EVERY_S)
+
+
+def _text(name: str, value: Any) -> str:
+    match value:
+        case dict():
+            return f"{{{len(value)} keys}}"
+        case list():
+            return "+".join(_text(name, item) for item in value)
+        case float():
+            return number_text(value)
+        case int() if name == "bytes":
+            return bytes_text(value).replace(" ", "")
+        case str() if not value or " " in value:
+            return f'"{printable(value)}"'
+        case None:
+            return "-"
+        case _:
+            return printable(str(value))

@@ -1,0 +1,254 @@
+"""Accounts for every vector: received, dropped, or in flight when a process ended.
+
+Sender and receiver write separate records, which may disagree: a lost answer makes the sender give
+up a vector that arrived, duplicates are refused, and both ends may record one drop. Each vector
+gets one outcome here, and the receiver's record wins:
+
+    sent      received   mixed | judged | discarded | held when its receiver's log breaks off
+              dropped    by its receiver, or by its sender if its receiver has never taken it
+              on its way when a log breaks off, without a word that its node has stopped
+
+Any other case is a bug or an incomplete log.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from enum import Enum, auto
+from typing import Final
+
+import msgspec
+
+from p2pgan.record.schema import (
+    NodeStarted,
+    Record,
+    VectorDropped,
+    VectorJudged,
+    VectorMixed,
+    VectorReceived,
+    VectorReturned,
+    VectorSent,
+)
+
+
+def holders(records: Iterable[Record]) -> Mapping[str, str]:
+    """For `gossip-swap`: the origin (a node's life) of the discriminator each node ends with.
+
+    A restarted node begins with a new copy from its checkpoint, while its earlier one may be
+    elsewhere. Nodes that swapped nothing are omitted.
+    """
+    held: dict[str, str] = {}
+    for record in records:
+        match record.body:
+            case NodeStarted():
+                held.pop(record.node, None)
+            case VectorSent(purpose="swap", origin=str(origin)):
+                held.setdefault(record.node, origin)
+            case VectorMixed(purpose="swap", origin=str(origin)):
+                held[record.node] = origin
+            case VectorReturned(purpose="swap", origin=str(origin)):
+                held[record.node] = origin
+    return held
+
+
+REPEATED: Final = "repeated"
+"""The drop reason for a duplicate; the vector itself was received."""
+
+GIVEN_UP_MAX: Final = 1024
+"""Abandoned vectors remembered per sender. Receivers have an equal window and refuse older ones."""
+
+
+class Drop(Enum):
+    """The meaning of a `vector_dropped` record."""
+
+    GIVEN_UP = auto()
+    """The sender abandoned the vector before it was received."""
+    REFUSED = auto()
+    """The receiver did not accept it."""
+    DISCARDED = auto()
+    """It was received but not used."""
+    KNOWN = auto()
+    """The other end has already recorded its outcome."""
+    COPY = auto()
+    """A duplicate of a received vector."""
+
+
+class OpenVector(msgspec.Struct, frozen=True, kw_only=True):
+    """A vector without a recorded outcome."""
+
+    exchange: str
+    sender: str
+    receiver: str
+    round: int
+    is_received: bool
+
+
+class OpenVectors(msgspec.Struct, frozen=True, kw_only=True):
+    """Vectors without an outcome, by cause, each list in record order."""
+
+    on_way: list[OpenVector]
+    """In flight when one end died, or now if both still run."""
+    held: list[OpenVector]
+    """Received but not yet mixed when the receiver died, or now."""
+    elsewhere: list[OpenVector]
+    """Sent to nodes whose logs are not here."""
+    unaccounted: list[OpenVector]
+    """Last held by a node that stopped cleanly without recording an outcome."""
+    unsent: list[OpenVector]
+    """Received or refused, but missing from the sender's log."""
+
+    def of_the_sent(self) -> Iterator[OpenVector]:
+        """All vectors whose outcome is open."""
+        yield from (*self.on_way, *self.held, *self.elsewhere, *self.unaccounted)
+
+
+Life = tuple[str, int]
+"""A node and its start count."""
+
+
+class _Passage(msgspec.Struct, gc=False):
+    """The known progress of one vector."""
+
+    sender: str
+    receiver: str
+    round: int
+    keeper: Life
+    """The node life responsible for it: the sender, then the receiver."""
+    is_sent: bool = False
+    is_received: bool = False
+    is_over: bool = False
+    """Whether the receiver has mixed, judged, discarded or refused it."""
+    reason: str = ""
+
+
+class Accounts:
+    """Tracks each vector to its outcome.
+
+    Only open vectors and each sender's latest abandoned ones stay in memory. A node's records must
+    come in order; those of different nodes may interleave freely.
+    """
+
+    def __init__(self) -> None:
+        self._open: dict[str, _Passage] = {}
+        self._given_up: dict[str, deque[str]] = {}
+        self._lives: dict[str, Life] = {}
+        """The current life of each node."""
+        self._stopped: set[Life] = set()
+        """Lives that ended in good order."""
+        self._died: set[str] = set()
+        """Nodes that began another life without having stopped."""
+
+    def started(self, node: str) -> None:
+        """Begins a node's next life; without a stop before it, the vectors it held are lost."""
+        life = self._life(node)
+        if life[1] and life not in self._stopped:
+            self._died.add(node)
+        self._lives[node] = node, life[1] + 1
+
+    def stopped(self, node: str) -> None:
+        """A node ended in good order."""
+        self._stopped.add(self._life(node))
+
+    def _life(self, node: str) -> Life:
+        life = self._lives.get(node)
+        if life is None:
+            life = self._lives[node] = node, 0
+        return life
+
+    def sent(self, node: str, body: VectorSent) -> None:
+        passage = self._open.get(body.exchange)
+        if passage is None:
+            keeper = self._lives.get(node) or self._life(node)
+            self._open[body.exchange] = _Passage(node, body.peer, body.round, keeper, True)
+            return
+        passage.is_sent = True
+        self._forget(body.exchange, passage)
+
+    def received(self, node: str, body: VectorReceived) -> str:
+        """Notes a receipt; returns the sender's reason for abandoning the vector, or empty."""
+        passage, keeper = self._open.get(body.exchange), self._lives.get(node) or self._life(node)
+        if passage is None:
+            self._open[body.exchange] = _Passage(
+                body.peer, node, body.round, keeper, is_received=True
+            )
+            return ""
+        reason, passage.reason = passage.reason, ""
+        passage.keeper, passage.is_received = keeper, True
+        return reason
+
+    def used(self, node: str, body: VectorMixed | VectorJudged) -> None:
+        """A node has mixed or judged a vector that had come."""
+        del node
+        exchange = body.exchange
+        passage = self._open.get(exchange)
+        if passage is not None:
+            passage.is_over = True
+            if passage.is_sent:
+                del self._open[exchange]
+
+    def dropped(self, node: str, body: VectorDropped) -> Drop:
+        """Classifies a drop by the sender or the receiver."""
+        passage = self._open.get(body.exchange)
+        if passage is None:
+            return self._dropped_unknown(node, body)
+        if node == passage.sender:
+            if passage.is_received or passage.reason:
+                return Drop.KNOWN
+            passage.reason = body.reason
+            self._remember(node, body.exchange)
+            return Drop.GIVEN_UP
+        if body.reason == REPEATED and (passage.is_received or passage.is_over):
+            return Drop.COPY
+        was_known = bool(passage.reason)
+        passage.is_over, passage.reason = True, body.reason
+        self._forget(body.exchange, passage)
+        if passage.is_received:
+            return Drop.DISCARDED
+        return Drop.KNOWN if was_known else Drop.REFUSED
+
+    def _dropped_unknown(self, node: str, body: VectorDropped) -> Drop:
+        """Classifies the drop of a vector that is settled or has no send record."""
+        if body.exchange.startswith(f"{node}."):
+            return Drop.KNOWN  # senders record what they send first
+        if body.reason == REPEATED:
+            return Drop.COPY
+        keeper = self._life(node)
+        self._open[body.exchange] = _Passage(
+            body.peer, node, body.round, keeper, is_over=True, reason=body.reason
+        )
+        return Drop.REFUSED
+
+    def _remember(self, sender: str, exchange: str) -> None:
+        """Keeps an abandoned vector open, since it may still arrive."""
+        latest = self._given_up.setdefault(sender, deque())
+        latest.append(exchange)
+        if len(latest) > GIVEN_UP_MAX:
+            self._open.pop(latest.popleft(), None)
+
+    def _forget(self, exchange: str, passage: _Passage) -> None:
+        """Closes a vector once both ends have recorded it."""
+        if passage.is_sent and passage.is_over:
+            del self._open[exchange]
+
+    def loose(self, writers: set[str]) -> OpenVectors:
+        """The vectors without an outcome; `writers` are the nodes whose logs are present."""
+        loose = OpenVectors(on_way=[], held=[], elsewhere=[], unaccounted=[], unsent=[])
+        ended = {life[0] for life in self._stopped if life == self._life(life[0])} - self._died
+        for exchange, passage in self._open.items():
+            found = OpenVector(
+                exchange=exchange,
+                sender=passage.sender,
+                receiver=passage.receiver,
+                round=passage.round,
+                is_received=passage.is_received,
+            )
+            if not passage.is_sent and passage.sender in writers:
+                loose.unsent.append(found)
+            if passage.is_over or passage.reason:
+                continue
+            if passage.receiver not in writers:
+                loose.elsewhere.append(found)
+            elif passage.keeper in self._stopped and passage.receiver in ended:
+                loose.unaccounted.append(found)
+            else:
+                (loose.held if passage.is_received else loose.on_way).append(found)
+        return loose

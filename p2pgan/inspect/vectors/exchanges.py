@@ -1,0 +1,377 @@
+"""Vector counts by sender and receiver.
+
+N nodes. The sender of a vector and its receiver each record their side, joined by the id of the
+exchange.
+"""
+
+import re
+import sys
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final, Literal
+
+import msgspec
+
+from p2pgan.errors import RecordError
+from p2pgan.inspect.text import natural, printable
+from p2pgan.inspect.vectors.accounts import Accounts, Drop, OpenVectors
+from p2pgan.inspect.vectors.traffic import UNRECORDED
+from p2pgan.record.rundir import Log, skimmed_gulps
+from p2pgan.record.schema import (
+    VECTORS,
+    NodeStarted,
+    NodeStopped,
+    Record,
+    VectorDropped,
+    VectorJudged,
+    VectorMixed,
+    VectorReceived,
+    VectorSent,
+    kind_of,
+)
+
+if TYPE_CHECKING:
+    import numpy as np
+    import numpy.typing as npt
+
+AnyVector = VectorSent | VectorReceived | VectorMixed | VectorJudged | VectorDropped
+
+SENT: Final = kind_of(VectorSent)
+RECEIVED: Final = kind_of(VectorReceived)
+MIXED: Final = kind_of(VectorMixed)
+
+What = Literal["count", "sent", "dropped", "bytes", "staleness"]
+"""What a matrix shows: vectors that arrived, were sent, or were dropped on the way; bytes that
+arrived; or the mean staleness when mixed."""
+
+By = Literal["matrix", "edge", "node"]
+"""How exchanges are listed: from whom to whom at a glance, or a row for each edge or node."""
+
+Nets = Literal["G", "D", "both"]
+"""Which vectors count: those with the generator, with the discriminator, with both at once."""
+
+
+class Edge(msgspec.Struct, kw_only=True):
+    """Vectors from one node to another.
+
+    Where the logs of both are at hand, `sent = received + dropped + on_way` and
+    `received = mixed + judged + discarded + held`.
+    """
+
+    sender: str
+    receiver: str
+    sent: int = 0
+    received: int = 0
+    dropped: int = 0
+    """Never taken: lost on the way, given up by their sender, or refused by their receiver."""
+    on_way: int = 0
+    """In flight when the log ends, usually because a process was killed."""
+    mixed: int = 0
+    judged: int = 0
+    """Scored in the last step, which ends their way as mixing does."""
+    discarded: int = 0
+    """Received but unused, for example because a newer vector replaced them."""
+    held: int = 0
+    """Received, and waiting to be mixed when the log ends."""
+    bytes_sent: int = 0
+    bytes_received: int = 0
+    staleness_rounds: float | None = None
+    """Mean over the mixed vectors whose staleness is known."""
+
+    @property
+    def is_balanced(self) -> bool:
+        """Whether the equations hold."""
+        ends = self.mixed + self.judged + self.discarded + self.held
+        return self.sent == self.received + self.dropped + self.on_way and self.received == ends
+
+
+class NodeTraffic(msgspec.Struct, kw_only=True):
+    """Vectors that a node sent, and those that were sent to it."""
+
+    node: str
+    sent: int = 0
+    arrived: int = 0
+    """Sent by this node, and received by others."""
+    received: int = 0
+    mixed: int = 0
+    judged: int = 0
+    discarded: int = 0
+    """Received by this node, and of no use."""
+    dropped_out: int = 0
+    """Sent by this node and never taken."""
+    dropped_in: int = 0
+    """Meant for this node and never taken."""
+    bytes_sent: int = 0
+    bytes_received: int = 0
+    partners: int = 0
+    """Other nodes that it sent a vector to or received one from."""
+
+
+class VectorTally:
+    """Counts vectors by edge; `Accounts` decides the outcome of each.
+
+    Args:
+        nets: count only vectors with these networks; `None`: all.
+        rounds: count only vectors that were sent in one of these rounds; `None`: all.
+    """
+
+    def __init__(self, nets: Nets | None = None, rounds: range | None = None) -> None:
+        self._nets, self._rounds = nets, rounds
+        self._edges: dict[tuple[str, str], Edge] = {}
+        self._staleness: dict[tuple[str, str], list[int]] = {}
+        """Per edge: the sum of staleness in rounds, and the number of vectors."""
+        self._accounts = Accounts()
+        self._named: set[str] = set()
+        self.writers: set[str] = set()
+        """Nodes with a record of their own."""
+        self.reasons: Counter[str] = Counter()
+        """Vectors that were never taken, by reason."""
+        self.discarded: Counter[str] = Counter()
+        """Vectors that came and were of no use, by reason."""
+        self.copies = 0
+        """Duplicates refused."""
+        self.refused: Counter[tuple[str, str]] = Counter()
+        """Refused messages of kinds without individual records, by kind and reason."""
+        self._sent: Counter[tuple[str, str, int]] = Counter()
+        self._received: Counter[tuple[str, str, int]] = Counter()
+        self._mixed: Counter[tuple[str, str, int | None]] = Counter()
+        """Pending counts by sender, receiver, and size or staleness."""
+        accounts = self._accounts
+        self._follow: dict[str, Callable[[str, Any], None]] = {
+            SENT: accounts.sent,
+            RECEIVED: self._follow_received,
+            MIXED: accounts.used,
+            kind_of(VectorJudged): self._count_judged,
+            kind_of(VectorDropped): self._count_dropped,
+            kind_of(NodeStarted): lambda node, _: accounts.started(node),
+            kind_of(NodeStopped): lambda node, _: accounts.stopped(node),
+        }
+
+    def add(self, record: Record) -> None:
+        """Count one record; kinds that are no vectors only make their node known."""
+        self.add_all([record])
+
+    def add_all(self, records: Sequence[Record]) -> None:
+        """Counts a batch of records in order.
+
+        This is the hot loop for long logs, hence `Counter.update` and a lookup instead of `match`.
+        """
+        self.writers.update({record.node for record in records} - {""})
+        if self._nets is not None or self._rounds is not None:
+            records = [one for one in records if self._is_wanted(one)]
+        bodies: list[tuple[str, str, Any]] = [(one.kind, one.node, one.body) for one in records]
+        self._sent.update([(n, b.peer, b.bytes) for k, n, b in bodies if k == SENT])
+        self._received.update([(b.peer, n, b.bytes) for k, n, b in bodies if k == RECEIVED])
+        self._mixed.update([(b.peer, n, b.staleness_rounds) for k, n, b in bodies if k == MIXED])
+        for kind, node, body in bodies:
+            if (follow := self._follow.get(kind)) is not None:
+                follow(node, body)
+
+    def _is_wanted(self, record: Record) -> bool:
+        """Whether to count a record; those of no vector count always."""
+        body: Any = record.body
+        return record.kind not in VECTORS or (
+            (self._rounds is None or body.round in self._rounds) and _carries(body.nets, self._nets)
+        )
+
+    def _sum_up(self) -> None:
+        """Adds the pending counts to their edges."""
+        for (sender, receiver, size_bytes), times in self._sent.items():
+            edge = self._edge(sender, receiver)
+            edge.sent += times
+            edge.bytes_sent += times * size_bytes
+        for (sender, receiver, size_bytes), times in self._received.items():
+            edge = self._edge(sender, receiver)
+            edge.received += times
+            edge.bytes_received += times * size_bytes
+        for (sender, receiver, staleness), times in self._mixed.items():
+            self._edge(sender, receiver).mixed += times
+            if staleness is not None:
+                total = self._staleness.setdefault((sender, receiver), [0, 0])
+                total[0] += staleness * times
+                total[1] += times
+        for counted in (self._sent, self._received, self._mixed):
+            counted.clear()
+
+    def _follow_received(self, node: str, body: VectorReceived) -> None:
+        if reason := self._accounts.received(node, body):
+            self._edge(body.peer, node).dropped -= 1
+            self.reasons[reason] -= 1
+
+    def _count_judged(self, node: str, body: VectorJudged) -> None:
+        self._edge(body.peer, node).judged += 1
+        self._accounts.used(node, body)
+
+    def _count_dropped(self, node: str, body: VectorDropped) -> None:
+        if body.purpose in UNRECORDED:
+            if not body.exchange.startswith(f"{node}."):  # its sender repeats what it was told
+                self.refused[body.purpose, body.reason] += 1
+            self._named.add(body.peer)
+            return
+        match self._accounts.dropped(node, body):
+            case Drop.GIVEN_UP:
+                self._edge(node, body.peer).dropped += 1
+                self.reasons[body.reason] += 1
+            case Drop.REFUSED:
+                self._edge(body.peer, node).dropped += 1
+                self.reasons[body.reason] += 1
+            case Drop.DISCARDED:
+                self._edge(body.peer, node).discarded += 1
+                self.discarded[body.reason] += 1
+            case Drop.COPY:
+                self.copies += 1
+            case Drop.KNOWN:
+                pass
+
+    def _edge(self, sender: str, receiver: str) -> Edge:
+        key = sender, receiver
+        if key not in self._edges:
+            self._edges[key] = Edge(sender=sender, receiver=receiver)
+            self._named |= {sender, receiver}
+        return self._edges[key]
+
+    def nodes(self) -> list[str]:
+        """Every node that wrote a record or that a vector names, in natural order."""
+        self._sum_up()
+        return sorted(self.writers | self._named, key=natural)
+
+    def edges(self) -> list[Edge]:
+        """A row for each directed pair with any vector, in natural order."""
+        self._sum_up()
+        for key, (rounds, times) in self._staleness.items():
+            self._edges[key].staleness_rounds = rounds / times
+        for edge in self._edges.values():
+            edge.on_way = edge.held = 0
+        for one in self.loose().of_the_sent():
+            edge = self._edges[one.sender, one.receiver]
+            if one.is_received:
+                edge.held += 1
+            else:
+                edge.on_way += 1
+        return sorted(self._edges.values(), key=lambda e: (natural(e.sender), natural(e.receiver)))
+
+    def node_traffic(self) -> list[NodeTraffic]:
+        """A row for each node, in natural order."""
+        rows = {node: NodeTraffic(node=node) for node in self.nodes()}
+        partners: dict[str, set[str]] = {node: set() for node in rows}
+        for edge in self._edges.values():
+            sender, receiver = rows[edge.sender], rows[edge.receiver]
+            sender.sent += edge.sent
+            sender.arrived += edge.received
+            sender.bytes_sent += edge.bytes_sent
+            sender.dropped_out += edge.dropped
+            receiver.received += edge.received
+            receiver.bytes_received += edge.bytes_received
+            receiver.mixed += edge.mixed
+            receiver.judged += edge.judged
+            receiver.discarded += edge.discarded
+            receiver.dropped_in += edge.dropped
+            if edge.sent:
+                partners[edge.sender].add(edge.receiver)
+            if edge.received:
+                partners[edge.receiver].add(edge.sender)
+        for node, row in rows.items():
+            row.partners = len(partners[node] - {node})
+        return list(rows.values())
+
+    def unbalanced(self) -> list[Edge]:
+        """Edges between nodes whose logs are here, and do not add up."""
+        return [
+            edge
+            for edge in self.edges()
+            if {edge.sender, edge.receiver} <= self.writers and not edge.is_balanced
+        ]
+
+    def loose(self) -> OpenVectors:
+        """Vectors without a recorded outcome."""
+        return self._accounts.loose(self.writers)
+
+
+class ExchangeMatrix(msgspec.Struct, frozen=True, kw_only=True):
+    """One value for each sender and receiver."""
+
+    what: What
+    nodes: list[str]
+    """Ids in the order of rows and columns."""
+    values_NN: "npt.NDArray[np.float64]"
+    """Row: sender, column: receiver. Staleness is NaN where nothing was mixed."""
+
+
+def rounds_of(text: str) -> range:
+    """A window of rounds, both ends included: `10:20`, `10:`, `:20` or `7`.
+
+    Raises:
+        RecordError: for anything else.
+    """
+    found = re.fullmatch(r"([0-9]{0,9})(?:(:)([0-9]{0,9}))?", text)
+    if found is not None and text not in ("", ":"):
+        first, colon, last = found.groups()
+        begin = int(first or 0)
+        end = int(last) if last else sys.maxsize - 1 if colon else begin
+        if begin <= end:
+            return range(begin, end + 1)
+    raise RecordError(
+        expected="a round, or the first and the last of several (`10:20`, `10:`, `:20`)",
+        got=f"`{printable(text)}`",
+        at="--rounds",
+    )
+
+
+def tally(log: Log, nets: Nets | None = None, rounds: range | None = None) -> VectorTally:
+    """Counts the vectors of a log, optionally only those of some networks or rounds.
+
+    Raises:
+        RecordError: if the log cannot be read.
+    """
+    counted = VectorTally(nets, rounds)
+    for records in skimmed_gulps(log):
+        counted.add_all(list(records))
+    return counted
+
+
+def exchange_matrix(log: Log, what: What = "count", nets: Nets | None = None) -> ExchangeMatrix:
+    """What arrived, as a matrix `[sender, receiver]`.
+
+    Args:
+        log: a run, or one of its logs, which knows only what its own nodes received.
+        what: which figure; staleness is in rounds.
+        nets: count only vectors with these networks; `None`: all. Bytes are of whole vectors.
+    Raises:
+        RecordError: if the log cannot be read.
+    """
+    return matrix_of(tally(log, nets), what)
+
+
+def matrix_of(counted: VectorTally, what: What) -> ExchangeMatrix:
+    """As `exchange_matrix`, from a tally at hand."""
+    import numpy as np
+
+    nodes = counted.nodes()
+    place = {node: index for index, node in enumerate(nodes)}
+    nothing = np.nan if what == "staleness" else 0.0
+    values_NN = np.full((len(nodes), len(nodes)), nothing)
+    for edge in counted.edges():
+        value = _value(edge, what)
+        if value is not None:
+            values_NN[place[edge.sender], place[edge.receiver]] = value
+    return ExchangeMatrix(what=what, nodes=nodes, values_NN=values_NN)
+
+
+def _value(edge: Edge, what: What) -> float | None:
+    match what:
+        case "count":
+            return edge.received
+        case "sent":
+            return edge.sent
+        case "dropped":
+            return edge.dropped
+        case "bytes":
+            return edge.bytes_received
+        case "staleness":
+            return edge.staleness_rounds
+
+
+def _carries(carried: Sequence[str], nets: Nets | None) -> bool:
+    if nets is None:
+        return True
+    return set(carried) >= ({"G", "D"} if nets == "both" else {nets})

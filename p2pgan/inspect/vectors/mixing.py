@@ -1,0 +1,530 @@
+"""Mixing analysis from the log: influence, reach, spectral gap and consensus distance.
+
+Shape letters: N nodes.
+"""
+
+import math
+import sys
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+import msgspec
+import numpy as np
+
+from p2pgan.config.robust import RobustConfig
+from p2pgan.errors import RecordError
+from p2pgan.inspect.algorithms import APART, LOG_TRAITS, traits_of
+from p2pgan.inspect.terminal.tables import MATRIX_NODES_MAX, table
+from p2pgan.inspect.text import count_text, natural, number_text, printable
+from p2pgan.inspect.vectors.remix import FOLLOWED, Lineage, Matrix, MixingMode, Remix, Vector
+from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap, steady_distance
+from p2pgan.overlay.files import read as read_overlay
+from p2pgan.record.rundir import Log, RunDirectory, skimmed
+from p2pgan.record.schema import (
+    Consensus,
+    FaultInjected,
+    Record,
+    RoundFinished,
+    RunStarted,
+    VectorMixed,
+)
+from p2pgan.seeds import stream
+from p2pgan.types import COORDINATOR, NETS, Net
+from p2pgan.user_code import is_own
+
+# --------------------------------------------------------------------------------------------------
+# The consensus distance that mixing alone predicts.
+#
+# If each round of training moved every node equally far in an independent direction, the distance
+# would follow from the mixing. So the logged exchanges are replayed on random walks, and one step
+# size is fitted for the whole run. A deviation from the prediction shows that training has changed,
+# not mixing.
+#
+# Source: Xiao, Boyd and Kim, *Distributed average consensus with least-mean-square deviation*,
+# 2007: `x <- W x + v` with independent `v`. Their `W` is constant (`overlay/analysis.py`); here it
+# is the logged mixing.
+#
+# Shape letters: N nodes, S values of a vector.
+
+VALUES_OF_ALL: Final = 2560
+"""Least N S; the relative error of a distance is `1 / sqrt(2 N S)`, or 1.4 %."""
+
+VALUES_MIN: Final = 32
+
+
+class DistancePoint(msgspec.Struct, frozen=True, kw_only=True):
+    """The logged and the predicted consensus distance after a round."""
+
+    round: int
+    logged: float
+    predicted: float
+    """The distance if every round moved every node by the fitted step."""
+
+
+class DistanceFit(msgspec.Struct, frozen=True, kw_only=True):
+    """The fitted consensus distances of generators or of discriminators."""
+
+    step: float
+    """The least-squares estimate of how far a round of training moves a node."""
+    looks: list[DistancePoint]
+
+
+class _Seen(NamedTuple):
+    body: Consensus
+    steps: float
+    """Consensus distance of vectors that a round of training moves by 1."""
+
+
+class DistanceModel:
+    """Replays all rounds on random walks of about `nodes` nodes, and measures within `window`."""
+
+    def __init__(self, course: MixingMode, window: range, nodes: int) -> None:
+        self._nets, self._window = course.nets, window
+        self._values = max(VALUES_MIN, -(-VALUES_OF_ALL // nodes))
+        self._streams: dict[str, np.random.Generator] = {}
+        self._remix = Remix(course, lambda node: np.zeros(self._values), self._train)
+        self._nodes: dict[str, None] = {}
+        self._liars: set[str] = set()
+        self._seen: dict[int, _Seen] = {}
+
+    def add(self, record: Record) -> None:
+        self._remix.add(record)
+        match record.body:
+            case RoundFinished():
+                self._nodes[record.node] = None
+            case FaultInjected(fault="attack"):
+                self._liars.add(record.node)
+            case Consensus() as body if body.round in self._window:
+                # After the last round there may be another look, at what a last step has left.
+                if body.round not in self._seen:
+                    self._seen[body.round] = _Seen(body, self._distance())
+
+    def _train(self, node: str, vector: Vector) -> Vector:
+        if node not in self._streams:
+            self._streams[node] = stream(0, node, "mixing-steps")
+        moved: Vector = self._streams[node].standard_normal(self._values)
+        moved += vector
+        return moved
+
+    def _distance(self) -> float:
+        """The consensus distance of the honest nodes, as the log defines it."""
+        nodes = self._nodes.keys() - self._liars - {COORDINATOR}
+        if not nodes:
+            return 0.0
+        vectors_NS = np.stack([self._remix.held(node) for node in sorted(nodes)])
+        return math.sqrt(np.square(vectors_NS - vectors_NS.mean(0)).sum() / vectors_NS.size)
+
+    @property
+    def steps(self) -> float | None:
+        """The mean distance in steps; `None` without measurements."""
+        return float(np.mean([s.steps for s in self._seen.values()])) if self._seen else None
+
+    def of(self, net: Net) -> DistanceFit | None:
+        """The fit for one network; `None` if no distance was measured or predicted."""
+        found = [
+            (round_, body.g if net == "G" else body.d, steps)
+            for round_, (body, steps) in sorted(self._seen.items())
+        ]
+        known = [(round_, logged, steps) for round_, logged, steps in found if logged is not None]
+        squares = sum(steps**2 for _, _, steps in known)
+        if not squares:
+            return None
+        step = sum(logged * steps for _, logged, steps in known) / squares
+        return DistanceFit(
+            step=step,
+            looks=[
+                DistancePoint(round=round_, logged=logged, predicted=step * steps)
+                for round_, logged, steps in known
+            ],
+        )
+
+
+LEAST_SHARE: Final = 1e-6
+"""Least share of a difference that must remain to estimate the gap; less is rounding noise."""
+
+TOLD: Final = (*FOLLOWED, Consensus, FaultInjected)
+"""The record types that concern mixing."""
+
+GROUPS: Final = {name: traits.groups for name, traits in LOG_TRAITS.items() if not traits.unmixed}
+UNMIXED: Final = {name: traits.unmixed for name, traits in LOG_TRAITS.items() if traits.unmixed}
+
+TRAINING: Final = range(1, sys.maxsize)
+"""All rounds in which nodes train."""
+
+
+class Mixing(msgspec.Struct, frozen=True, kw_only=True):
+    """How one group of networks was mixed in some rounds."""
+
+    nets: tuple[Net, ...]
+    """The group: networks that travel together are mixed alike."""
+    first_round: int
+    last_round: int
+    nodes: list[str]
+    """Ids in the order of rows and columns."""
+    w_NN: Matrix
+    """The effective mixing matrix: the share of each node's initial networks (column) in each
+    node's final ones (row). Rows sum to 1."""
+    influence_NN: Matrix
+    """Each node's share (column) of the training contained in each node's networks (row). Rows sum
+    to 1, or to 0 without training."""
+    heard: dict[str, float]
+    """Each node's mean influence on the others; 1 is an even share."""
+    reach: dict[str, int | None]
+    """Rounds until a node's training reached all nodes still running; `None`: never."""
+    median_reach: float | None
+    """`None` if half of the nodes did not reach all."""
+    gap: float
+    """Spectral gap of what was mixed in a round: 1 makes all equal at once, 0 never."""
+    gap_rounds: int
+    """The number of leading rounds from which `gap` is estimated."""
+    overlay_gap: float | None = None
+    """The gap of the overlay's Metropolis-Hastings matrix; `None` without an overlay or with a
+    coordinator."""
+    spread: dict[Net, DistanceFit] = {}
+    """Consensus distances, and what they would be by the mixing alone."""
+    steps: float | None = None
+    """The mean consensus distance in training steps; `None` without measurements."""
+    overlay_steps: float | None = None
+    """The steady-state `steps` under that matrix; also `None` if the nodes would never agree."""
+    staleness: dict[int, int] = {}
+    """Counts of mixed vectors by staleness in rounds."""
+    notes: list[str] = []
+    """Caveats."""
+
+    def to_dict(self) -> dict[str, Any]:
+        """Plain values, for JSON."""
+        fields = {name: getattr(self, name) for name in self.__struct_fields__}
+        plain: dict[str, Any] = msgspec.to_builtins(
+            fields, enc_hook=lambda array: array.tolist(), str_keys=True
+        )
+        return plain
+
+
+def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) -> list[Mixing]:
+    """Analyzes the rounds in `window`, for each group of networks that includes one of `nets`.
+
+    The log must contain all nodes.
+
+    Raises:
+        RecordError: if the log cannot be read, has none of these rounds, or is of a run whose
+            mixing no matrix describes.
+        OverlayError: if the run's overlay cannot be read.
+    """
+    window = range(max(window.start, TRAINING.start), window.stop)
+    records = skimmed(log)
+    begun = next(records, None)
+    if begun is None or not isinstance(begun.body, RunStarted):
+        raise RecordError(
+            expected="a log from its beginning, `run_started`",
+            got="no record" if begun is None else f"`{begun.kind}`",
+            at=str(log),
+        )
+    _check(begun.body.config, str(log))
+    watches = [MixingAnalysis(course, begun.body, window) for course in _courses(log, begun, nets)]
+    if not watches:
+        raise RecordError(
+            expected="networks that are mixed",
+            got=f"`{', '.join(nets)}`, which are not",
+            at=str(log),
+        )
+    for record in records:
+        if isinstance(record.body, TOLD):
+            for watch in watches:
+                watch.add(record)
+    if not all(watch.lineage.last_round for watch in watches):
+        raise RecordError(
+            expected=f"a run in which a node has finished round {window.start}",
+            got="none",
+            at=str(log),
+        )
+    traits = traits_of(begun.body.config["algorithm"])
+    overlay_NN = None if traits.has_coordinator else _overlay_matrix(log)
+    return [watch.result(overlay_NN) for watch in watches]
+
+
+def _overlay_matrix(log: Log) -> Matrix | None:
+    """The overlay's Metropolis-Hastings matrix; `None` without an overlay."""
+    if not isinstance(log, RunDirectory) or not log.overlay_json.is_file():
+        return None
+    return metropolis_hastings(read_overlay(log.overlay_json))
+
+
+def _check(config: Mapping[str, Any], at: str) -> None:
+    """Refuses a run whose nodes do not mix networks by weights."""
+    if (name := config["algorithm"]) in UNMIXED:
+        raise RecordError(
+            expected="a run that mixes networks",
+            got=f"`{name}`, {UNMIXED[name]}",
+            at=at,
+            hint="`p2pgan logs exchanges` shows where they go",
+        )
+    robust = msgspec.convert(config.get("robust", {}), RobustConfig)
+    for key, rule in map(robust.rule, NETS):
+        if rule.partition(":")[0] not in ("mean", "clipped-gossip"):
+            raise RecordError(
+                expected="a rule that mixes by weights, `mean` or `clipped-gossip`",
+                got=f"`{rule}`, which follows no matrix",
+                at=f"{at}: {key}",
+            )
+
+
+def _own_groups(log: Log) -> Sequence[tuple[Net, ...]]:
+    """The networks that travel together in a user's algorithm, which only the log tells here.
+
+    Raises:
+        RecordError: if its mixer has made anything but weighted means.
+    """
+    is_apart = False
+    for record in skimmed(log):
+        if isinstance(record.body, VectorMixed):
+            is_apart = is_apart or len(record.body.nets) == 1
+            if record.body.weight is None:
+                raise RecordError(
+                    expected="a mixer that makes weighted means",
+                    got="one whose weights the log does not have",
+                    at=str(log),
+                    hint="`p2pgan logs exchanges` shows who sent to whom",
+                )
+    return APART if is_apart else [NETS]
+
+
+def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMode]:
+    """One for each group of networks that travels together."""
+    assert isinstance(begun.body, RunStarted)
+    algorithm = begun.body.config["algorithm"]
+    for group in _own_groups(log) if is_own(algorithm) else GROUPS.get(algorithm, [NETS]):
+        if not {*group}.isdisjoint(nets):
+            yield MixingMode(
+                nets=group,
+                is_lockstep=not begun.node and begun.body.time is None,
+                is_federated=traits_of(algorithm).is_federated,
+            )
+
+
+class MixingAnalysis:
+    """Follows the mixing of one group of networks, record by record."""
+
+    def __init__(self, course: MixingMode, begun: RunStarted, window: range) -> None:
+        self._course, self._window, self._config = course, window, begun.config
+        self.lineage = Lineage(course, window, begun.config["nodes"])
+        self._spreading = DistanceModel(course, window, begun.config["nodes"])
+        made_up = begun.config.get("virtual", {}).get("train", "networks") != "networks"
+        self._is_alike = not (course.is_federated or made_up)
+        """Whether nodes begin alike, and training alone moves them apart."""
+        self._staleness: Counter[int] = Counter()
+        self._is_attacked = False
+
+    def add(self, record: Record) -> None:
+        self.lineage.add(record)
+        if self._is_alike:
+            self._spreading.add(record)
+        match record.body:
+            case VectorMixed(staleness_rounds=int(late)) as body:
+                is_ours = {*self._course.nets} <= {*body.nets}
+                if is_ours and body.round + late in self._window:
+                    self._staleness[late] += 1
+            case FaultInjected(fault="attack"):
+                self._is_attacked = True
+
+    def result(self, overlay_NN: Matrix | None) -> Mixing:
+        """The analysis; `overlay_NN` is the overlay's Metropolis-Hastings matrix, if any."""
+        lineage, spreading = self.lineage, self._spreading
+        w_NN, influence_NN, reach = lineage.matrix(), _shares(lineage.training()), lineage.reach()
+        rounds = self._rounds_of_gap()
+        return Mixing(
+            nets=self._course.nets,
+            first_round=self._window.start,
+            last_round=lineage.last_round,
+            nodes=lineage.nodes,
+            w_NN=w_NN,
+            influence_NN=influence_NN,
+            heard=dict(zip(lineage.nodes, _heard(influence_NN).tolist(), strict=True)),
+            reach=reach,
+            median_reach=_median(reach.values()),
+            gap=gap_of(lineage.matrix(rounds), rounds),
+            gap_rounds=rounds,
+            overlay_gap=None if overlay_NN is None else spectral_gap(overlay_NN),
+            spread={net: seen for net in self._course.nets if (seen := spreading.of(net))},
+            steps=spreading.steps,
+            overlay_steps=None if overlay_NN is None else _finite(steady_distance(overlay_NN)),
+            staleness=dict(sorted(self._staleness.items())),
+            notes=list(self._notes()),
+        )
+
+    def _rounds_of_gap(self) -> int:
+        """The longest power of 2 whose matrix is more than rounding."""
+        rounds, played = 1, self.lineage.last_round - self._window.start + 1
+        while 2 * rounds <= played and left(self.lineage.matrix(2 * rounds)) > LEAST_SHARE:
+            rounds *= 2
+        return rounds
+
+    def _notes(self) -> Iterator[str]:
+        config, robust = self._config, self._config.get("robust", {})
+        rules = {robust.get("generator", "mean"), robust.get("discriminator", "same")}
+        if rules - {"mean", "same"} or robust.get("score_gate"):
+            lesser = "; of a generator's and its discriminator's the lesser is logged"
+            together = len(self._course.nets) > 1
+            yield f"weights depended on the networks{lesser if together else ''}"
+        if is_own(config["algorithm"]) and len(self._course.nets) > 1:
+            yield "where a mixer weighs generator and discriminator apart, the lesser is logged"
+        if self._is_attacked:
+            yield "hostile members sent other networks than theirs: columns say who was heard"
+        if self._course.is_federated and config.get("fl", {}).get("momentum"):
+            yield "the coordinator's momentum is left out"
+        if unknown := self.lineage.remix.unknown:
+            yield (
+                f"the log does not say all of {count_text(unknown, 'vector')} that came in: who "
+                "sent them is taken to have had just then what was in them"
+            )
+
+
+def left(w_NN: Matrix) -> float:
+    """The share of the consensus distance of independent vectors that a matrix leaves."""
+    count = len(w_NN)
+    return float(np.linalg.norm(w_NN - w_NN.mean(0))) / math.sqrt(max(1, count - 1))
+
+
+def gap_of(w_NN: Matrix, rounds: int) -> float:
+    """The spectral gap per round of a product of `rounds` equal matrices."""
+    return float(1 - (1 - spectral_gap(w_NN)) ** (1 / rounds))
+
+
+def _shares(rounds_NN: Matrix) -> Matrix:
+    """Rows divided by their sums."""
+    sums_N1 = rounds_NN.sum(1, keepdims=True)
+    shares_NN: Matrix = rounds_NN / np.where(sums_N1 > 0, sums_N1, 1)
+    return shares_NN
+
+
+def _heard(influence_NN: Matrix) -> Matrix:
+    """As `Mixing.heard`, `(N,)`; a node alone hears itself."""
+    count = len(influence_NN)
+    if count == 1:
+        return np.ones(1)
+    others_N = influence_NN.sum(0) - influence_NN.diagonal()
+    heard_N: Matrix = others_N * count / (count - 1)
+    return heard_N
+
+
+def _median(reach: Collection[int | None]) -> float | None:
+    return _finite(float(np.median([math.inf if r is None else r for r in reach])))
+
+
+def _finite(value: float) -> float | None:
+    return value if math.isfinite(value) else None
+
+
+# --------------------------------------------------------------------------------------------------
+# Text output
+
+NAMED_MAX: Final = 5
+"""Nodes that are named at either end of a scale."""
+
+LOOKS_MAX: Final = 12
+"""Most rows in the table of distances."""
+
+
+def mixing_text(groups: Sequence[Mixing]) -> str:
+    """One page for each group of networks that travels together."""
+    return "\n\n\n".join("\n\n".join(_parts(mixing)) for mixing in groups)
+
+
+def _parts(mixing: Mixing) -> Iterator[str]:
+    yield "\n".join(_facts(mixing))
+    if len(mixing.nodes) <= MATRIX_NODES_MAX:
+        head = "Training in each node's networks (row), by who made it (column), in %:"
+        yield f"{head}\n\n{_matrix(mixing)}"
+    if mixing.spread:
+        yield f"{_about_distances(mixing)}\n\n{_distances(mixing)}"
+        yield "\n".join(_steps(mixing))
+    if len(mixing.staleness) > 1:
+        yield f"Vectors that were mixed, by how many rounds old they were:\n\n{_staleness(mixing)}"
+    if mixing.notes:
+        yield "\n".join(f"note: {printable(note)}" for note in mixing.notes)
+
+
+def _facts(mixing: Mixing) -> Iterator[str]:
+    nodes, rounds = len(mixing.nodes), f"{mixing.first_round} to {mixing.last_round}"
+    yield f"{' and '.join(mixing.nets)}: rounds {rounds} of {count_text(nodes, 'node')}"
+    yield f"spectral gap: {number_text(mixing.gap)} a round (0: never equal, 1: at once)"
+    if mixing.overlay_gap is not None:
+        yield (
+            f"  {number_text(mixing.overlay_gap)} if all averaged with all their neighbors in every"
+            " round"
+        )
+    if mixing.median_reach is not None:
+        median = number_text(mixing.median_reach)
+        noun = "round" if mixing.median_reach == 1 else "rounds"
+        yield f"reach: a node's training is with everybody after {median} {noun} (median)"
+    missed = [node for node, rounds in mixing.reach.items() if rounds is None]
+    if missed:
+        yield f"  {len(missed)} of {nodes} did not reach all: {_named(missed)}"
+    if nodes > 1:
+        yield "influence on the others, 1 being an even share:"
+        ranked = sorted(mixing.heard.items(), key=lambda item: (-item[1], natural(item[0])))
+        if nodes <= 2 * NAMED_MAX:
+            yield f"  {_scored(ranked)}"
+        else:
+            yield f"  most: {_scored(ranked[:NAMED_MAX])}"
+            yield f"  least: {_scored(ranked[: -NAMED_MAX - 1 : -1])}"
+
+
+def _named(nodes: Sequence[str]) -> str:
+    names = ", ".join(f"`{printable(node)}`" for node in nodes[:NAMED_MAX])
+    return names + (", …" if len(nodes) > NAMED_MAX else "")
+
+
+def _scored(nodes: Sequence[tuple[str, float]]) -> str:
+    return ", ".join(f"`{printable(node)}` {heard:.2f}" for node, heard in nodes)
+
+
+def _matrix(mixing: Mixing) -> str:
+    rows = [
+        [node, *(f"{100 * share:.0f}" for share in shares)]
+        for node, shares in zip(mixing.nodes, mixing.influence_NN.tolist(), strict=True)
+    ]
+    return table(["", *map(printable, mixing.nodes)], rows)
+
+
+def _about_distances(mixing: Mixing) -> str:
+    steps = " and ".join(f"{number_text(s.step)} ({net})" for net, s in mixing.spread.items())
+    return (
+        "Consensus distances, and what they would be if a round of training always moved nodes\n"
+        f"equally far, {steps}, each in a direction of its own:"
+    )
+
+
+def _steps(mixing: Mixing) -> Iterator[str]:
+    yield f"That is {number_text(mixing.steps)} such steps apart, on average over the looks."
+    if mixing.overlay_steps is not None:
+        yield (
+            f"  {number_text(mixing.overlay_steps)} if all averaged with all their neighbors in "
+            "every round"
+        )
+
+
+def _distances(mixing: Mixing) -> str:
+    looks = {
+        net: {look.round: (look.logged, look.predicted) for look in spread.looks}
+        for net, spread in mixing.spread.items()
+    }
+    rounds = sorted({round_ for of_net in looks.values() for round_ in of_net})
+    every = -(-len(rounds) // LOOKS_MAX)
+    shown = rounds[::-1][::every][::-1]  # the last one always
+    header = ["round", *(f"{net} {what}" for net in looks for what in ("logged", "predicted"))]
+    return table(header, [[str(round_), *_cells(looks, round_)] for round_ in shown])
+
+
+def _cells(looks: Mapping[Net, Mapping[int, tuple[float, float]]], round_: int) -> Iterator[str]:
+    for of_net in looks.values():
+        yield from map(number_text, of_net.get(round_, (None, None)))
+
+
+def _staleness(mixing: Mixing) -> str:
+    total = sum(mixing.staleness.values())
+    rows = [
+        [str(rounds), str(count), f"{100 * count / total:.1f} %"]
+        for rounds, count in mixing.staleness.items()
+    ]
+    return table(["rounds", "vectors", "share"], rows)

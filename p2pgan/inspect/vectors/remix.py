@@ -1,0 +1,375 @@
+"""Replays the logged exchanges on probe vectors in place of networks.
+
+Mixing is linear and the log has every weight, so any vectors can be mixed as the networks were.
+Unit vectors yield the mixing matrix itself.
+
+A vector carries its sender's state at the time of sending. A round is train, send, mix. A restarted
+node returns to its checkpoint. In lockstep all nodes send at one instant, which the record order
+does not show.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final, Literal, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from p2pgan.inspect.text import natural
+from p2pgan.record.schema import (
+    CheckpointRestored,
+    CheckpointSaved,
+    NodeStarted,
+    Record,
+    RoundFinished,
+    VectorDropped,
+    VectorMixed,
+    VectorReturned,
+    VectorSent,
+)
+from p2pgan.types import COORDINATOR, Net
+
+Vector = npt.NDArray[np.float64]
+"""Shared, so never modified. Missing trailing values count as zeros."""
+
+NOT_MIXED: Final = frozenset({"judge", "adopt", "move"})
+"""Purposes that are ignored: they belong to the last step or to MD-GAN."""
+
+PAIRS: Final = frozenset({"pair", "answer"})
+"""Purposes mixed by difference, so the sender must remember what it sent."""
+
+CHECKPOINTS: Final = 2
+"""Checkpoints that a node can resume from: the newest and the one before."""
+
+
+@dataclass(slots=True)
+class NodeProbe:
+    """The probe state of one node."""
+
+    now: Vector
+    before: Vector
+    """The vector before the current or latest mixture."""
+    mixed: int = 0
+    """Round of that mixture."""
+    trained: int = 0
+    """The last round that was trained."""
+    sent: dict[str, Vector] = field(default_factory=dict)
+    """Vectors sent in pairwise exchanges since the last mixture, by exchange."""
+    bases: dict[str, Vector] = field(default_factory=dict)
+    """`sent` as it was before that mixture."""
+
+
+class SentProbe(NamedTuple):
+    """A vector on its way."""
+
+    sender: str
+    vector: Vector | None
+    """`None`: it carries nothing that its receiver has not."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class MixingMode:
+    """The properties of a run that affect its replay."""
+
+    nets: tuple[Net, ...]
+    """Networks that travel together, and are followed."""
+    is_lockstep: bool = False
+    """Whether all nodes step together."""
+    is_federated: bool = False
+    """Whether all nodes continue from a coordinator's networks."""
+
+
+FOLLOWED: Final = (
+    VectorSent,
+    VectorMixed,
+    VectorReturned,
+    VectorDropped,
+    RoundFinished,
+    CheckpointSaved,
+    CheckpointRestored,
+    NodeStarted,
+)
+"""Records that `Remix` has to see; all others are passed over."""
+
+
+class Remix:
+    """Follows the vectors of one group of networks, record by record.
+
+    Args:
+        course: the kind of run.
+        start: what a node holds at the start; the coordinator's does not count.
+        train: what a round of training makes of what a node holds.
+        first: the round that all begins with. What was sent before counts as what its sender held
+            at the start.
+    """
+
+    def __init__(
+        self,
+        course: MixingMode,
+        start: Callable[[str], Vector],
+        train: Callable[[str, Vector], Vector],
+        first: int = 1,
+    ) -> None:
+        self._nets, self._start, self._train = frozenset(course.nets), start, train
+        self._first = first
+        self._is_at_once = course.is_lockstep and not course.is_federated
+        self._nodes: dict[str, NodeProbe] = {}
+        self._on_the_way: dict[str, SentProbe] = {}
+        """Vectors in flight, by exchange."""
+        self._saved: dict[str, dict[int, NodeProbe]] = {}
+        """Checkpointed states, by node and iterations."""
+        self._restored: set[str] = set()
+        """Nodes that go on from a checkpoint, and are about to start."""
+        self.unknown = 0
+        """Mixed vectors without a logged send (the sender's current vector stands in) or weight
+        (they are skipped)."""
+
+    def held(self, node: str) -> Vector:
+        """A node's current vector."""
+        return self._of(node).now
+
+    def add(self, record: Record) -> None:
+        node, body = record.node, record.body
+        match body:
+            case VectorSent() | VectorMixed() | VectorReturned():
+                if self._nets.issubset(body.nets) and body.purpose not in NOT_MIXED:
+                    self._follow(node, body)
+            case VectorDropped(reason="superseded"):
+                self._on_the_way.pop(body.exchange, None)
+            case RoundFinished():
+                self._has_trained(node, body.round)
+            case CheckpointSaved():
+                saved = self._saved.setdefault(node, {})
+                saved.pop(body.iterations, None)
+                saved[body.iterations] = self._copy(node)
+                if len(saved) > CHECKPOINTS:
+                    del saved[next(iter(saved))]
+            case CheckpointRestored():
+                # One that was saved and not recorded, the process having ended, was of this moment.
+                saved = self._saved.get(node, {})
+                if body.iterations in saved:
+                    self._nodes[node] = saved[body.iterations]
+                    saved[body.iterations] = self._copy(node)
+                self._restored.add(node)
+            case NodeStarted() if node in self._restored:
+                self._restored.discard(node)
+            case NodeStarted():
+                self._nodes.pop(node, None)  # back to its initial networks
+
+    def _of(self, node: str) -> NodeProbe:
+        if node not in self._nodes:
+            start = self._start(node)
+            self._nodes[node] = NodeProbe(now=start, before=start)
+        return self._nodes[node]
+
+    def _copy(self, node: str) -> NodeProbe:
+        held = self._of(node)
+        return NodeProbe(now=held.now, before=held.before, mixed=held.mixed, trained=held.trained)
+
+    def _has_trained(self, node: str, round_: int) -> None:
+        """Adds the training of a round with the first sign of it."""
+        held = self._of(node)
+        if round_ > held.trained and node != COORDINATOR:
+            held.trained = round_
+            if round_ >= self._first:
+                held.now = self._train(node, held.now)
+
+    def _follow(self, node: str, body: VectorSent | VectorMixed | VectorReturned) -> None:
+        match body:
+            case VectorSent():
+                self._send(node, body)
+            case VectorMixed(purpose="gift"):
+                self._take_gift(node, body)
+            case _:
+                self._mix(node, body)
+
+    def _send(self, node: str, body: VectorSent) -> None:
+        self._has_trained(node, body.round)
+        held = self._of(node)
+        was_mixed = self._is_at_once and held.mixed == body.round
+        vector = held.before if was_mixed else held.now
+        if body.purpose in PAIRS:
+            held.sent[body.exchange] = vector
+        # All nodes start from the coordinator's networks, so its first vector adds nothing.
+        is_first = node == COORDINATOR and not held.mixed
+        self._on_the_way[body.exchange] = SentProbe(node, None if is_first else vector)
+
+    def _take_gift(self, node: str, body: VectorMixed) -> None:
+        """A newcomer starts from a member's networks and round."""
+        held, given = self._of(node), self._came(body)
+        held.trained = body.round
+        if body.round >= self._first and given is not None:
+            held.now = given
+
+    def _mix(self, node: str, body: VectorMixed | VectorReturned) -> None:
+        round_ = body.round + (body.staleness_rounds or 0)
+        if COORDINATOR not in (node, body.peer):  # a worker trains what the coordinator sends
+            self._has_trained(node, round_)
+        came = self._came(body)
+        if round_ < self._first or came is None or body.weight is None:
+            return
+        held = self._of(node)
+        if held.mixed != round_:
+            held.mixed, held.before = round_, held.now
+            held.bases, held.sent = held.sent, {}
+        base = held.before
+        if isinstance(body, VectorMixed) and body.base is not None:
+            base = held.bases.get(body.base, base)
+        held.now = _moved(held.now, came, base, body.weight)
+
+    def _came(self, body: VectorMixed | VectorReturned) -> Vector | None:
+        """A received vector as it was sent; `None` if it adds nothing."""
+        sent = self._on_the_way.pop(body.exchange, None)
+        if sent is not None and body.weight is not None:
+            return sent.vector
+        self.unknown += 1
+        return self._of(body.peer).now
+
+
+def as_long(vector: Vector, size: int) -> Vector:
+    """Pads with zeros to `size`; faster than `numpy.pad`, which takes 100 µs."""
+    if len(vector) >= size:
+        return vector
+    longer = np.zeros(size)
+    longer[: len(vector)] = vector
+    return longer
+
+
+def _moved(own: Vector, came: Vector, base: Vector, weight: float) -> Vector:
+    """`own + weight (came - base)`."""
+    if not len(own) == len(came) == len(base):  # a node has joined
+        size = max(len(own), len(came), len(base))
+        own, came, base = as_long(own, size), as_long(came, size), as_long(base, size)
+    moved = came - base
+    moved *= weight
+    moved += own
+    return moved
+
+
+# --------------------------------------------------------------------------------------------------
+# Lineage: each node's share in each other node's networks.
+#
+# Every node starts with a unit vector, and each round of training adds another. After the replay, a
+# node holds its row of the effective mixing matrix and its amount of each node's training.
+#
+# Shape letters: N nodes.
+
+Part = Literal[0, 1]
+"""Selects one of a vector's two values per node: 0 initial networks, 1 trained rounds."""
+
+PARTS: Final = 2
+
+Matrix = npt.NDArray[np.float64]
+
+
+@dataclass(slots=True)
+class FinalProbe:
+    """A node's vector after its last round."""
+
+    vector: Vector
+    round: int = 0
+    met: Vector = field(default_factory=lambda: np.zeros(0))
+    """By node index, the first round that ended with some of that node's training; 0: none."""
+
+    def finish(self, round_: int, vector: Vector) -> None:
+        self.vector, self.round = vector, round_
+        if len(self.met) < len(vector) // PARTS or not self.met.all():
+            trained = vector[1::PARTS]
+            self.met = as_long(self.met, len(trained))
+            self.met[: len(trained)][(self.met[: len(trained)] == 0) & (trained > 0)] = round_
+
+
+class Lineage:
+    """Tracks lineage through a `window` of rounds; more than `nodes` nodes may join."""
+
+    def __init__(self, course: MixingMode, window: range, nodes: int) -> None:
+        self._course, self._window, self._expected = course, window, nodes
+        self._places: dict[str, int] = {}
+        self._ends: dict[str, FinalProbe] = {}
+        self._after: dict[int, dict[str, Vector]] = {}
+        """Each node's vector after 1, 2, 4, … rounds."""
+        self.remix = Remix(course, self._start, self._train, window.start)
+
+    def add(self, record: Record) -> None:
+        self.remix.add(record)
+        if isinstance(record.body, RoundFinished) and record.body.round in self._window:
+            self._finish(record.node, record.body.round)
+
+    def _start(self, node: str) -> Vector:
+        if node == COORDINATOR:
+            return np.zeros(PARTS)
+        place = self._places.setdefault(node, len(self._places))
+        vector = np.zeros(PARTS * max(self._expected, place + 1))
+        vector[PARTS * place] = 1
+        return vector
+
+    def _train(self, node: str, vector: Vector) -> Vector:
+        place = PARTS * self._places[node] + 1
+        trained = as_long(vector, place + 1).copy()
+        trained[place] += 1
+        return trained
+
+    def _finish(self, node: str, round_: int) -> None:
+        """Ends a node's round; in lockstep FL-GAN, that of the coordinator, which logs none."""
+        if self._course.is_federated and self._course.is_lockstep:
+            node = COORDINATOR
+        vector = self.remix.held(node)
+        self._ends.setdefault(node, FinalProbe(vector)).finish(round_, vector)
+        played = round_ - self._window.start + 1
+        if played & (played - 1) == 0:
+            self._after.setdefault(played, {})[node] = vector
+
+    # -- what has come of it -----------------------------------------------------------------------
+
+    @property
+    def nodes(self) -> list[str]:
+        """The nodes seen, in natural order, which is that of rows and columns."""
+        return sorted(self._places, key=natural)
+
+    @property
+    def last_round(self) -> int:
+        """The last round that any node finished, or 0."""
+        return max((end.round for end in self._ends.values()), default=0)
+
+    def matrix(self, rounds: int | None = None) -> Matrix:
+        """The effective mixing matrix `(N, N)` of the window, or of its first `rounds`.
+
+        `rounds` must be a power of 2. A node that ended earlier counts with its final vector.
+        """
+        return self._numbers(0, self._after.get(rounds or 0, {}))
+
+    def training(self) -> Matrix:
+        """How many rounds of each node's training (column) are in what each node (row) holds at the
+        end, `(N, N)`."""
+        return self._numbers(1, {})
+
+    def reach(self) -> dict[str, int | None]:
+        """Rounds until each node's training reached all; `None` if a node ran longer without it."""
+        ends = [end for node, end in self._ends.items() if self._keeper(node) == node]
+        met_HN = np.zeros((len(ends), len(self._places)))
+        for row_N, end in zip(met_HN, ends, strict=True):
+            row_N[: len(end.met)] = end.met[: len(row_N)]
+        played_H = np.array([end.round for end in ends])
+        latest_N = met_HN.max(0, initial=0)
+        missed_N = ((met_HN == 0) & (played_H[:, None] > latest_N)).any(0)
+        return {
+            node: None if missed_N[place] else int(latest_N[place]) - self._window.start + 1
+            for node in self.nodes
+            for place in [self._places[node]]
+        }
+
+    def _keeper(self, node: str) -> str:
+        """The node whose vector `node` continues from."""
+        return COORDINATOR if self._course.is_federated else node
+
+    def _numbers(self, part: Part, earlier: Mapping[str, Vector]) -> Matrix:
+        """One part of every node's vector, from `earlier` or else from the end."""
+        columns = [PARTS * self._places[node] + part for node in self.nodes]
+        found = np.zeros((len(columns), PARTS * max(self._expected, len(columns))))
+        for row, node in zip(found, self.nodes, strict=True):
+            keeper = self._keeper(node)
+            end = self._ends.get(keeper)
+            vector = earlier.get(keeper, self._start(node) if end is None else end.vector)
+            row[: len(vector)] = vector
+        numbers_NN: Matrix = found[:, columns]
+        return numbers_NN

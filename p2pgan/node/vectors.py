@@ -1,0 +1,304 @@
+"""The numbers in vectors: encoding and decoding them, checking their norms, and forging them."""
+
+import math
+from collections.abc import Callable, Hashable, Sequence
+from functools import cache
+from typing import Final
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.compression.codec import Codec
+from p2pgan.gan.cohort import adam_of
+from p2pgan.gan.networks import Network
+from p2pgan.mixing.attacks import AIMED, Crowd, forged
+from p2pgan.mixing.norms import Segment, UsualNorms
+from p2pgan.node.saving import NodePlace
+from p2pgan.protocol import instructions as do
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.messages import OPAQUE
+from p2pgan.protocol.settings import Inspection
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.md_gan import WORD_BYTES, Parties, Payloads
+from p2pgan.run.plan import RunPlan
+from p2pgan.seeds import stream
+from p2pgan.types import NETS, Net
+
+
+class VectorEncoder:
+    """Encodes a node's networks with the run's codecs, keeping their state between sends."""
+
+    def __init__(self, design: RunPlan) -> None:
+        self._senders = {net: design.sender(net) for net in NETS}
+
+    def __call__(self, net: Net, data: bytes) -> bytes:
+        """Encodes one network from its float32 bytes."""
+        sender = self._senders[net]
+        return data if sender.codec.is_plain else written(sender.encode(_row(data, "<f4")))
+
+
+def written(coded_1B: Tensor) -> bytes:
+    """A copy of a codec's output as bytes."""
+    return coded_1B.numpy().tobytes()
+
+
+def read(codec: Codec, data: bytes | memoryview) -> Tensor:
+    """Decodes a received network into a new tensor `(E,)`."""
+    if codec.is_plain:
+        return _row(data, "<f4")[0]
+    return codec.decode(_row(data, "u1"))[0]
+
+
+def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
+    """Decodes one network of an arrival, with moments if they travel, `(E,)`."""
+    codecs = design.codecs
+    begin = sum(codecs[other].bytes for other in arrival.nets[: arrival.nets.index(net)])
+    return read(codecs[net], memoryview(arrival.data)[begin : begin + codecs[net].bytes])
+
+
+def _row(data: bytes | memoryview, kind: str) -> Tensor:
+    """Bytes as a one-row matrix; copied, since tensors cannot be read-only."""
+    return torch.from_numpy(np.frombuffer(data, kind).copy())[None]
+
+
+# -- norm checks -----------------------------------------------------------------------------------
+#
+# A machine checks sizes and digests but never reads numbers; for those each role gets an
+# `Inspection` from here. The usual norms start from the run's initial networks, or from the node's
+# checkpoint.
+
+NORM = "norm"
+NOT_FINITE = "not_finite"
+"""Reasons for refusing a vector."""
+
+MOMENTS_NORM: Final = 1.0
+FEEDBACK_NORM: Final = 0.1
+"""Least usual norms of moments and feedback; honest ones reach 12 and 1."""
+
+Piece = tuple[Hashable, Sequence[Segment]]
+"""A part of a vector: the key under which its usual norms are tracked, and its segments."""
+
+
+def inspection(
+    factor: float,
+    pieces_of: Callable[[Arrival], Sequence[Piece]],
+    read: Callable[[Arrival], np.ndarray] | None = None,
+    age_max: int = 0,
+) -> Inspection:
+    """A check that refuses unusually large vectors. The first of an unknown kind passes.
+
+    Args:
+        factor: the allowed multiple of the usual norm; 0 disables the check.
+        pieces_of: splits a vector into pieces, with their initial norms.
+        read: decodes a compressed vector, whose values are then checked for being finite.
+        age_max: the run's rounds, which cap the age that a sender claims.
+    """
+    usual: dict[Hashable, UsualNorms] = {}
+
+    def inspect(arrival: Arrival, round: int) -> str:
+        if arrival.purpose in OPAQUE:
+            return ""
+        values, begin = np.frombuffer(arrival.data, "<f4") if read is None else read(arrival), 0
+        if read is not None and not np.isfinite(values).all():
+            return NOT_FINITE
+        age = min(max(arrival.round, round), age_max)
+        for name, parts in pieces_of(arrival) if factor else ():
+            if name not in usual:
+                usual[name] = UsualNorms(parts, factor)
+            end = begin + sum(part.values for part in parts)
+            if not usual[name].admit(arrival.peer, values[begin:end], round, age):
+                return NORM
+            begin = end
+        return ""
+
+    return inspect if factor or read is not None else lambda arrival, round: ""
+
+
+def _gate(
+    plan: RunPlan,
+    pieces_of: Callable[[Arrival], Sequence[Piece]],
+    read: Callable[[Arrival], np.ndarray] | None = None,
+) -> Inspection:
+    """The inspection of a run. Revision 1 has one factor for networks and moments, at any age."""
+    if plan.config.revision > 1:
+        return inspection(plan.config.gate.norm, pieces_of, read, plan.rounds)
+
+    def alike(arrival: Arrival) -> Sequence[Piece]:
+        pieces = pieces_of(arrival)
+        return [(name, [part._replace(varies=False) for part in parts]) for name, parts in pieces]
+
+    return inspection(plan.config.gate.norm, alike, read)
+
+
+def _stride(plan: RunPlan, net: Net) -> float:
+    """How far a round moves a value of a network: a random walk of Adam's steps, which are about
+    as long as the learning rate, and further where FL-GAN's coordinator goes beyond the mean."""
+    train = plan.config.train
+    steps = plan.exchange_every * (train.discriminator_steps if net == "D" else 1)
+    gain = plan.system.step_gain
+    return gain * adam_of(train, plan.model, net).learning_rate * math.sqrt(steps)
+
+
+def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
+    """The check of peers and FL-GAN. A network has one usual norm for all purposes."""
+    own = design.first_vectors if seat.resumption is None else seat.resumption.checkpoint.vectors
+    parts = {
+        net: network_parts(
+            design.model.networks[net], own[net], design.exchanged_size(net), _stride(design, net)
+        )
+        for net in NETS
+    }
+    return _of_written(design, lambda arrival: [(net, parts[net]) for net in arrival.nets])
+
+
+def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
+    """The check of FL-GAN's coordinator. Deltas have no usual norm before the first arrive."""
+    if experiment.config.fl.send == "weights":
+        return of_networks(experiment, seat)
+    pieces = [(net, _change_parts(experiment, net)) for net in NETS]
+    return _of_written(experiment, lambda arrival: pieces)
+
+
+def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:
+    """The segments of a delta of a network and its moments."""
+    size, values = plan.model.networks[net].size, plan.exchanged_size(net)
+    if plan.config.revision == 1:
+        return [Segment(values)]
+    behind = [Segment(values - size, varies=True, trained=MOMENTS_NORM)] if values > size else []
+    return [Segment(size, trained=_stride(plan, net) * math.sqrt(size)), *behind]
+
+
+def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) -> Inspection:
+    """A check of networks in the run's encoding."""
+
+    def read(arrival: Arrival) -> np.ndarray:
+        return torch.cat([part(plan, arrival, net) for net in arrival.nets]).numpy()
+
+    return _gate(plan, pieces_of, None if plan.is_plain else read)
+
+
+def of_feedback(parties: Parties) -> Inspection:
+    """The check of MD-GAN's coordinator. Gradients have no usual norm before the first arrive, and
+    iterations count as rounds."""
+    payloads = Payloads.of(parties)
+    told = payloads.logit_values
+    values = payloads.feedback_bytes // WORD_BYTES - told
+    parts = [Segment(values, varies=True, trained=FEEDBACK_NORM)]
+    if payloads.share < 1:  # positions follow
+        parts = [
+            Segment(values // 2, varies=True, trained=FEEDBACK_NORM),
+            Segment(values // 2, payloads.values * math.sqrt(values // 2)),
+        ]
+    if told:
+        parts.insert(0, Segment(told, varies=True, trained=math.sqrt(told)))
+    config = parties.config
+    age_max = config.iterations if config.revision > 1 else 0
+    inspect = inspection(config.gate.norm, lambda arrival: [("feedback", parts)], age_max=age_max)
+    return lambda arrival, round: inspect(arrival, arrival.round)
+
+
+def of_discriminators(parties: Parties) -> Inspection:
+    """The check of MD-GAN's workers: discriminators, and generated images in [-1, 1]."""
+
+    @cache
+    def discriminator(slot: int, values: int) -> Sequence[Segment]:
+        network, row_1E = parties.network(slot), parties.discriminator_row(slot)
+        return network_parts(
+            network, row_1E[0, : network.size], values, _stride(parties.experiment, "D")
+        )
+
+    def pieces_of(arrival: Arrival) -> Sequence[Piece]:
+        values = len(arrival.data) // WORD_BYTES
+        if arrival.purpose == "move":
+            return [(arrival.slot, discriminator(arrival.slot, values))]
+        return [("images", [Segment(values, math.sqrt(values))])]
+
+    return _gate(parties.experiment, pieces_of)
+
+
+COUNT_MAX: Final = 2**24
+"""A module's counter grows with the age of its node, up to where float32 counts no further."""
+
+
+def network_parts(
+    network: Network, vector_P: Tensor, values: int, stride: float = 0.0
+) -> list[Segment]:
+    """A segment with its initial norm for each tensor of a network, and for exchanged moments.
+
+    Biases begin at 0 and soon do not: a tensor counts as if its numbers were as large as the
+    trained ones are on average, if that is more. Batch norm's running means and variances are of
+    activations, and count as if those were 1 at least.
+
+    Args:
+        vector_P: the initial weights.
+        values: the exchanged length: P, or 3P with moments, and P more with tracking.
+        stride: how far a round moves a trained value; activations grow in proportion.
+    """
+    usual = math.sqrt(float(vector_P[: network.parameters].square().mean()))
+    parts = []
+    for slot, tensor in zip(network.slots, network.views(vector_P[None]), strict=True):
+        is_squared = slot.role == "running_var"
+        norm = math.sqrt(float(tensor.abs().sum())) if is_squared else float(tensor.norm())
+        least = (1.0 if slot.is_buffer else usual) * math.sqrt(slot.size)
+        if slot.role == "integer":
+            least *= COUNT_MAX
+        drift = stride * (least / usual if slot.is_buffer and usual else math.sqrt(slot.size))
+        parts.append(Segment(slot.size, max(norm, least), is_squared, drift=drift))
+    behind = values // network.size - 1
+    if behind >= 2:
+        parts += [
+            Segment(network.size, varies=True, trained=MOMENTS_NORM),
+            Segment(network.size, is_squared=True, varies=True, trained=MOMENTS_NORM),
+        ]
+    if behind % 2:
+        parts.append(Segment(network.size, trained=stride * math.sqrt(network.size)))
+    return parts
+
+
+class Attacker:
+    """Forges a hostile peer's vectors on their way from the machine to the wire.
+
+    The rest of the node is an honest one. An attacker knows of other nodes only what it has
+    received.
+    """
+
+    def __init__(self, design: RunPlan, node: str) -> None:
+        self._plan, self._attack = design, design.config.attack
+        self._rng = stream(design.config.seed, node, "attack")
+        self._known: dict[Net, dict[str, torch.Tensor]] = {net: {} for net in self._attack.poisoned}
+        """The last vector of each peer."""
+
+    def hear(self, arrivals: Sequence[Arrival]) -> None:
+        """Remembers received vectors, if the attack uses them."""
+        if self._attack.kind in AIMED:
+            for arrival in arrivals:
+                for net in self._known.keys() & set(arrival.nets):
+                    self._known[net][arrival.peer] = part(self._plan, arrival, net)
+
+    def tell(self, order: do.SendVector, data: bytes) -> bytes:
+        """A forgery of the same length as the honest vector."""
+        if not order.nets:  # images are poisoned by training, not here
+            return data
+        told, begin = [], 0
+        for net in order.nets:
+            codec = self._plan.codecs[net]
+            end = begin + codec.bytes
+            own = data[begin:end]
+            if net in self._known:
+                forged_E = self._forged(net, read(codec, own), order.peer)
+                own = written(codec.encode(forged_E[None]))
+            told.append(own)
+            begin = end
+        return b"".join(told)
+
+    def _forged(self, net: Net, own_E: torch.Tensor, receiver: str) -> torch.Tensor:
+        known = self._known[net]
+        crowd = Crowd.of(torch.stack(list(known.values()))) if known else None
+        return forged(self._attack, own_E, self._rng, known.get(receiver), crowd)
+
+
+def attacker_of(design: RunPlan, node: str) -> Attacker | None:
+    """The attacker of a hostile peer. Hostile workers lie in their work instead, which can tell
+    networks from feedback."""
+    return Attacker(design, node) if node in design.system.peers(design.attackers) else None

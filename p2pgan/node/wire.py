@@ -1,0 +1,438 @@
+"""The part of a connection that daemons and virtual time share.
+
+Messages become frames and wait in an outbox under flow control; received frames become events. Both
+directions are counted.
+"""
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple, get_args
+
+import numpy as np
+
+from p2pgan.errors import RemoteProtocolError
+from p2pgan.protocol import events as ev
+from p2pgan.protocol.frames import Splitter, decode, encode
+from p2pgan.protocol.instructions import SendVector
+from p2pgan.protocol.messages import (
+    NET_WORD_BYTES,
+    Chunk,
+    Credit,
+    Message,
+    Nets,
+    Purpose,
+    Talk,
+    VectorAck,
+)
+from p2pgan.record.schema import Tally
+
+HIGH_WATER_MARK: Final = 64
+"""Messages that wait on a connection in one direction, beyond a node's own queue: times 256 KiB,
+16 MiB."""
+
+HEARTBEAT_MS: Final = 2_000
+HEARTBEAT_TIMEOUT_MS: Final = 15_000
+"""A silent connection is cut after so long. Shorter ones were seen to cut slow links in the middle
+of a frame; 15 s let 256 KiB through at 20 KB/s."""
+
+RECONNECT_MS: Final = 100
+RECONNECT_MAX_MS: Final = 5_000
+"""Bounds of the backoff, so that a dead peer is not called ten times a second for ever."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeKeys:
+    """A node's secret key and its peers' public keys: X25519, 32 bytes each."""
+
+    secret: bytes = field(repr=False)
+    public_of: Callable[[str], bytes | None]
+    """A node's current public key, if known."""
+
+
+# -- flow control ----------------------------------------------------------------------------------
+#
+# A message waits behind all bytes that its connection has already taken. So the unconfirmed bytes
+# are limited to a window of about half a second. The receiver confirms with a vector's
+# acknowledgment, or with a `Credit` for a chunk that asks for one, as a chunk does after each half
+# window. Small vectors thus need no credit, and large ones two per window.
+#
+# The bytes confirmed between a chunk and its credit give the rate. The window doubles while the
+# rate allows, and shrinks to the rate when a chunk takes over half a second. A link with a longer
+# latency stays at the least window.
+#
+# Bytes unconfirmed after a multiple of the usual time are written off, and the window is halved. A
+# lost chunk or credit therefore only pauses the link.
+
+WINDOW_S: Final = 0.5
+"""Target time in flight. Probes queue behind it, and time out after a second or more."""
+
+START_WINDOW: Final = 1_048_576
+"""Two of the largest chunks, since most links are fast."""
+
+LEAST_WINDOW: Final = 65_536
+"""Fills a link of 128 KB/s; a smaller window is mostly headers and waiting."""
+
+MOST_WINDOW: Final = 4_194_304
+"""Takes 4 ms at 1 GB/s, far longer than a turn of the loop."""
+
+PIECES: Final = 2
+"""Least chunks per window, so that one arrives while another is in flight."""
+
+PATIENCE_S: Final = 15.0
+"""Initial timeout for credit: as long as a silent connection lives."""
+
+LEAST_PATIENCE_S: Final = 2.0
+PATIENCE: Final = 4
+"""The timeout for credit is this multiple of the last delay, and at least `LEAST_PATIENCE_S`."""
+
+MARKS_MAX: Final = 1024
+"""Chunks tracked for an answer; older ones are confirmed by the answers to later ones."""
+
+
+class Mark(NamedTuple):
+    """A chunk that will be answered."""
+
+    chunk: Chunk
+    sent: int
+    """Bytes of all vectors up to its end."""
+    sent_s: float
+    credited: int
+    """Bytes confirmed when it was sent."""
+
+    def is_meant(self, answer: Credit | VectorAck) -> bool:
+        """Whether an answer confirms this chunk; an acknowledgment confirms the last one."""
+        chunk = self.chunk
+        if chunk.exchange != answer.exchange:
+            return False
+        return chunk.end == answer.bytes if isinstance(answer, Credit) else chunk.is_last
+
+
+@dataclass(slots=True)
+class Flow:
+    """The send window of one connection.
+
+    Invariants: no more is credited than was sent; the window stays within its bounds; marks are
+    unanswered and in sending order.
+    """
+
+    window: int = START_WINDOW
+    _sent: int = 0
+    _credited: int = 0
+    _asked: int = 0
+    """Bytes up to the end of the latest chunk that asks."""
+    _marks: deque[Mark] = field(default_factory=lambda: deque(maxlen=MARKS_MAX))
+    _latest_s: float = 0.0
+    """When something was last sent or credited."""
+    _patience_s: float = PATIENCE_S
+
+    @property
+    def on_the_way(self) -> int:
+        """Bytes that were sent and not credited."""
+        return self._sent - self._credited
+
+    def size(self, most: int) -> int:
+        """The size of the next chunk, which is `most` on a fast link."""
+        return min(most, self.window // PIECES)
+
+    def has_room(self, size: int, now: float) -> bool:
+        """Whether so many bytes may be sent now."""
+        if not self.on_the_way or self.on_the_way + size <= self.window:
+            return True
+        if now < self.resumes_s:
+            return False
+        self._credited = self._asked = self._sent
+        self.window = max(LEAST_WINDOW, self.window // 2)
+        return True
+
+    @property
+    def resumes_s(self) -> float:
+        """When the bytes in flight are written off, unless credit arrives."""
+        return self._latest_s + self._patience_s
+
+    def asks(self, size: int) -> bool:
+        """Whether a chunk of so many bytes, sent next, asks for credit."""
+        heard = max(self._credited, self._asked)
+        return self._sent + size - heard >= self.window // 2
+
+    def send(self, chunk: Chunk, now: float) -> None:
+        self._sent += chunk.end - chunk.begin
+        self._latest_s = now
+        if chunk.asks:
+            self._asked = self._sent
+        if chunk.asks or chunk.is_last:
+            self._marks.append(Mark(chunk, self._sent, now, self._credited))
+
+    def credit(self, answer: Credit | VectorAck, now: float) -> None:
+        """Confirms a chunk or vector, and all bytes before it."""
+        found = next((mark for mark in self._marks if mark.is_meant(answer)), None)
+        if found is None:
+            return  # of a former connection, given up, overtaken, or made up
+        while self._marks[0] is not found:
+            self._marks.popleft()
+        self._marks.popleft()
+        self._credited, self._latest_s = max(self._credited, found.sent), now
+        self._adapt(found, now)
+
+    def _adapt(self, mark: Mark, now: float) -> None:
+        took_s = now - mark.sent_s
+        usual_s = min(PATIENCE_S, PATIENCE * took_s)
+        self._patience_s = max(LEAST_PATIENCE_S, usual_s)
+        came = mark.sent - mark.credited
+        fitting = came * WINDOW_S / took_s if took_s > 0 else MOST_WINDOW
+        if took_s > WINDOW_S:
+            self.window = int(min(self.window, max(LEAST_WINDOW, fitting)))
+        elif fitting > self.window:
+            self.window = int(min(fitting, 2 * self.window, MOST_WINDOW))
+
+
+# -- traffic by kind of message --------------------------------------------------------------------
+#
+# A chunk's kind is its vector's purpose, which tells models, batches and gossip apart.
+
+CountedFrames = Sequence[bytes | memoryview]
+
+
+class Tallies:
+    """Counts the traffic in both directions.
+
+    A vector in many chunks is one message, which counts with its last chunk; bytes count chunk by
+    chunk. What cannot be read as a message has no kind, and is not counted.
+    """
+
+    def __init__(self) -> None:
+        self._sent: dict[str, Tally] = {}
+        self._received: dict[str, Tally] = {}
+
+    def sent(self, message: Message, frames: CountedFrames) -> None:
+        """Counts an outgoing message.
+
+        Args:
+            frames: header and payload, without the route of an answer.
+        """
+        _add(self._sent, message, frames)
+
+    def received(self, message: Message, frames: CountedFrames) -> None:
+        """Counts an incoming message, as `sent`."""
+        _add(self._received, message, frames)
+
+    def take(self) -> tuple[dict[str, Tally], dict[str, Tally]]:
+        """Returns and resets the sent and received counts."""
+        taken = self._sent, self._received
+        self._sent, self._received = {}, {}
+        return taken
+
+
+PURPOSES: Final = frozenset(get_args(Purpose))
+
+
+def kind_of(message: Message) -> str:
+    """A chunk's purpose, or the name of any other message, such as `hello`.
+
+    A message that is named as a vector's purpose, since it asks for such a vector, is an order: a
+    `move` is a discriminator on its way, and a `move_order` sends it there.
+    """
+    if isinstance(message, Chunk):
+        return message.purpose
+    name = str(message.__struct_config__.tag)
+    return f"{name}_order" if name in PURPOSES else name
+
+
+def _add(counts: dict[str, Tally], message: Message, frames: CountedFrames) -> None:
+    kind = kind_of(message)
+    before = counts.get(kind) or Tally(messages=0, payload_bytes=0, bytes=0)
+    is_whole = not isinstance(message, Chunk) or message.is_last
+    counts[kind] = Tally(
+        messages=before.messages + is_whole,
+        payload_bytes=before.payload_bytes + sum(len(frame) for frame in frames[1:]),
+        bytes=(before.bytes or 0) + sum(len(frame) for frame in frames),
+    )
+
+
+# -- the bounded queue of one peer -----------------------------------------------------------------
+
+Frames = list[bytes | memoryview]
+"""One message as the transport sends it."""
+
+CONTROL_QUEUE_MAX: Final = 1024
+"""Messages other than vectors that wait for one peer, at most 8 KiB each. The protocol has a
+handful in flight, and a round's votes: 20 messages for a thousand nodes."""
+
+TALK_QUEUE_MAX: Final = 64
+"""Queued membership messages. They go stale quickly, so the oldest are dropped."""
+
+
+@dataclass(slots=True)
+class QueuedVector:
+    """A vector on its way to the socket, chunk by chunk."""
+
+    exchange: str
+    nets: Nets
+    purpose: Purpose
+    splitter: Splitter
+    chunk_bytes: int
+    """Size of a chunk, where the link is fast enough."""
+    seal: Callable[[Chunk, memoryview], Frames]
+    """Makes the frames of a chunk that goes out now."""
+    is_begun: bool = False
+
+
+@dataclass(slots=True)
+class Outbox:
+    """The ordered queue of messages and vectors for one peer."""
+
+    items: deque[Frames | QueuedVector] = field(default_factory=deque)
+    talk: deque[Frames] = field(default_factory=lambda: deque(maxlen=TALK_QUEUE_MAX))
+    """Membership messages, which go first."""
+    flow: Flow = field(default_factory=Flow)
+    under_way: QueuedVector | None = None
+    """The vector that the latest frames belong to, if any."""
+
+    @property
+    def has_items(self) -> bool:
+        return bool(self.items or self.talk)
+
+    def push(self, frames: Frames) -> None:
+        """Appends a message, or drops it if the queue is full."""
+        if sum(not isinstance(item, QueuedVector) for item in self.items) < CONTROL_QUEUE_MAX:
+            self.items.append(frames)
+
+    def push_talk(self, frames: Frames) -> None:
+        """Adds a message that overtakes the queue."""
+        self.talk.append(frames)
+
+    def push_vector(self, vector: QueuedVector) -> str | None:
+        """Appends a vector, and returns the exchange id of the one that it replaces, if any.
+
+        It replaces an unstarted vector of the same networks and purpose. A started one continues,
+        or nothing would ever arrive whole on a slow link.
+        """
+        older = next((item for item in self.items if _gives_way(item, vector)), None)
+        if older is not None:
+            self.items.remove(older)
+        self.items.append(vector)
+        return older.exchange if isinstance(older, QueuedVector) else None
+
+    def next(self, now: float) -> Frames | None:
+        """The next frames to send; `None` if the queue is empty or awaits credit."""
+        self.under_way = None
+        if self.talk:
+            return self.talk.popleft()
+        if not self.items:
+            return None
+        item = self.items[0]
+        if isinstance(item, QueuedVector):
+            return self._chunk(item, now)
+        self.items.popleft()
+        return item
+
+    def _chunk(self, vector: QueuedVector, now: float) -> Frames | None:
+        splitter, flow = vector.splitter, self.flow
+        most = flow.size(vector.chunk_bytes)
+        size = min(most, splitter.left)
+        if not flow.has_room(size, now):
+            return None
+        chunk, payload = splitter.cut(most, asks=flow.asks(size))
+        flow.send(chunk, now)
+        self.under_way, vector.is_begun = vector, True
+        if chunk.is_last:
+            self.items.popleft()
+        return vector.seal(chunk, payload)
+
+    def credit(self, answer: Credit | VectorAck, now: float) -> None:
+        """As `Flow.credit`."""
+        self.flow.credit(answer, now)
+
+    @property
+    def resumes_s(self) -> float | None:
+        """When to retry without credit; `None` if no vector awaits any."""
+        is_held = not self.talk and self.items and isinstance(self.items[0], QueuedVector)
+        return self.flow.resumes_s if is_held else None
+
+
+def _gives_way(item: Frames | QueuedVector, vector: QueuedVector) -> bool:
+    if not isinstance(item, QueuedVector) or item.is_begun:
+        return False
+    return (item.nets, item.purpose) == (vector.nets, vector.purpose)
+
+
+# -- sending ---------------------------------------------------------------------------------------
+
+
+def counted(message: Message, tallies: Tallies, payload: bytes | memoryview = b"") -> Frames:
+    """Encodes and counts an outgoing message."""
+    frames = encode(message, payload)
+    tallies.sent(message, frames)
+    return frames
+
+
+def post(message: Message, outbox: Outbox, tallies: Tallies) -> None:
+    """Queues a message. Membership messages go first; others may refer to earlier ones and keep
+    their order."""
+    frames = counted(message, tallies)
+    if isinstance(message, Talk):
+        outbox.push_talk(frames)
+    else:
+        outbox.push(frames)
+
+
+def queued(order: SendVector, data: bytes, chunk_bytes: int, tallies: Tallies) -> QueuedVector:
+    """Prepares a vector for an outbox. Chunks are cut on demand, so a replaced vector is not
+    counted."""
+    return QueuedVector(
+        exchange=order.exchange,
+        nets=order.nets,
+        purpose=order.purpose,
+        splitter=Splitter(data, order),
+        chunk_bytes=chunk_bytes,
+        seal=lambda chunk, payload: counted(chunk, tallies, payload),
+    )
+
+
+# -- receiving -------------------------------------------------------------------------------------
+
+INFINITY: Final = 0x7F800000
+MINUS_INFINITY: Final = 0xFF800000
+"""Bit patterns of ±infinity in float32; a NaN of the same sign is larger."""
+
+
+def received(
+    route: bytes, frames: CountedFrames, tallies: Tallies, caller: str | None = None
+) -> ev.Received | ev.Malformed:
+    """Decodes a caller's frames into an event.
+
+    Args:
+        route: identifies its connection.
+        frames: without the route.
+        tallies: counts well-formed messages.
+        caller: the authenticated node; `None` without keys.
+    """
+    try:
+        message, payload = decode(frames)
+    except RemoteProtocolError:
+        return ev.Malformed(route=route, caller=caller)
+    tallies.received(message, frames)
+    return ev.Received(
+        route=route, message=message, payload=payload, finite=is_finite(payload), caller=caller
+    )
+
+
+def answered(peer: str, frames: CountedFrames, tallies: Tallies) -> ev.Answered | ev.Malformed:
+    """Decodes an answer on our own connection into an event, and counts it."""
+    try:
+        message, _ = decode(frames)
+    except RemoteProtocolError:
+        return ev.Malformed(peer=peer)
+    tallies.received(message, frames)
+    return ev.Answered(peer=peer, message=message)
+
+
+def is_finite(payload: bytes | memoryview) -> bool:
+    """Whether the bytes, read as float32, have neither NaN nor infinity."""
+    whole = len(payload) - len(payload) % NET_WORD_BYTES
+    if not whole:
+        return True
+    # Floats of one sign are ordered like their bits, so integer maxima suffice, without a copy.
+    above_0 = np.frombuffer(payload, dtype="<i4", count=whole // NET_WORD_BYTES).max()
+    below_0 = np.frombuffer(payload, dtype="<u4", count=whole // NET_WORD_BYTES).max()
+    return bool(above_0 < INFINITY and below_0 < MINUS_INFINITY)

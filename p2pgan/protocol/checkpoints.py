@@ -1,0 +1,96 @@
+"""When a node writes checkpoints, and the machine's state in them.
+
+A checkpoint is due every few rounds, at the end of a round after some seconds, or on request. On a
+schedule by time, a failed checkpoint is retried with exponential backoff.
+"""
+
+from typing import Final, TypeVar
+
+import msgspec
+
+from p2pgan.errors import LocalProtocolError
+from p2pgan.protocol.vectors.gate import LatestDecisions, SavedWindow
+
+RETRY_FIRST_S: Final = 2.0
+"""The first wait is short, since a full disk is often freed soon."""
+
+RETRY_MAX_S: Final = 60.0
+"""Waits double, up to this."""
+
+FINAL_TRIES: Final = 4
+"""Attempts at the final save, spread over the drain time."""
+
+S = TypeVar("S")
+
+
+class PeerState(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a peer's machine in a checkpoint."""
+
+    round: int
+    """Rounds finished."""
+    iterations: int
+    """Includes those of an unfinished round."""
+    clock: int
+    lonely_rounds: int = 0
+    weight: float = 1.0
+    """How much its networks count, where weights travel."""
+    sent: int = 0
+    """The number of vectors sent, which keeps exchange ids unique."""
+    met: dict[str, SavedWindow] = {}
+    """The replay window of each sender."""
+    decided: dict[str, LatestDecisions] = {}
+    """The latest answers to each sender's retransmitted vectors."""
+
+
+def decoded(data: bytes, kind: type[S]) -> S:
+    """Decodes a machine's state.
+
+    Raises:
+        LocalProtocolError: if the data is not of that kind.
+    """
+    try:
+        return msgspec.msgpack.decode(data, type=kind)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise LocalProtocolError(
+            expected="the state of such a node", got=f"`{error}`", at="checkpoint"
+        ) from None
+
+
+class CheckpointSchedule:
+    """The checkpoint schedule: `every` rounds and `every_s` seconds apart; 0 turns either off."""
+
+    __slots__ = ("_every", "_every_s", "_failed", "_last_s", "is_wanted", "problem")
+
+    def __init__(self, every: int, every_s: float) -> None:
+        self._every, self._every_s = every, every_s
+        self._last_s = 0.0
+        self._failed = 0
+        """Failures in a row."""
+        self.is_wanted = False
+        """Whether a checkpoint was requested."""
+        self.problem = ""
+        """Why the last save failed, or an empty string."""
+
+    def start(self, now: float) -> None:
+        self._last_s = now
+
+    def is_due(self, round: int, now: float) -> bool:
+        """Whether to save at the end of a round."""
+        by_round = self._every > 0 and round % self._every == 0
+        by_time = self._every_s > 0 and now - self._last_s >= self._every_s
+        return self.is_wanted or by_round or by_time
+
+    def done(self, now: float) -> None:
+        self._last_s, self._failed, self.problem = now, 0, ""
+
+    def failed(self, text: str, now: float) -> None:
+        self._last_s, self.problem = now, text
+        self._failed += 1
+
+    @property
+    def retry_s(self) -> float | None:
+        """The wait before a retry; `None` on a schedule by rounds alone."""
+        if not self._every_s:
+            return None
+        wait_s = RETRY_FIRST_S * 2.0 ** min(self._failed - 1, 10)
+        return min(wait_s, RETRY_MAX_S, max(self._every_s, RETRY_FIRST_S))

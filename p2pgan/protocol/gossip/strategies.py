@@ -1,0 +1,254 @@
+"""Exchange strategies: to which peers a node sends after a round, and which arrivals it mixes.
+
+Here are the interface and the kinds of push; `push_sum`, `pairs` and `swaps` have the others.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.instructions import Mix, OwnMix
+from p2pgan.protocol.links.handshake import Link
+from p2pgan.protocol.links.neighborhood import Neighborhood
+from p2pgan.protocol.messages import Nets, Readiness
+from p2pgan.protocol.settings import Adjacency, PeerSettings
+from p2pgan.protocol.vectors.exchanges import Exchanges, Outgoing, Parcel
+
+
+class Held(NamedTuple):
+    """The swapped network that a node holds."""
+
+    origin: str = ""
+    """The node and boot that created it; empty in a run without swaps."""
+    partner: str = ""
+    """The partner of an open swap, if there is one."""
+    is_certain: bool = True
+    """Whether it can only be here: the partner may have kept it, if it refuses ours."""
+
+
+class Strategy(ABC):
+    """A peer's way to exchange. Each round calls `send`, `take`, `mixed` and `go_on`."""
+
+    __slots__ = ("core", "exchanges", "neighborhood", "settings")
+
+    def __init__(
+        self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
+    ) -> None:
+        self.core, self.settings = core, settings
+        self.neighborhood, self.exchanges = neighborhood, exchanges
+
+    def drawn(self, ready: Sequence[str], taken: Sequence[str] = ()) -> Sequence[str]:
+        """Draws receivers from `ready`, which is not empty."""
+        peers = self.settings.targets(ready, taken)
+        assert {*peers} <= {*ready}, f"the draw chose {peers}, some of whom are not ready"
+        return peers
+
+    def send(self, ready: Sequence[str], round: int) -> None:
+        """Sends after training and before mixing. Called only if a peer is ready."""
+        del ready, round
+
+    @property
+    def held(self) -> Held:
+        return Held()
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the round must wait for an exchange that `send` began."""
+        return False
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether the current round has waited in vain."""
+        return False
+
+    @property
+    def is_over(self) -> bool:
+        """Whether to stop early, since the partners have finished and training alone does harm."""
+        return False
+
+    def finish(self) -> None:
+        """Our training is complete."""
+        return
+
+    def hurry(self) -> None:
+        """The operator has a request: ends the wait as soon as that is safe."""
+        return
+
+    def hear(self, link: Link, message: Readiness, *, is_away: bool) -> bool:
+        """Handles a swap offer; `False` if unexpected. `is_away`: we are paused or finished."""
+        del link, message, is_away
+        return False
+
+    @abstractmethod
+    def take(self, round: int) -> Mix | None:
+        """The mix for this round; `None` if nothing has arrived."""
+
+    def mixed(self, mix: Mix) -> None:
+        """The mix from `take` is complete."""
+        del mix
+
+    def go_on(self, ready: Sequence[str], round: int) -> None:
+        """A round is over, and the next one is about to be trained."""
+        del ready, round
+
+    def unwanted(self, arrival: Arrival) -> str:
+        """The reason to refuse a valid vector for now, or an empty string."""
+        del arrival
+        return ""
+
+    def keep(self, arrival: Arrival) -> None:
+        """Stores an accepted vector until the next mix."""
+        self.exchanges.keep(arrival)
+
+    def accepted(self, out: Outgoing) -> None:
+        """A vector of ours was taken."""
+        del out
+
+    def returned(self, out: Outgoing) -> None:
+        """A vector of ours was refused."""
+        del out
+
+    def welcomed(self, link: Link) -> None:
+        """A peer takes our vectors, perhaps again."""
+        del link
+
+    def lost(self, peer: str) -> None:
+        """Our connection to a peer broke."""
+        del peer
+
+    def spoiled(self, peer: str) -> None:
+        """The gate refused a peer's vector."""
+        del peer
+
+    def fired(self, name: str) -> None:
+        """A timer has fired, which may be ours."""
+        del name
+
+    def let_go(self, *, now: bool) -> None:
+        """The peer leaves and mixes no more; `now`: it does not wait for answers either."""
+        del now
+
+    def held_bytes(self) -> int:
+        """Bytes of vectors held outside the inbox."""
+        return 0
+
+    def validate(self) -> None:
+        return
+
+
+class Push(Strategy):
+    """Sends each group of networks to those drawn for it, and mixes what has come meanwhile."""
+
+    __slots__ = ()
+
+    def send(self, ready: Sequence[str], round: int) -> None:
+        rule = self.settings.weighting
+        peers: Sequence[str] = ()
+        for nets in self.settings.groups:
+            peers = self.targets(ready, round, nets, taken=peers)
+            weight = rule.give(len(peers)) if rule is not None and peers else 0.0
+            for peer in peers:
+                self.exchanges.send(peer, nets, round=round, parcel=Parcel(weight=weight))
+
+    def targets(
+        self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
+    ) -> Sequence[str]:
+        """The peers that a group of networks goes to in a round; `taken` get the other group."""
+        del round, nets
+        return self.drawn(ready, taken)
+
+    def take(self, round: int) -> Mix | None:
+        return weighted(self.settings, self.exchanges.take("mix"), round)
+
+    def mixed(self, mix: Mix) -> None:
+        if self.settings.weighting is not None:
+            self.settings.weighting.take(sum(mix.weights))
+
+
+class ImagePush(Push):
+    """Sends generated images instead of networks, from round `rounds_alone` on."""
+
+    __slots__ = ()
+
+    def send(self, ready: Sequence[str], round: int) -> None:
+        if round < self.settings.rounds_alone:
+            return
+        for nets in self.settings.groups:
+            for peer in self.drawn(ready):
+                self.exchanges.send(peer, nets, round=round, parcel=Parcel(purpose="images"))
+
+    def take(self, round: int) -> Mix | None:
+        return weighted(self.settings, self.exchanges.take("images"), round)
+
+
+def weighted(settings: PeerSettings, arrivals: tuple[Arrival, ...], round: int) -> Mix | None:
+    """Arrivals with their weights in the mixture of a round; `None`: there are none."""
+    rule = settings.weighting
+    if not arrivals:
+        return None
+    if rule is None:
+        return Mix(arrivals=arrivals)
+    weights = tuple(rule.of(arrival.weight, round - arrival.round) for arrival in arrivals)
+    return Mix(arrivals=arrivals, own=rule.own, weights=weights)
+
+
+class OwnPush(Push):
+    """A push with a user's draw and mixer, which also get the round and the overlay."""
+
+    __slots__ = ("_overlay", "_own", "_seen", "_told")
+
+    def __init__(
+        self, core: Core, settings: PeerSettings, neighborhood: Neighborhood, exchanges: Exchanges
+    ) -> None:
+        super().__init__(core, settings, neighborhood, exchanges)
+        assert settings.own is not None
+        self._own = settings.own
+        self._overlay = self._told = settings.own.overlay
+        """The current overlay, and the one last passed to the shell."""
+        self._seen: object = None
+        """The last `View` merged into the overlay."""
+
+    def targets(
+        self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()
+    ) -> Sequence[str]:
+        if self._own.draw is None:
+            return self.drawn(ready, taken)
+        return self._own.draw(round, nets, ready, self._overlay_with(ready))
+
+    def take(self, round: int) -> Mix | None:
+        mix = super().take(round)
+        if mix is None or not self._own.mixes:
+            return mix
+        ready, before = self.neighborhood.ready(), self._told
+        self._told = self._overlay_with([*ready, *(arrival.peer for arrival in mix.arrivals)])
+        return OwnMix(
+            arrivals=mix.arrivals,
+            own=mix.own,
+            weights=mix.weights,
+            round=round,
+            ready=ready,
+            overlay=None if self._told is before else self._told,
+        )
+
+    def _overlay_with(self, peers: Sequence[str]) -> Adjacency:
+        """The current overlay, plus linked peers that the membership does not know yet."""
+        view, us = self.core.view, self.core.us.node
+        if view is not None and view is not self._seen:
+            self._overlay, self._seen = updated(self._overlay, view.neighbors), view
+        if unknown := {peer: (us,) for peer in peers if peer not in self._overlay}:
+            self._overlay = updated(self._overlay, unknown)
+        return self._overlay
+
+
+def updated(overlay: Adjacency, rows: Mapping[str, Collection[str]]) -> Adjacency:
+    """The overlay with some rows replaced and new nodes last; the same object if nothing
+    changes."""
+    places = {node: place for place, node in enumerate({**overlay, **rows})}
+    changed = {
+        node: tuple(sorted(around, key=places.__getitem__))
+        for node, around in rows.items()
+        if node not in overlay or {*around} != {*overlay[node]}
+    }
+    return {**overlay, **changed} if changed else overlay

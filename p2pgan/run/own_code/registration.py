@@ -1,0 +1,103 @@
+"""A user's algorithm, rule or loss is checked, and kept under an own name."""
+
+import inspect
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+from p2pgan.errors import ConfigError
+from p2pgan.gan.autograd_loss import differentiated
+from p2pgan.gan.losses import OWN_LOSSES
+from p2pgan.gan.own_loss import Loss
+from p2pgan.mixing.algorithms import OWN_ALGORITHMS
+from p2pgan.mixing.own import Algorithm, Rule
+from p2pgan.mixing.own_calls import OwnCode, described
+from p2pgan.mixing.robust import OWN_RULES, OwnRule
+from p2pgan.run.own_code.digest import code_text
+from p2pgan.user_code import Brought, defined_at, own_name
+
+Value = TypeVar("Value", Algorithm, Rule, Loss)
+
+
+def register_algorithm(code: Brought) -> str:
+    """The own name of a `p2pgan.Algorithm`.
+
+    Raises:
+        ConfigError: with file and line, if it is none, or a function takes other arguments.
+    """
+    own = _instance(code, Algorithm, "draw=..., mix=...")
+    _check_functions(code, {"draw": "at", "mix": "at, own, arrivals"}, optional=True)
+    _check_field(code, "apart", "`True` or `False`", fits=isinstance(own.apart, bool))
+    _check_count(code, "exchange_every")
+    name = _name(code, own.draw, own.mix, own.apart, own.exchange_every)
+    return OWN_ALGORITHMS.add(name, OwnCode(own, code.place))
+
+
+def register_rule(code: Brought) -> str:
+    """The own name of a `p2pgan.Rule` or of its function; raises as `register_algorithm`."""
+    if callable(code.value):
+        code = code._replace(value=Rule(code.value))
+    own = _instance(code, Rule, "function")
+    _check_functions(code, {"aggregate": "vectors, weights, centre"})
+    _check_count(code, "vectors_min")
+    rule = OwnRule(own, defined_at(own.aggregate) or code.place)
+    return OWN_RULES.add(_name(code, own.aggregate, own.vectors_min), rule)
+
+
+def register_loss(code: Brought) -> str:
+    """The own name of a `p2pgan.Loss`; raises as `register_algorithm` and `differentiated`."""
+    own = _instance(code, Loss, "real=..., fake=..., generator=...")
+    _check_functions(code, dict.fromkeys(("real", "fake", "generator"), "logits"))
+    _check_functions(code, {"penalty": "discriminator, real, fake, uniform"}, optional=True)
+    labelled = code._replace(label=code.label or "loss")
+    name = _name(labelled, own.real, own.fake, own.generator, own.penalty)
+    return OWN_LOSSES.add(name, differentiated(own, name, code.place))
+
+
+def _instance(code: Brought, kind: type[Value], arguments: str) -> Value:
+    if not isinstance(code.value, kind):
+        raise ConfigError(
+            expected=f"a `p2pgan.{kind.__name__}`",
+            got=f"a value of type `{type(code.value).__name__}`",
+            at=code.place,
+            hint=f"write `mine = p2pgan.{kind.__name__}({arguments})`, and name `mine`",
+        )
+    _check_field(code, "name", "text", fits=isinstance(code.value.name, str))
+    return code.value
+
+
+def _check_functions(code: Brought, wanted: Mapping[str, str], *, optional: bool = False) -> None:
+    """Refuses fields that are no functions of the wanted arguments."""
+    for field, arguments in wanted.items():
+        function, expected = getattr(code.value, field), f"a function of `({arguments})`"
+        if function is None and optional:
+            continue
+        _check_field(code, field, expected, fits=callable(function))
+        try:
+            signature = inspect.signature(function)
+            signature.bind(*arguments.split())
+        except ValueError:  # PyTorch's built-in functions have no signature
+            continue
+        except TypeError:
+            raise ConfigError(
+                expected=f"{expected} as `{field}`",
+                got=f"one of `({', '.join(signature.parameters)})`",
+                at=defined_at(function) or code.place,
+            ) from None
+
+
+def _check_count(code: Brought, field: str) -> None:
+    count = getattr(code.value, field)
+    _check_field(code, field, "a whole number above 0", fits=type(count) is int and count > 0)
+
+
+def _check_field(code: Brought, field: str, expected: str, *, fits: bool) -> None:
+    if not fits:
+        got = described(getattr(code.value, field))
+        raise ConfigError(expected=f"{expected} as `{field}`", got=got, at=code.place)
+
+
+def _name(code: Brought, *parts: object) -> str:
+    own: Any = code.value
+    labels = (code.label, *(getattr(part, "__name__", "") for part in parts))
+    label = own.name or next(filter(str.isidentifier, labels), type(own).__name__.lower())
+    return own_name(label, code_text(*parts))

@@ -1,0 +1,58 @@
+"""Each node's best networks by FID, kept beside its last ones."""
+
+import math
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from p2pgan.errors import CheckpointError
+from p2pgan.files import made_whole
+from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, Rating, about_of, encode
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
+from p2pgan.types import COORDINATOR
+
+BEST: Final = "best.safetensors"
+
+
+def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | None) -> None:
+    """Saves networks beside the checkpoint `last` if their FID is the node's best so far.
+
+    The file holds its own score, so the rule outlasts a restart. It is not flushed to the disk,
+    and a disk that refuses it stops no training.
+    """
+    if fid is None or not math.isfinite(fid) or not isinstance(plan, Experiment):
+        return
+    path = last.with_name(BEST)
+    if (kept := _kept(plan, path)) is not None and kept[0] <= fid:
+        return
+    rating = Rating(fid=float(fid), scorer=plan.scorer_name, samples=plan.config.score.samples)
+    data = encode(replace(networks, rating=rating), plan.model)
+    with (
+        suppress(CheckpointError),
+        made_whole(path, CheckpointError, outlasts_power_cut=False) as part,
+    ):
+        part.write_bytes(data)
+
+
+def best_summary(plan: RunPlan, directory: RunDirectory) -> dict[str, Any] | None:
+    """`best` of the summary: the best kept networks of all honest nodes; `None`: there are none."""
+    paths = {n: directory.checkpoint(n).with_name(BEST) for n in (COORDINATOR, *plan.honest)}
+    kept = {node: found for node, path in paths.items() if (found := _kept(plan, path))}
+    if not kept:
+        return None
+    node = min(kept, key=lambda node: kept[node][0])
+    fid, about = kept[node]
+    path = paths[node].relative_to(directory.path).as_posix()
+    return {"node": node, "fid": fid, "iterations": about.iterations, "path": path}
+
+
+def _kept(plan: RunPlan, path: Path) -> tuple[float, CheckpointHeader] | None:
+    """FID and header of a file, if it was scored as the run scores now."""
+    about = about_of(path)
+    if about is None or not isinstance(rating := about.rating, Rating):
+        return None
+    is_alike = (rating.scorer, rating.samples) == (plan.scorer_name, plan.config.score.samples)
+    return (rating.fid, about) if is_alike else None

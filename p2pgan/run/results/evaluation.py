@@ -1,0 +1,164 @@
+"""Saved generators against the real images on this machine: their utility, and their copies."""
+
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+import torch
+
+from p2pgan.config.training import SAMPLES_MAX
+from p2pgan.data.datasets import Dataset
+from p2pgan.errors import ConfigError, DataError
+from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.scoring.quality import NEAREST_MAX, Copies, nearest_neighbors
+from p2pgan.gan.scoring.utility import Accuracy, Labels, guesses, trained_classifier
+from p2pgan.pixels import Floats, ImagesU8, to_float, to_uint8
+from p2pgan.seeds import EVERYONE, stream
+
+COMPARED_MIN: Final = 100
+"""Generated images that are held against training images, however many and large those are."""
+
+PRODUCTS_MAX: Final = 100_000_000_000
+"""Most pixel products in a comparison of more images: some seconds on a processor."""
+
+VALUES_AT_ONCE: Final = 20_000_000
+"""Floats of training images, and of their distances, held at a time: 80 MB each."""
+
+SHOWN: Final = 12
+"""Pairs of each kind in a picture."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Utility:
+    """Two classifiers on the same real test images."""
+
+    generated: Accuracy
+    """Accuracy after training on generated images alone."""
+    real: Accuracy
+    """Accuracy after training on the real images."""
+    commonest: float
+    """Share of the commonest class among the test images: the accuracy of always guessing it."""
+    classes: tuple[str, ...]
+    images: int
+    """Number of generated images."""
+    training: int
+    tests: int
+
+
+def utility(sampler: Sampler, data: Dataset, count: int | None, device: torch.device) -> Utility:
+    """Trains and tests both classifiers. A generated image's label is the class that was asked for.
+
+    Args:
+        sampler: of conditional generators.
+        data: real images, with the generators' labels.
+        count: generated images, in the training images' shares of classes; `None`: as many as
+            those, up to `SAMPLES_MAX`.
+        device: where the classifiers learn.
+    Raises:
+        DataError: if the real images have one class only, or more than the generators.
+        ConfigError: for fewer images than classes.
+        CheckpointError: if a generator has diverged.
+    """
+    classes, present = data.classes, len(np.unique(data.labels))
+    if present < 2 or classes > len(sampler.class_names):
+        raise DataError(
+            expected=f"real images of two or more of the run's {len(sampler.class_names)} classes",
+            got="such of one" if present < 2 else f"{classes} classes",
+            at="--data",
+            hint="name a folder with a subfolder for each class",
+        )
+    count = count or min(len(data.images), SAMPLES_MAX)
+    if count < present:
+        expected = f"at least {present} images, as there are classes"
+        raise ConfigError(expected=expected, got=f"`{count}`", at="--samples")
+
+    def tested(images: ImagesU8, labels: Labels) -> Accuracy:
+        rng = stream(sampler.seed, EVERYONE, "utility")
+        network = trained_classifier(images, labels, classes, rng, device)
+        return Accuracy.of(guesses(network, data.test_images, device), data.test_labels, classes)
+
+    return Utility(
+        generated=tested(*synthetic_set(sampler, data.labels, count)),
+        real=tested(data.images, data.labels),
+        commonest=float(np.bincount(data.test_labels).max() / len(data.test_labels)),
+        classes=data.class_names or sampler.class_names[:classes],
+        images=count,
+        training=len(data.images),
+        tests=len(data.test_images),
+    )
+
+
+def synthetic_set(sampler: Sampler, like: Labels, count: int) -> tuple[ImagesU8, Labels]:
+    """Generated images, rounded as in files, with labels in the same shares as `like`."""
+    labels = np.sort(like)[(2 * np.arange(count) + 1) * len(like) // (2 * count)]
+    images, made = np.empty((count, *sampler.model.image_shape), np.uint8), 0
+    for _, part in sampler.labelled(dict(enumerate(np.bincount(labels).tolist()))):
+        images[made : made + len(part)] = to_uint8(part)
+        made += len(part)
+    return images, labels
+
+
+@dataclass(frozen=True, eq=False)
+class NearestImages:
+    """The nearest training image of each of some images."""
+
+    images: Floats
+    distances: torch.Tensor
+    places: Labels
+    """Indices into the training images."""
+
+    def closest(self, training: ImagesU8) -> tuple[Floats, Floats]:
+        """Up to `SHOWN` images and their neighbors, the closest first, no neighbor twice."""
+        order = self.distances.argsort(stable=True).numpy()
+        firsts = np.unique(self.places[order], return_index=True)[1]
+        shown = order[np.sort(firsts)[:SHOWN]]
+        return self.images[shown], to_float(training[self.places[shown]])
+
+
+@dataclass(frozen=True, eq=False)
+class Memorisation:
+    """How near generated images lie to training images, and how near held-out ones do."""
+
+    generated: NearestImages
+    tests: NearestImages
+    training: ImagesU8
+
+    @property
+    def copies(self) -> Copies:
+        return Copies.of(self.generated.distances, self.tests.distances, len(self.training))
+
+    @property
+    def copied(self) -> int:
+        """Training images that have a copy."""
+        is_near = (self.generated.distances < self.copies.threshold).numpy()
+        return len(np.unique(self.generated.places[is_near]))
+
+
+def memorisation(
+    sampler: Sampler, data: Dataset, count: int | None, device: torch.device
+) -> Memorisation:
+    """Looks for the nearest training images of generated images and of test images.
+
+    Args:
+        sampler: the generators.
+        data: images that nodes have trained on, and such that they have not.
+        count: generated images; `None`: up to `NEAREST_MAX`, as far as some seconds allow.
+        device: where it is computed.
+    Raises:
+        CheckpointError: if a generator has diverged.
+    """
+    training, pixels = data.images, data.images[0].size
+    usual = min(NEAREST_MAX, max(COMPARED_MIN, PRODUCTS_MAX // (2 * pixels * len(training))))
+
+    def neighbors(images: Floats) -> NearestImages:
+        at_once = max(1, VALUES_AT_ONCE // max(pixels, len(images)))
+        parts = np.split(training, range(at_once, len(training), at_once))
+        floats = (torch.from_numpy(to_float(part)) for part in parts)
+        distances, places = nearest_neighbors(torch.from_numpy(images), floats, device)
+        return NearestImages(images, distances, places.numpy())
+
+    count = count or usual
+    images = np.concatenate([part for _, part in sampler.labelled({None: count})])
+    order = np.random.default_rng(abs(sampler.seed)).permutation(len(data.test_images))
+    tests = to_float(data.test_images[np.sort(order[: max(count, usual)])])
+    return Memorisation(neighbors(images), neighbors(tests), training)

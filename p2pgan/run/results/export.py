@@ -1,0 +1,174 @@
+"""Exports of a run: a generator with its metadata, or a folder of generated images."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+
+from p2pgan import __version__
+from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import OWN, Dataset, kind_of
+from p2pgan.data.images.cache import remembered
+from p2pgan.data.sheets import png_sheet
+from p2pgan.errors import DataError, RecordError
+from p2pgan.files import made_whole
+from p2pgan.gan.exports import encode, plain_generator, usage
+from p2pgan.gan.sampler import Sampler, Shares, even_shares
+from p2pgan.gan.scoring.quality import Copies
+from p2pgan.record.rundir import to_json
+from p2pgan.run.images import Say, has_own, own_images, shared_images
+from p2pgan.run.results.best_node import ChosenNode
+from p2pgan.run.results.saved import Run
+
+NAME_BYTES_MAX: Final = 200
+"""Longest folder name; file systems take 255 bytes."""
+
+
+def shares(names: tuple[str, ...], count: int, label: int | None) -> Shares:
+    """Splits `count` evenly over the named classes, or gives all of it to `label`."""
+    if label is not None or not names:
+        return {label: count}
+    return dict(enumerate(even_shares(count, len(names))))
+
+
+def folder_names(classes: tuple[str, ...]) -> tuple[str, ...]:
+    """The class names, or their numbers if any name is unsafe as a folder's: peers may have chosen
+    them."""
+    folded = {name.casefold() for name in classes}
+    if len(folded) == len(classes) and all(map(_names_folder, classes)):
+        return classes
+    return tuple(map(str, range(len(classes))))
+
+
+def _names_folder(name: str) -> bool:
+    is_plain = name.isprintable() and not set(name) & set('/\\:*?"<>|') and name.strip(" .") == name
+    return is_plain and 0 < len(name.encode()) <= NAME_BYTES_MAX
+
+
+def write_folder(sampler: Sampler, wanted: Shares, out: Path, made: Callable[[int], None]) -> None:
+    """Writes generated images into `out` in batches, and reports each batch's size to `made`.
+
+    A new folder is there once it is complete. In one that has something in it, files of the same
+    names are replaced, and others stay.
+
+    Raises:
+        CheckpointError: if a generator has diverged.
+        RecordError: if the disk refuses.
+    """
+    digits = len(str(max(wanted.values()) - 1))
+    names = folder_names(sampler.class_names)
+    written = Counter[int | None]()
+    with _place(out) as folder, ThreadPoolExecutor() as pool:
+        for label, part in sampler.labelled(wanted):
+            below = folder if label is None else folder / names[label]
+            below.mkdir(parents=True, exist_ok=True)
+            numbers = range(written[label], written[label] + len(part))
+            list(pool.map(_write, (below / f"{number:0{digits}}.png" for number in numbers), part))
+            written[label] += len(part)
+            made(len(part))
+
+
+def _write(path: Path, image_CHW: np.ndarray) -> None:
+    path.write_bytes(png_sheet(image_CHW[None], 1))
+
+
+@contextmanager
+def _place(out: Path) -> Iterator[Path]:
+    """Where to write: beside `out`, which gets its name at the end, or into what is there."""
+    if not out.exists() or not any(out.iterdir()):
+        with made_whole(out, RecordError, outlasts_power_cut=False) as folder:
+            yield folder
+        return
+    try:
+        yield out
+    except OSError as refusal:
+        raise RecordError(
+            expected="room in a folder that can be written",
+            got=refusal.strerror or str(refusal),
+            at=str(out),
+        ) from None
+
+
+@dataclass(frozen=True)
+class Export:
+    """An exported generator, not yet written."""
+
+    files: dict[str, bytes]
+    """Contents by file ending."""
+    usage: str
+    """Three lines of Python that load the file where it lies now."""
+
+
+def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Export:
+    """A generator in the format of `out`'s ending, with the copies `found`; nothing is written.
+
+    Raises:
+        CheckpointError: if the node has no generator, or one that has diverged.
+        ConfigError: if a package is missing.
+    """
+    checkpoint, config = run.checkpoint(taken.node), run.config
+    generator = plain_generator(
+        run.model, checkpoint.generator, conditional=config.train.conditional
+    )
+    names = run.class_names
+    note = f"all of class {names[0]!r}" if names else ""
+    scores = {"fid": taken.fid, "ms": taken.ms, "samples": taken.samples, "scorer": taken.scorer}
+    if taken.fid_all is not None:
+        scores["fid_all"] = taken.fid_all
+    about: dict[str, Any] = {
+        "model": run.model.name,
+        "run": run.directory.path.resolve().name,
+        "node": taken.node,
+        "checkpoint": run.kept,
+        "iterations": checkpoint.iterations,
+        "latent": generator.latent,
+        "image_shape": run.model.image_shape,
+        "range": [-1, 1],
+        "classes": names,
+        "scores": None if taken.fid is None else scores,
+        "copies": found and {"images": found.images, "near": found.near, "many": found.are_many},
+        "usage": usage(generator, Path(out.name), note=note).splitlines(),
+        "p2pgan": __version__,
+    }
+    return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, note=note))
+
+
+def training_images(
+    run: Run, node: str, path: Path | None, data_dir: Path, say: Say, classes: tuple[str, ...] = ()
+) -> Dataset:
+    """Images that the run has trained on, as far as this machine has them.
+
+    Args:
+        run: the saved run.
+        node: whose own images they are, if nodes have such.
+        path: where they lie; `None`: where the run or this machine's memory says.
+        data_dir: folder of the data sets.
+        say: told of a node's own images, for their owner alone.
+        classes: names by which a node's own images get their labels, if the run has agreed on none.
+    Raises:
+        DataError: if they are not here, or cannot be read.
+    """
+    config, shape = run.config, run.model.image_shape
+    place = None if path is None else str(path)
+    if place is None and kind_of(config.dataset) == OWN:
+        place = remembered(run.directory.path, node)
+        if place is None:
+            raise DataError(
+                expected="the images that the node has trained on",
+                got="no word of where they are",
+                at="--data",
+                hint="such as `--data ./scans`",
+            )
+    if place is not None:
+        own = RunConfig(
+            dataset=OWN, data=place, classes=config.classes or classes, site=config.site
+        )
+        return own_images(own, shape, say).dataset
+    if has_own(config):
+        return own_images(config, shape, say).dataset
+    return shared_images(config, shape, data_dir).dataset

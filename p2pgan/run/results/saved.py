@@ -1,0 +1,365 @@
+"""A run directory opened again, for its networks, images, scores and pictures.
+
+Only the directory is read, so runs of simulators and of daemons are treated alike.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import cache, cached_property, lru_cache
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import numpy as np
+from torch import nn
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import config_from, read_settings, without_code
+from p2pgan.config.training import ScoreConfig
+from p2pgan.config.values import check
+from p2pgan.data.benchmarks.catalog import LABELS
+from p2pgan.data.datasets import OWN
+from p2pgan.data.images.cache import remembered
+from p2pgan.data.sheets import png_sheet
+from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError, unknown_name
+from p2pgan.gan.checkpoint import Checkpoint, about_of, load
+from p2pgan.gan.exports import plain_generator
+from p2pgan.gan.latents import images
+from p2pgan.gan.models import Model
+from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.scoring.quality import Quality
+from p2pgan.gan.scoring.scores import Scores
+from p2pgan.overlay import files as overlay_files
+from p2pgan.overlay.graph import Overlay
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import Say, unheard
+from p2pgan.run.plan import model_of
+from p2pgan.run.prepare import prepare
+from p2pgan.run.results.best_checkpoint import BEST
+from p2pgan.run.results.summary import quality_summary
+from p2pgan.run.scoring import sample_noise, spread_out
+from p2pgan.run.systems import system_of
+from p2pgan.types import COORDINATOR
+from p2pgan.user_code import identity, is_own, one_line
+
+
+@dataclass(frozen=True)
+class SampleStrip:
+    """Images in one row of a PNG file."""
+
+    png: bytes
+    count: int
+    iterations: int
+
+
+def kept_samples(run_toml: Path, checkpoints: list[Path], iterations: float) -> SampleStrip | None:
+    """What the newest checkpoint of at most so many iterations makes of the noise of all samples.
+
+    Returns:
+        `None`: none has a generator that can be read. A user's networks are never loaded for it.
+    """
+    known = [(about.iterations, about.sha256, p) for p in checkpoints if (about := about_of(p))]
+    for made_at, digest, path in sorted(known, reverse=True):
+        if made_at <= iterations and (made := _made(run_toml, path, digest)):
+            return made
+    return None
+
+
+@lru_cache(maxsize=256)
+def _made(run_toml: Path, path: Path, digest: str) -> SampleStrip | None:
+    del digest  # tells a file from its successor in the cache
+    try:
+        config = config_from(read_settings(run_toml), at=str(run_toml))
+        model = model_of(config)
+        saved = load(path, model)
+        count, noise = (
+            config.samples.images or RunConfig().samples.images,
+            sample_noise(config.seed),
+        )
+        made = images(model, saved.generator, count, noise, conditional=config.train.conditional)
+    except P2PGanError:
+        return None
+    return SampleStrip(png_sheet(made.numpy(), count), count, saved.iterations)
+
+
+PICTURED_NODES = 5
+"""Nodes whose samples are drawn at the end of a run."""
+
+PICTURED_SAMPLES = 12
+
+QUALITY_SAMPLES = 10_000
+"""Default images per generator: as many as MNIST and CIFAR-10 have test images."""
+
+CHECKPOINTS = ("last", "best")
+"""What a node keeps: its latest networks, and those with its best score."""
+
+
+@dataclass(frozen=True)
+class Run:
+    """A run that is over, or far enough to have saved networks."""
+
+    directory: RunDirectory
+    config: RunConfig
+    """The stored configuration, with `cuda` relaxed to `auto`."""
+    networks: Model | None = None
+    """A user's networks, held since later modules of the same structure take their name."""
+    say: Say = unheard
+    """Receives notes on the images that are read for scores."""
+    kept: str = "last"
+    """Which of each node's `CHECKPOINTS` is read."""
+
+    @classmethod
+    def open(cls, path: Path, model: str | None = None) -> "Run":
+        """The run in a directory.
+
+        Args:
+            path: the directory.
+            model: the user's copy of the run's own networks, by its own name. Their images need
+                it; logs and scores do not.
+        Raises:
+            RecordError: if it is none.
+            ConfigError: if its `run.toml` is not ours, or the user has brought no such networks.
+            CheckpointError: if they are not the run's, with what differs.
+        """
+        directory = RunDirectory.open(path)
+        tables = read_settings(directory.run_toml)
+        config = config_from(tables, at=str(directory.run_toml))
+        if config.device == "cuda":
+            config = msgspec.structs.replace(config, device="auto")
+        if model is None:
+            return cls(directory, config)
+        run = cls(directory, msgspec.structs.replace(config, model=model))
+        if identity(run.model.name) != identity(config.model or ""):
+            if run.model.outline and is_own(config.model or "") and run.saved_nodes:
+                run.checkpoint(run.saved_nodes[0])  # which says what differs
+            expected = f"the run's networks, `{one_line(config.model or '')}`"
+            raise CheckpointError(expected=expected, got=f"`{run.model.name}`", at=run.model.place)
+        return run
+
+    def at_checkpoint(self, kept: str) -> "Run":
+        """The same with each node's `last` networks, or its `best` ones.
+
+        Raises:
+            ConfigError: for any other.
+            CheckpointError: if no node has kept its best.
+        """
+        if kept not in CHECKPOINTS:
+            raise unknown_name(ConfigError, "a checkpoint", str(kept), CHECKPOINTS, "--checkpoint")
+        run = replace(self, kept=kept)
+        if kept == "best" and not run.saved_nodes:
+            raise _without_best(self.directory.path / "nodes")
+        return run
+
+    def _file(self, node: str) -> Path:
+        last = self.directory.checkpoint(node)
+        return last.with_name(BEST) if self.kept == "best" else last
+
+    def scored_by(self, scorer: str) -> "Run":
+        """The same with another scorer than during the run."""
+        score = msgspec.structs.replace(self.config.score, scorer=scorer)
+        return replace(self, config=msgspec.structs.replace(self.config, score=score))
+
+    def on_device(self, device: str) -> "Run":
+        """The same, scored on `cpu`, `cuda` or `auto`.
+
+        Raises:
+            ConfigError: for any other.
+        """
+        known = config_from({"device": device}, at="--device").device
+        return replace(self, config=msgspec.structs.replace(self.config, device=known))
+
+    @cached_property
+    def model(self) -> Model:
+        return self.networks or model_of(self.config)
+
+    @cached_property
+    def overlay(self) -> Overlay:
+        return overlay_files.read(self._overlay_file)
+
+    @property
+    def _overlay_file(self) -> Path:
+        """The run's overlay file, or on a newcomer's machine the latest that it received."""
+        first = self.directory.overlay_json
+        later = () if first.is_file() else self.directory.path.glob(f"nodes/*/{first.name}")
+        return max(later, key=lambda path: path.stat().st_mtime_ns, default=first)
+
+    @property
+    def saved_nodes(self) -> list[str]:
+        """Nodes with saved networks, in overlay order, then newcomers; if a coordinator has, it
+        alone: its generator is the run's."""
+        if hubs := [hub for hub in system_of(self.config).hubs if self._file(hub).is_file()]:
+            return hubs
+        told = self.directory.path.glob(f"nodes/*/{self.directory.overlay_json.name}")
+        nodes = dict.fromkeys([*self.overlay.nodes, *sorted(path.parent.name for path in told)])
+        return [node for node in nodes if self._file(node).is_file()]
+
+    @property
+    def unsaved_nodes(self) -> list[str]:
+        """Nodes that have trained a generator of the run and not saved it, in overlay order."""
+        saved = self.saved_nodes
+        if saved == [COORDINATOR]:
+            return []
+        return [node for node in self.overlay.nodes if node not in saved]
+
+    def checkpoint(self, node: str) -> Checkpoint:
+        """A node's saved networks.
+
+        Raises:
+            RecordError: if the run has no such node, with the nearest match.
+            CheckpointError: if they are missing, corrupt or of another model.
+        """
+        known = {*self.overlay.nodes, *self.saved_nodes}
+        if node not in known:
+            at = str(self.directory.path)
+            raise unknown_name(RecordError, "a node of the run", node, sorted(known), at)
+        path = self._file(node)
+        if self.kept == "best" and not path.is_file():
+            raise _without_best(path.parent)
+        return load(path, self.model)
+
+    @property
+    def class_names(self) -> tuple[str, ...]:
+        """The classes that generators can be asked for, by label; empty if unconditional."""
+        if not self.config.train.conditional:
+            return ()
+        known = self.config.classes or LABELS.get(self.config.dataset)
+        return known or tuple(map(str, range(self.model.classes)))
+
+    def module(self, node: str) -> nn.Module:
+        """A node's generator in evaluation mode; of own networks, a copy of the user's module.
+
+        Raises:
+            as `checkpoint`.
+        """
+        vector_P, conditional = self.checkpoint(node).generator, self.config.train.conditional
+        return plain_generator(self.model, vector_P, conditional=conditional).native
+
+    def images(self, node: str, count: int, seed: int, label: int | None = None) -> np.ndarray:
+        """`count` images of a node's generator, `(K, C, H, W)` in [-1, 1]; of one class with
+        `label`.
+
+        Raises:
+            as `checkpoint`.
+        """
+        return self.sampler([node], seed).images(count, label)
+
+    def sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
+        """The generators of these nodes.
+
+        Raises:
+            ConfigError: for a truncation outside [0, 1]; or as `checkpoint`.
+        """
+        is_factor = type(truncation) in (int, float) and 0 <= truncation <= 1
+        check(is_factor, "--truncation", "a number from 0 to 1", truncation)
+        generators = {node: self.checkpoint(node).generator for node in nodes}
+        return Sampler(self.model, generators, self.class_names, seed, truncation)
+
+    def scores(
+        self, data_dir: Path, samples: int | None = None, data: str | None = None
+    ) -> dict[str, Scores]:
+        """Scores of every saved generator, on fresh samples of the run's own scoring stream.
+
+        Args:
+            data_dir: folder of the data sets.
+            samples: generated images each; `None`: as many as during the run.
+            data: images of one's own to score against; `None`: those that each node had.
+        Raises:
+            RecordError: if nothing is saved.
+            DataError, CheckpointError: for data or networks that cannot be read.
+        """
+        score = self.config.score
+        score = msgspec.structs.replace(score, samples=samples or score.samples)
+        prepared = self._prepared(data_dir, score, data)
+        return {
+            node: prepared(node).score(self.checkpoint(node).generator, node)
+            for node in self.saved_nodes
+        }
+
+    def quality(
+        self, data_dir: Path, samples: int | None = None, data: str | None = None
+    ) -> tuple[dict[str, Quality], dict[str, Any]]:
+        """Quality of every saved generator, and `quality` of a summary with these nodes.
+
+        Args:
+            data_dir: folder of the data sets.
+            samples: generated images each; `None`: as many as at the end of the run, or
+                `QUALITY_SAMPLES`.
+            data: as for `scores`.
+        Raises:
+            as `scores`.
+        """
+        score = self.config.score
+        samples = samples or score.final_samples or QUALITY_SAMPLES
+        score = msgspec.structs.replace(score, final_samples=samples)
+        prepared = self._prepared(data_dir, score, data)
+        measured = {
+            node: prepared(node).scoring.quality(self.checkpoint(node).generator, node)
+            for node in self.saved_nodes
+        }
+        return measured, quality_summary(prepared(self.saved_nodes[0]), measured) or {}
+
+    def _prepared(
+        self, data_dir: Path, score: ScoreConfig, data: str | None
+    ) -> Callable[[str], Experiment]:
+        """The experiment again as each node had it, with these settings for scores."""
+        if not self.saved_nodes:
+            raise RecordError(
+                expected="saved networks", got="none", at=str(self.directory.path / "nodes")
+            )
+        overlay = str(self._overlay_file)
+        config = msgspec.structs.replace(
+            without_code(self.config), overlay=overlay, nodes=None, score=score
+        )
+
+        @cache
+        def of_images(place: str | None) -> Experiment:
+            whole = {} if place is None else {"partition": "iid", "images": None}
+            return prepare(msgspec.structs.replace(config, data=place, **whole), data_dir, self.say)
+
+        def of_node(node: str) -> Experiment:
+            if data is None and config.dataset == OWN:
+                if (place := remembered(self.directory.path, node)) is None:
+                    raise ConfigError(
+                        expected=f"images to score the generator of `{node}` against",
+                        got="none on this machine",
+                        at="--data",
+                        hint="such as `--data ./scans`; `p2pgan logs summary` has the run's scores",
+                    )
+                return of_images(place)
+            return of_images(data)
+
+        return of_node
+
+    def draw_pictures(self) -> list[Path]:
+        """Samples of several nodes, score curves, the overlay, and what discriminators have
+        forgotten, if the log says it, into `pictures/`; the PNG files, each beside a PDF and SVG.
+
+        Raises:
+            RecordError: if the disk refuses.
+        """
+        # Here, since a run that draws at its end need not wait for matplotlib at its start.
+        from p2pgan.inspect.run_figures import draw_run
+
+        _make_folder(self.directory.pictures)
+        shown = spread_out(self.saved_nodes, PICTURED_NODES)
+        images = {node: self.images(node, PICTURED_SAMPLES, self.config.seed) for node in shown}
+        return draw_run(self.directory, self.overlay, self.config.algorithm, images)
+
+
+def _without_best(at: Path) -> CheckpointError:
+    return CheckpointError(
+        expected="the best networks, in `best.safetensors`",
+        got="none",
+        at=str(at),
+        hint="only a node that is scored keeps them; `--checkpoint last` takes the latest",
+    )
+
+
+def _make_folder(path: Path) -> None:
+    try:
+        path.mkdir(exist_ok=True)
+    except OSError as error:
+        raise RecordError(
+            expected="a folder that can be made", got=error.strerror or str(error), at=str(path)
+        ) from None

@@ -1,0 +1,326 @@
+"""The summary that a run ends with, and its warnings of collapsed generators."""
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any, Final, Literal
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.data.partition import unheld
+from p2pgan.gan.checkpoint import load
+from p2pgan.gan.scoring.quality import Quality
+from p2pgan.inspect.recognition import recognition_statistics
+from p2pgan.inspect.scores import OfAll
+from p2pgan.inspect.summary import quality_statistics, score_statistics, traffic
+from p2pgan.inspect.text import names_text
+from p2pgan.mixing.averaging import consensus_of
+from p2pgan.record import schema
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
+from p2pgan.run.results.best_checkpoint import best_summary
+from p2pgan.seeds import EVERYONE
+from p2pgan.types import Net
+
+VARIETY_IMAGES: Final = 32
+"""Images of each generator that are examined for a collapse."""
+
+COLLAPSED: Final = 0.1
+"""Share of the real images' `variety` below which a generator has collapsed. On digits, collapsed
+ones have 0.04 or less, and one that has learned a single class has 0.5."""
+
+SHORT_ITERATIONS: Final = 500
+"""Many networks begin with little variety. In a shorter run they must have lost half of it too."""
+
+
+def variety(images_KCHW: Tensor) -> float:
+    """How much images differ: the root of the mean variance of a pixel."""
+    return float(images_KCHW.var(0, correction=0).mean().sqrt())
+
+
+def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
+    """A line for saved generators that have diverged, and one for those that have collapsed.
+
+    Pixels decide, so that it needs neither classes nor a scorer.
+    """
+    if not isinstance(plan, Experiment):
+        return []
+    hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
+    found = {
+        node: variety(
+            plan.scoring.part_of_all(load(path, plan.model).generator, node, VARIETY_IMAGES)
+        )
+        for node in hubs or plan.generators
+        if node not in plan.attackers and (path := directory.checkpoint(node)).is_file()
+    }
+    least = COLLAPSED * variety(plan.scoring.real_images(VARIETY_IMAGES))
+    if iterations < SHORT_ITERATIONS:
+        untrained_KCHW = plan.scoring.part_of_all(
+            plan.random_vectors["G"], EVERYONE, VARIETY_IMAGES
+        )
+        least = min(least, variety(untrained_KCHW) / 2)
+    lines = []
+    if diverged := [node for node, value in found.items() if not math.isfinite(value)]:
+        lines.append(f"nodes that diverged (no finite score): {names_text(diverged)}")
+    if collapsed := [node for node, value in found.items() if value < least]:
+        lines.append(f"collapsed, making nearly one image only: {names_text(collapsed)}")
+    return [*lines, plan.system.collapse_hint] if lines else []
+
+
+@dataclass(frozen=True, kw_only=True)
+class Costs:
+    """Where the time of a simulated run went, in seconds; start-up left out.
+
+    Of a run on several ranks: the first rank's, the time that it waited for others included.
+    """
+
+    train_s: float = 0.0
+    exchange_s: float = 0.0
+    """Drawing, moving vectors and mixing."""
+    score_s: float = 0.0
+    """Scores and consensus distances."""
+    log_s: float = 0.0
+    """Writing records and checkpoints."""
+
+
+NodeScores = Sequence[tuple[float | None, float | None]]
+"""FID and MS of each node; `None` where they are not finite."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Standing:
+    """The nodes' scores at one time."""
+
+    scores: NodeScores
+    consensus: Mapping[Net, float]
+    """The consensus distance of each network, where it is known."""
+    quality: Mapping[str, Quality] = field(default_factory=dict)
+    """Of each measured node; empty where it was not asked for, or the run was interrupted."""
+    of_all: Sequence[OfAll] = ()
+    """Scores against the shared reference, of the nodes that have it."""
+    recognition: Mapping[str, Sequence[float | None]] = field(default_factory=dict)
+    """How well each node's discriminator knows each class, if that was measured."""
+
+    def to_dict(self, samples: int) -> dict[str, Any]:
+        """`scores`, `consensus` and `quality` as in `summary.json`, but for real images."""
+        rows = {node: asdict(quality) for node, quality in self.quality.items()}
+        return {
+            "scores": score_statistics(self.scores, samples, self.of_all),
+            "consensus": {"g": self.consensus.get("G"), "d": self.consensus.get("D")},
+            "quality": quality_statistics(rows) if rows else None,
+        }
+
+
+@dataclass(frozen=True, kw_only=True)
+class LastStep:
+    """What the nodes did after the training."""
+
+    step: Literal["agree", "average"]
+    rounds: int
+    """0: there was nothing to do."""
+    agreed: int | None
+    """Nodes that hold the same pair; `None` after averaging."""
+    origin: str | None
+    """The node that trained that pair; `None` after averaging, or if all were equal before."""
+    before: Standing
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outcome:
+    """What a simulator or a supervisor of daemons knows at the end of a run."""
+
+    rounds: int
+    iterations: int
+    """Of each node (the most, where they differ)."""
+    node_iterations: int
+    """Of all nodes together."""
+    standing: Standing
+    """At the end."""
+    messages: int
+    bytes_total: int
+    wall_s: float
+    busy_s: float
+    """Seconds of training and exchanging; scoring and start-up left out."""
+    interrupted: bool
+    last_step: LastStep | None = None
+    """If there was one, and it came to its end."""
+    costs: Costs | None = None
+    """Where the time went; only lockstep measures it."""
+    epsilon: float | None = None
+    """The largest ε of any node; `None` without differential privacy."""
+    kinds: Mapping[str, schema.Tally] = field(default_factory=dict)
+    """What all nodes sent, by kind of message. In MD-GAN `messages` and `bytes_total` follow from
+    it, since its batches and feedback are no networks."""
+
+
+def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
+    """The content of `summary.json`.
+
+    `real` scores training images in place of generated ones, a bound for any generator; `together`
+    scores all generators as an `Ensemble`. `hostile` members are left out of `scores` and
+    `consensus`. `unheld` are classes in no shard. `speed` has `Costs` in lockstep only, since
+    daemons train, send and log at the same time.
+    """
+    config = design.config
+    real, everybody = design.score_real(), Ensemble.of(design, directory)
+    samples = config.score.samples
+    after = outcome.standing.to_dict(samples)
+    speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
+    return {
+        "run": directory.path.name,
+        "algorithm": config.algorithm,
+        "dataset": config.dataset,
+        "data_note": design.dataset.note if isinstance(design, Experiment) else "",
+        "partition": config.partition,
+        "overlay": design.overlay.name,
+        "model": config.model,
+        "scorer": design.scorer_name,
+        "nodes": len(design.nodes),
+        "iterations": outcome.iterations,
+        "rounds": outcome.rounds,
+        "exchange_every": config.exchange_every,
+        "seed": config.seed,
+        "interrupted": outcome.interrupted,
+        "warnings": collapse_warnings(design, directory, outcome.iterations),
+        "unheld": _unheld(design),
+        "hostile": [node for node in design.nodes if node in design.attackers],
+        "scores": after["scores"],
+        "best": best_summary(design, directory),
+        "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
+        "together": everybody.scores() if everybody else None,
+        "quality": quality_summary(design, outcome.standing.quality, everybody),
+        "privacy": _privacy(design, outcome),
+        "recognition": recognition_statistics(outcome.standing.recognition),
+        "consensus": after["consensus"],
+        "final": _final(outcome.last_step, after, samples),
+        "traffic": _traffic(design, outcome),
+        "speed": {
+            "wall_s": outcome.wall_s,
+            "node_iterations_per_s": speed,
+            **(asdict(outcome.costs) if outcome.costs else {}),
+        },
+    }
+
+
+def _unheld(plan: RunPlan) -> list[int]:
+    if not isinstance(plan, Experiment):
+        return []
+    data = plan.dataset
+    return unheld(plan.shards.values(), data.labels, data.classes)
+
+
+@dataclass(frozen=True)
+class Ensemble:
+    """All nodes' generators as one: an equal share of the images from each.
+
+    Where every node knows a part of the data, they may be far better together than any of them; a
+    method that exchanges something should do better than an ensemble of isolated nodes.
+    """
+
+    experiment: Experiment
+    saved: Mapping[str, Path]
+    """Their networks, by node."""
+
+    @classmethod
+    def of(cls, design: RunPlan, directory: RunDirectory) -> "Ensemble | None":
+        """The honest peers with checkpoints; `None` for fewer than two."""
+        paths = {node: directory.checkpoint(node) for node in design.system.peers(design.honest)}
+        saved = {node: path for node, path in paths.items() if path.is_file()}
+        return cls(design, saved) if isinstance(design, Experiment) and len(saved) > 1 else None
+
+    def scores(self) -> dict[str, float]:
+        """On `score.samples` images."""
+        images_KCHW = self._images(self.experiment.config.score.samples)
+        found = self.experiment.scoring.score_images(images_KCHW)
+        return {"fid": found.fid, "ms": found.ms, "samples": found.samples}
+
+    def quality(self) -> dict[str, Any]:
+        """On `score.final_samples` images."""
+        images_KCHW = self._images(self.experiment.config.score.final_samples)
+        return asdict(self.experiment.scoring.yardstick.quality(images_KCHW))
+
+    def _images(self, samples: int) -> Tensor:
+        each, more = divmod(samples, len(self.saved))
+        parts = [
+            self.experiment.scoring.part_of_all(
+                load(path, self.experiment.model).generator, node, count
+            )
+            for index, (node, path) in enumerate(self.saved.items())
+            if (count := each + (index < more))
+        ]
+        return torch.cat(parts)
+
+
+def _privacy(plan: RunPlan, outcome: Outcome) -> dict[str, float] | None:
+    if outcome.epsilon is None:
+        return None
+    privacy = plan.config.privacy
+    return {
+        "epsilon": outcome.epsilon,
+        "delta": privacy.delta,
+        "noise": privacy.noise,
+        "clip": privacy.clip,
+    }
+
+
+def _traffic(plan: RunPlan, outcome: Outcome) -> dict[str, Any]:
+    sent = plan.system.traffic((outcome.messages, outcome.bytes_total), outcome.kinds)
+    return traffic(*sent, len(plan.nodes), outcome.kinds)
+
+
+def consensus_record(
+    nodes: Sequence[str],
+    distances: Mapping[Net, np.ndarray],
+    round_: int,
+    iterations: int | None = None,
+) -> schema.Consensus:
+    """What the log says of how far nodes are from their mean.
+
+    Args:
+        nodes: those that count.
+        distances: of each network that they have in common, how far each node's is, `(N,)`.
+        round_: rounds finished.
+        iterations: of each node, where they agree.
+    """
+    told = {net: consensus_of(distances_N) for net, distances_N in distances.items()}
+    each = zip(nodes, distances["G"].tolist() if "G" in distances else (), strict=False)
+    # A line of the log has no number for a node that has diverged.
+    finite = {node: distance for node, distance in each if math.isfinite(distance)}
+    return schema.Consensus(
+        round=round_,
+        iterations=iterations,
+        g=told.get("G"),
+        d=told.get("D"),
+        distances=finite or None,
+    )
+
+
+def quality_summary(
+    design: RunPlan, measured: Mapping[str, Quality], everybody: Ensemble | None = None
+) -> dict[str, Any] | None:
+    """Spread of each figure over the measured nodes; `real`, those of real images in place of
+    generated ones; and `together`, if all are given. `None` if no node was measured.
+    """
+    if not measured:
+        return None
+    assert isinstance(design, Experiment), "quality of what is no network"
+    rows = {node: asdict(quality) for node, quality in measured.items()}
+    told = {**quality_statistics(rows), "real": asdict(design.scoring.quality_real())}
+    return {**told, "together": everybody.quality()} if everybody else told
+
+
+def _final(step: LastStep | None, after: dict[str, Any], samples: int) -> dict[str, Any] | None:
+    if step is None:
+        return None
+    return {
+        "step": step.step,
+        "rounds": step.rounds,
+        "agreed": step.agreed,
+        "origin": step.origin,
+        "before": step.before.to_dict(samples),
+        "after": after,
+    }

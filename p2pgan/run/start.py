@@ -1,0 +1,170 @@
+"""The start of a run: its directory with `run.toml`, and the first records of its log."""
+
+import platform
+import subprocess
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+from statistics import fmean
+from typing import Any, Final, Literal
+
+import msgspec
+import numpy as np
+import torch
+
+from p2pgan import __version__
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import RUN_TABLE, to_toml, without_places
+from p2pgan.data.benchmarks.catalog import LABELS
+from p2pgan.data.datasets import OWN
+from p2pgan.errors import ConfigError
+from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.mixing.weights import power_of_two
+from p2pgan.overlay import files as overlay_files
+from p2pgan.overlay.graph import Overlay
+from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.record.schema import FaultInjected, RunStarted, Shard
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.plan import RunPlan
+
+SLOW_SCORERS: Final = ("inception", "resnet18")
+"""A daemon that scored real images with them at its start would keep its peers waiting."""
+
+
+def begin(design: RunPlan, out: Path | None, overlay: Overlay, **about: Any) -> RunDirectory:
+    """A new run directory with its configuration and overlay.
+
+    Args:
+        design: what will run.
+        out: the directory; `None`: a new one under `runs/`.
+        overlay: the overlay to save, with addresses where nodes are daemons.
+        about: what else `run.toml` is to say of the run, such as its clock.
+    Raises:
+        RecordError: if there is something already, or nothing can be written.
+    """
+    config = design.config
+    name = f"{config.algorithm}-{design.data_name}-n{config.nodes}-s{config.seed}"
+    start = start_of(design)
+    directory = RunDirectory.create(out, name=name)
+    if start is not None:
+        save(directory.start, start, design.model)
+    about = {
+        "name": directory.path.name,
+        "versions": versions(),
+        "commit": commit() or "",
+        "threads": design.threads,  # blocks, and so bits, depend on it
+        **about,
+    }
+    if design.model.fingerprint:
+        about["fingerprint"] = design.model.fingerprint
+    write_text_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}))
+    overlay_files.write(overlay, directory.overlay_json)
+    return directory
+
+
+def start_of(plan: RunPlan) -> Checkpoint | None:
+    """The networks of `start_from`, of which a run keeps a copy; `None`: it names none.
+
+    Raises:
+        P2PGanError: if the run cannot begin with them.
+    """
+    if plan.config.start_from is None:
+        return None
+    if not isinstance(plan, Experiment):
+        raise ConfigError(expected="a run that trains networks", got="a stand-in", at="--from")
+    return Checkpoint(vectors=plan.given_vectors, run="", node="", iterations=0)
+
+
+def run_started(
+    config: RunConfig, time: Literal["virtual"] | None = None, *, is_anew: bool = False
+) -> RunStarted:
+    """The first record of a log, or of a start that found nothing to go on from."""
+    return RunStarted(
+        config=msgspec.to_builtins(without_places(config)),
+        versions=versions(),
+        commit=commit(),
+        time=time,
+        is_anew=is_anew or None,
+    )
+
+
+def attacks(config: RunConfig) -> FaultInjected:
+    """The record of a hostile member."""
+    nets = " and ".join(config.attack.poisoned)
+    detail = f"{config.attack.kind} of {nets}" if nets else config.attack.kind
+    return FaultInjected(fault="attack", detail=detail)
+
+
+def versions() -> dict[str, str]:
+    """Versions of the software that results depend on."""
+    return {
+        "p2pgan": __version__,
+        "python": platform.python_version(),
+        "torch": torch.__version__,
+        "numpy": np.__version__,
+    }
+
+
+@cache
+def commit() -> str | None:
+    """Commit of the checkout that p2pgan runs from; `None` if it is installed elsewhere."""
+    checkout = Path(__file__).parents[2]
+    if not (checkout / ".git").exists():
+        return None
+    command = ["git", "-C", str(checkout), "rev-parse", "HEAD"]
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, timeout=5, check=True)
+    except (OSError, subprocess.SubprocessError):
+        return None
+    return done.stdout.strip()
+
+
+def first_record(
+    plan: RunPlan,
+    time: Literal["virtual"] | None = None,
+    *,
+    node: str | None = None,
+    is_anew: bool = False,
+) -> RunStarted:
+    """`run_started` with the shards and the FID of real images, as far as privacy allows.
+
+    `node` is the daemon that writes the log; `None` for a simulation of all nodes.
+    """
+    record = run_started(plan.config, time, is_anew=is_anew)
+    if not isinstance(plan, Experiment):
+        return record
+    nodes = [one for one in plan.shards if node in (None, one)]
+    shards = {one: _shard(plan, one) for one in nodes}
+    names = None
+    if any(shard.classes for shard in shards.values()):
+        data = plan.dataset
+        known = plan.own_classes or plan.class_names or LABELS.get(data.name)
+        names = list(known or map(str, range(data.classes)))
+    is_worker = node is not None and not plan.system.is_owner(node)
+    is_scored = node is None or not (is_worker or plan.config.scorer in SLOW_SCORERS)
+    is_scored = is_scored and not plan.config.privacy.is_on  # ε would not cover it
+    scored = plan.system.peers(nodes) if time else nodes
+    real_fid = _real_fid(plan, scored) if is_scored and plan.scoring.can_score else None
+    return msgspec.structs.replace(record, shards=shards, class_names=names, real_fid=real_fid)
+
+
+def _shard(experiment: Experiment, node: str) -> Shard:
+    config, data, shard = experiment.config, experiment.dataset, experiment.shards[node]
+    if (config.dataset == OWN or config.privacy.is_on) and not config.site.share_classes:
+        counted = experiment.counted(node)
+        return Shard(images=power_of_two(counted) if counted else None, is_private=True)
+    counts = np.bincount(data.labels[shard], minlength=data.classes).tolist()
+    has_classes = data.classes > 1 or any(experiment.own_classes)
+    return Shard(images=len(shard), classes=counts if has_classes else None)
+
+
+def _real_fid(experiment: Experiment, nodes: Sequence[str]) -> float:
+    """The FID of real images against the same test images as the generators'."""
+    scored = [node for node in nodes if node in experiment.generators and node in experiment.tests]
+    if not scored:
+        return experiment.score_real().fid
+    real_KCHW = experiment.scoring.real_images(experiment.config.score.samples)
+    return fmean(
+        experiment.scoring.score_images(real_KCHW, experiment.scoring.reference_of(n)).fid
+        for n in scored
+    )

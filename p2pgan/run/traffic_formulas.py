@@ -1,0 +1,362 @@
+"""How much is sent, by formula: the costs of MD-GAN, FL-GAN and gossip (thesis, section 5.2.4).
+
+Tables 5.3 and 5.4 of the thesis for the run at hand, in bytes of float32. They are written anew
+from sizes and settings, and share nothing with what sends, so that the one checks the other.
+
+Letters: n discriminators (or nodes), b images of a batch, d values of an image, θ and λ the values
+of discriminator and generator, I iterations, R rounds.
+"""
+
+import math
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from fractions import Fraction
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from p2pgan.config.run import RunConfig
+from p2pgan.gan.models import OWN_MODELS, model
+from p2pgan.gan.networks import Network
+from p2pgan.inspect.vectors.traffic import Prediction
+from p2pgan.mixing.algorithms import Family, algorithm
+from p2pgan.run.plan import for_classes, model_of
+from p2pgan.types import COORDINATOR
+from p2pgan.user_code import is_own
+
+BYTES_PER_VALUE = 4
+"""float32."""
+
+WITH_MOMENTS = 3
+"""A network that takes Adam's two moments along is so many times as large."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunExtent:
+    """How far a run has come."""
+
+    iterations: int
+    """I: of the coordinator, or most of a node."""
+    rounds: Mapping[str, int]
+    """R of each node."""
+    is_networked: bool
+    """Whether its nodes are daemons: they ask more workers than they need, and push."""
+
+    @property
+    def most_rounds(self) -> int:
+        """The coordinator's rounds if they are known, else the most of any node."""
+        return self.rounds.get(COORDINATOR, max(self.rounds.values(), default=0))
+
+
+class Communication(msgspec.Struct, frozen=True, kw_only=True):
+    """Table 5.4 for a run without faults: the bytes and the number of each communication. `None`:
+    the algorithm has none. C: coordinator, W: one worker."""
+
+    coordinator_sends: int | None = None
+    """C → W, at C."""
+    worker_receives: int | None = None
+    """C → W, at W."""
+    worker_sends: int | None = None
+    """W → C, at W."""
+    coordinator_receives: int | None = None
+    """W → C, at C."""
+    with_coordinator: int = 0
+    """Number of C ↔ W."""
+    between_workers: int | None = None
+    """W → W, at W: the most, where discriminators differ or networks travel apart."""
+    among_workers: int = 0
+    """Number of W ↔ W: one a round; MD-GAN leaves out the last, since no training follows."""
+
+    def to_dict(self) -> dict[str, Any]:
+        """Plain values, for JSON."""
+        fields: dict[str, Any] = msgspec.to_builtins(self)
+        return fields
+
+
+def predict(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
+    """What a run has sent during the training, by kind of message.
+
+    Lost workers, and what is sent again or in vain, are not in the formulas.
+
+    Args:
+        config: resolved, as in `run.toml`; nothing is predicted without formulas (`_formulas`).
+        made: how far the run has come.
+    Raises:
+        ConfigError: for an unknown algorithm or model.
+    """
+    return {
+        kind: sent for part in _formulas(config).sent for kind, sent in part(config, made).items()
+    }
+
+
+def communication(config: RunConfig) -> Communication:
+    """The bytes of each communication of a configured run, and their numbers.
+
+    Args:
+        config: resolved, as in `run.toml`; empty without formulas.
+    Raises:
+        ConfigError: for an unknown algorithm or model.
+    """
+    return _formulas(config).each(config, -(-config.iterations // (config.exchange_every or 1)))
+
+
+class _Formulas(NamedTuple):
+    """A family's formulas: of each communication, and of each kind of message sent."""
+
+    each: Callable[[RunConfig, int], Communication] = lambda config, rounds: Communication()
+    sent: tuple[Callable[[RunConfig, RunExtent], dict[str, Prediction]], ...] = ()
+
+
+def _formulas(config: RunConfig) -> _Formulas:
+    """There are none for a user's algorithm, nor for networks whose sizes are not known here."""
+    if is_own(config.algorithm):
+        return _Formulas()
+    chosen, name = algorithm(config.algorithm), config.model
+    is_known = name is not None and (not is_own(name) or name in OWN_MODELS)
+    return _FORMULAS[chosen.family] if is_known and not chosen.has_own_draw else _Formulas()
+
+
+def _each_split(config: RunConfig, rounds: int) -> Communication:
+    count = config.md.discriminators or _nodes(config)
+    is_moved = config.md.moves and _nodes(config) > 1
+    return Communication(
+        coordinator_sends=count * _batches_bytes(config),
+        worker_receives=_batches_bytes(config),
+        worker_sends=_feedback_bytes(config),
+        coordinator_receives=count * _feedback_bytes(config),
+        with_coordinator=config.iterations,
+        between_workers=max(_moved_bytes(config)) if is_moved else None,
+        among_workers=rounds - 1 if is_moved else 0,
+    )
+
+
+def _each_federated(config: RunConfig, rounds: int) -> Communication:
+    chosen, size = _chosen(config), _exchanged_bytes(config, ("G", "D"))
+    return Communication(
+        coordinator_sends=chosen * size,
+        worker_receives=size,
+        worker_sends=size,
+        coordinator_receives=chosen * size,
+        with_coordinator=rounds,
+    )
+
+
+def _each_images(config: RunConfig, rounds: int) -> Communication:
+    return Communication(
+        between_workers=_images_bytes(config), among_workers=rounds - _silent(config)
+    )
+
+
+def _each_gossip(config: RunConfig, rounds: int) -> Communication:
+    return Communication(between_workers=_exchanged_bytes(config, ("G", "D")), among_workers=rounds)
+
+
+def _each_feedback(config: RunConfig, rounds: int) -> Communication:
+    asked = (config.exchange_every or 1) * sum(_asked_bytes(config).values())
+    size = _exchanged_bytes(config, ("G",)) + asked
+    return Communication(between_workers=size, among_workers=rounds)
+
+
+def _split(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
+    """MD-GAN, per iteration and discriminator `2bd` values one way and `bd` the other, per round
+    and discriminator `|θ|`, but for the last one. Where feedback is applied as it comes, an
+    iteration is as much of it."""
+    count = config.md.discriminators or _nodes(config)
+    answers = made.iterations * count
+    sizes = {"batches": _batches_bytes(config), "feedback": _feedback_bytes(config)}
+    predicted = {
+        kind: Prediction(messages=answers, payload_bytes=answers * size)
+        for kind, size in sizes.items()
+    }
+    if config.md.moves and _nodes(config) > 1:
+        rounds = made.most_rounds - (made.iterations >= config.iterations)
+        predicted["move"] = Prediction(
+            messages=rounds * count,
+            payload_bytes=rounds * sum(_moved_bytes(config)),
+        )
+    return predicted
+
+
+def _federated(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
+    """FL-GAN, per round and worker that takes part `|θ| + |λ|` each way."""
+    chosen, size = _chosen(config), _exchanged_bytes(config, ("G", "D"))
+    asked = min(_nodes(config), math.ceil(round(config.fl.over_selection * chosen, 6)))
+    messages = made.most_rounds * (asked if made.is_networked else chosen)
+    each = Prediction(messages=messages, payload_bytes=messages * size)
+    if config.fl.secure and made.is_networked:
+        return {"model": each, **_masked(made.most_rounds, asked, chosen, size)}
+    return {"model": each, "update": each}
+
+
+def _masked(rounds: int, asked: int, chosen: int, size: int) -> dict[str, Prediction]:
+    """Masked updates of the K chosen workers, and the messages of secure aggregation.
+
+    Every asked worker sends 80 bytes of keys. A chosen one sends 48 bytes of sealed shares for each
+    other one, and reveals K shares of 16 bytes. It receives the keys, its shares and the list of
+    survivors. Every entry of a table has a 4-byte index.
+    """
+    others = (4 + 48) * (chosen - 1)
+    relayed = (4 + 80) * chosen + others + 4 * chosen
+    shared = others + (4 + 16) * chosen
+    return {
+        "masked": Prediction(messages=rounds * chosen, payload_bytes=rounds * chosen * size),
+        "relay": Prediction(messages=3 * rounds * chosen, payload_bytes=rounds * chosen * relayed),
+        "shares": Prediction(
+            messages=rounds * (asked + 2 * chosen),
+            payload_bytes=rounds * (asked * 80 + chosen * shared),
+        ),
+    }
+
+
+def _gossip(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
+    """Gossip, per round and node each group of networks to as many as a draw allows."""
+    rule = algorithm(config.algorithm)
+    pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
+    pushes = pushes or (rule.traits.carries_weights and config.exchange.draw == "auto")
+    each = _periods(made, rule.period("G", config)) * (config.exchange.fanout if pushes else 1)
+    size = _exchanged_bytes(config, rule.mixed)
+    most = Prediction(messages=each * len(rule.groups), payload_bytes=each * size, is_most=True)
+    return {rule.traits.purpose or "mix": most}
+
+
+def _pairs(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
+    """A node asks for one pair a round and answers one; in lockstep it has one of the two roles."""
+    rounds, size = sum(made.rounds.values()), _exchanged_bytes(config, ("G", "D"))
+    each = rounds if made.is_networked else rounds // 2
+    most = Prediction(messages=each, payload_bytes=each * size, is_most=True)
+    return {"pair": most, "answer": most}
+
+
+def _swaps(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
+    swaps, size = _periods(made, config.swap.every), _exchanged_bytes(config, ("D",))
+    return {"swap": Prediction(messages=swaps, payload_bytes=swaps * size, is_most=True)}
+
+
+def _askings(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
+    times = made.iterations * _nodes(config)
+    messages = times * config.judges.asked
+    return {
+        kind: Prediction(messages=messages, payload_bytes=times * size, is_most=True)
+        for kind, size in _asked_bytes(config).items()
+    }
+
+
+def _asked_bytes(config: RunConfig) -> dict[str, int]:
+    """In an iteration a node sends `bd` values to each neighbor that it asks, and answers as many
+    with `b (d + 1)`."""
+    batch, values = config.batch_size or 0, math.prod(model_of(config).image_shape)
+    each = BYTES_PER_VALUE * config.judges.asked * batch
+    return {"batches": each * values, "feedback": each * (values + 1)}
+
+
+def _images(config: RunConfig, made: RunExtent) -> dict[str, Prediction]:
+    """Generated images, per round and node those of one generator, but none while nodes train
+    alone."""
+    sending = sum(max(0, rounds - _silent(config)) for rounds in made.rounds.values())
+    pushes = made.is_networked or config.exchange.draw == "push" or config.exchange.probability < 1
+    messages = sending * (config.exchange.fanout if pushes else 1)
+    size = messages * _images_bytes(config)
+    return {"images": Prediction(messages=messages, payload_bytes=size, is_most=True)}
+
+
+_FORMULAS: Final[Mapping[Family, _Formulas]] = {
+    "alone": _Formulas(),
+    "pooled": _Formulas(),
+    "average": _Formulas(_each_gossip, (_gossip,)),
+    "swap": _Formulas(_each_gossip, (_gossip, _swaps)),
+    "feedback": _Formulas(_each_feedback, (_gossip, _askings)),
+    "images": _Formulas(_each_images, (_images,)),
+    "sum-weights": _Formulas(_each_gossip, (_gossip,)),
+    "push-sum": _Formulas(_each_gossip, (_gossip,)),
+    "pairwise": _Formulas(_each_gossip, (_pairs,)),
+    "federated": _Formulas(_each_federated, (_federated,)),
+    "split": _Formulas(_each_split, (_split,)),
+}
+
+
+def _silent(config: RunConfig) -> int:
+    """Rounds after which nothing is sent: the last one alone has images to send."""
+    alone = math.ceil(config.replay.alone * config.iterations / (config.exchange_every or 1))
+    return max(0, alone - 1)
+
+
+def _images_bytes(config: RunConfig) -> int:
+    """A byte for every value and every label, in whole float32 numbers, and 8 for the origin."""
+    count, values = config.replay.images, math.prod(model_of(config).image_shape)
+    return 8 + BYTES_PER_VALUE * math.ceil(count / BYTES_PER_VALUE) + count * values
+
+
+def _periods(made: RunExtent, every: int) -> int:
+    """How often all nodes together have done what is due every so many rounds."""
+    return sum(rounds // every for rounds in made.rounds.values())
+
+
+def _batches_bytes(config: RunConfig) -> int:
+    """`2bd`: two batches of images, each with its label if there are any."""
+    values = math.prod(model_of(config).image_shape) + config.train.conditional
+    return BYTES_PER_VALUE * 2 * (config.batch_size or 0) * values
+
+
+def _feedback_bytes(config: RunConfig) -> int:
+    """`bd`, or of the share that is sent the values and their positions. Labels get none.
+    Discriminators that judge together send `b` logits as well."""
+    values = (config.batch_size or 0) * math.prod(model_of(config).image_shape)
+    if config.md.share < 1:
+        share = Fraction(config.md.share).limit_denominator(10**6)  # 0.07 is 7/100
+        values = 2 * max(1, math.ceil(values * share))
+    if config.judges.rule != "mean":
+        values += config.batch_size or 0
+    return BYTES_PER_VALUE * values
+
+
+def _moved_bytes(config: RunConfig) -> list[int]:
+    """`|θ|` of each discriminator, with its moments if they travel."""
+    names = config.md.models or (config.model or "",)
+    sizes = [for_classes(model(name), config).discriminator.size for name in names]
+    times = WITH_MOMENTS if config.md.moments == "travel" else 1
+    count = config.md.discriminators or _nodes(config)
+    return [BYTES_PER_VALUE * times * sizes[slot % len(sizes)] for slot in range(count)]
+
+
+def _exchanged_bytes(config: RunConfig, group: tuple[str, ...]) -> int:
+    """Size of these networks with travelling moments; with β₁ = 0 the first is not sent."""
+    rule = algorithm(config.algorithm)
+    total = 0
+    for net, network in model_of(config).networks.items():
+        running = BYTES_PER_VALUE * (network.size - network.parameters)
+        size = _written_bytes(config, network.parameters) + running
+        if rule.moments(net, config) == "travel":
+            size += (config.train.beta1 > 0) * _written_bytes(config, network.size)
+            size += _second_moments_bytes(config, network)
+        size += BYTES_PER_VALUE * network.size * config.train.tracking
+        total += size * (net in group)
+    return total
+
+
+def _second_moments_bytes(config: RunConfig, network: Network) -> int:
+    """As many as there are values; or of every matrix the means of rows and columns."""
+    if not config.codec.factored:
+        return _written_bytes(config, network.size)
+    total = 0
+    for slot in network.slots:
+        rows = slot.shape[0]
+        is_matrix = not slot.is_buffer and 1 < rows < slot.size
+        means = BYTES_PER_VALUE * (rows + slot.size // rows)
+        total += means if is_matrix else _written_bytes(config, slot.size) * (not slot.is_buffer)
+    return total + _written_bytes(config, network.size - network.parameters)
+
+
+def _written_bytes(config: RunConfig, values: int) -> int:
+    """Size of values in the codec's format, in whole words; 128 of `int8` share a scale."""
+    each = {"float32": 4, "bfloat16": 2, "int8": 1}[config.codec.format]
+    shared = math.ceil(values / 128) if config.codec.format == "int8" else 0
+    return 4 * (shared + math.ceil(each * values / 4))
+
+
+def _chosen(config: RunConfig) -> int:
+    """Workers whose networks make a round."""
+    return max(1, round(config.fl.fraction * _nodes(config)))
+
+
+def _nodes(config: RunConfig) -> int:
+    return config.nodes or 1

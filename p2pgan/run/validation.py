@@ -1,0 +1,354 @@
+"""Checks of a configuration against sizes, networks and images, before anything is written.
+
+They also apply the rows of `p2pgan.run.compatibility`. Each raises a `ConfigError` or a `DataError`
+that names the key.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import NoReturn
+
+import numpy as np
+
+from p2pgan.config.robust import rule_text
+from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import Dataset
+from p2pgan.errors import ConfigError, DataError, unknown_name
+from p2pgan.gan.losses import loss
+from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
+from p2pgan.gan.privacy import check_library
+from p2pgan.gan.scoring.scorer import Scorer
+from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
+from p2pgan.mixing.fl_gan import count
+from p2pgan.mixing.md_gan import batch_count
+from p2pgan.mixing.mixers import rows_min
+from p2pgan.mixing.robust import aggregator, check_rows
+from p2pgan.overlay.graph import Overlay
+from p2pgan.run import compatibility
+from p2pgan.run.compatibility import refuse
+from p2pgan.run.plan import RunPlan, for_classes
+from p2pgan.run.systems import system_of
+from p2pgan.types import NETS, Net
+
+JUDGED_IMAGES_MIN = 2
+"""FID needs a covariance."""
+
+MASKED_MIN = 3
+"""Fewest workers in a masked sum."""
+
+TRIED_ROUNDS = 8
+"""Rounds for which a user's draw is tried before the run."""
+
+POSITIONS_MAX = 2**24
+"""Whole numbers below it are exact in float32."""
+
+
+def check_settings(
+    config: RunConfig,
+    chosen: Algorithm,
+    pair: Model,
+    overlay: Overlay,
+    shards: Sequence[np.ndarray],
+) -> None:
+    """Refuses settings that do not go together, once model, overlay and shards are known."""
+    if chosen.reads("final"):
+        check_judges(config, overlay, shards)
+    if chosen.reads("md.discriminators"):
+        check_parties(config, pair, len(overlay.nodes), config.batch_size or 1)
+    refuse(compatibility.TRAINING, config, chosen)
+    check_together(config, chosen, pair)
+    check_rules(config, chosen, len(overlay.nodes))
+    check_weighting(config, chosen)
+    check_attack(config, chosen)
+    check_codec(config, chosen)
+    check_images(config, chosen)
+    check_members(config, chosen, overlay.nodes)
+    check_arrivals(config, chosen, overlay)
+    check_tracking(config, chosen)
+
+
+def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int) -> None:
+    if pair.image_shape != dataset.image_shape:
+        raise ConfigError(
+            expected=f"a model for images of {dataset.image_shape}",
+            got=f"`{pair.name}`, for {pair.image_shape}",
+            at=pair.place,
+            hint=f"`{USUAL_MODEL[dataset.name]}` is the usual model of `{dataset.name}`",
+        )
+    if config.train.conditional and not pair.classes:
+        raise ConfigError(
+            expected="a model with class outputs",
+            got=f"`{pair.name}`, which has none",
+            at="train.conditional",
+            hint="see `p2pgan.Model(G, D, classes=10)`"
+            if pair.outline
+            else "`mlp-mnist`, `cnn-mnist` and `cnn-cifar10` have them",
+        )
+    if config.train.conditional and dataset.classes > pair.classes:
+        raise ConfigError(
+            expected=f"names for all {dataset.classes} classes of `{dataset.name}`",
+            got=f"{pair.classes}",
+            at="classes, with `train.conditional`",
+        )
+    if config.train.projection and (pair.outline or loss(config.train.loss).penalty):
+        raise ConfigError(
+            expected="a built-in model, and a loss without a gradient penalty",
+            got=f"`{pair.name}` with `{config.train.loss}`",
+            at="train.projection",
+            hint="without it the discriminator classifies (ACGAN)",
+        )
+    batch_min = max(network.batch_min for network in pair.networks.values())
+    if batch_size < batch_min:
+        raise ConfigError(
+            expected=f"batches of at least {batch_min} images, for batch norm",
+            got=f"`{batch_size}`",
+            at="--batch-size",
+        )
+
+
+def check_scorer(scorer: Scorer, dataset: Dataset) -> None:
+    """Refuses a scorer of other images now, and not after the first rounds."""
+    if scorer.image_shape not in (None, dataset.image_shape):
+        raise ConfigError(
+            expected=f"a scorer of images of {dataset.image_shape}",
+            got=f"`{scorer.name}`, of {scorer.image_shape}",
+            at="score.scorer",
+            hint=f"`{dataset.name}` is the scorer of that data set",
+        )
+
+
+def check_enough(config: RunConfig, dataset: Dataset, batch_size: int) -> None:
+    """Refuses far too many nodes before an overlay of all of them is made."""
+    most = len(dataset.images) // batch_size
+    if most == 0:
+        raise DataError(
+            expected=f"at most {len(dataset.images)}, the images of `{dataset.name}`",
+            got=f"`{batch_size}`",
+            at="--batch-size",
+        )
+    if (system_of(config).shards or 0) > most:
+        raise DataError(
+            expected=f"at most {most} nodes, for {len(dataset.images)} images and batches of "
+            f"{batch_size}",
+            got=f"`{config.nodes}`",
+            at="--nodes",
+            hint="take fewer nodes or a smaller `--batch-size`",
+        )
+
+
+def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarray]) -> None:
+    """Refuses shards too small for the votes of `final=agree`."""
+    sizes = [len(shard) for shard in shards]
+    if config.final == "agree" and len(sizes) > 1 and min(sizes) < JUDGED_IMAGES_MIN:
+        raise DataError(
+            expected=f"at least {JUDGED_IMAGES_MIN} images in every shard, to judge on",
+            got=f"`{min(sizes)}`",
+            at=f"node {overlay.nodes[sizes.index(min(sizes))]}, with `final=agree`",
+            hint="take fewer nodes, a more even `--partition` or another `--final`",
+        )
+
+
+def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
+    """Refuses settings under which secure aggregation is impossible or hides nothing."""
+    refuse(compatibility.SECURE, config, chosen)
+    made_of = count(config.fl.fraction, workers)
+    if config.fl.secure and made_of < MASKED_MIN:
+        raise ConfigError(
+            expected=f"at least {MASKED_MIN} workers in a round: of two, each knows the other's",
+            got=f"`{made_of}`",
+            at="fl.secure",
+            hint="take more `--nodes`, or a larger `fl.fraction`",
+        )
+
+
+def check_images(config: RunConfig, chosen: Algorithm) -> None:
+    """Refuses settings that conflict with learning from generated images."""
+    refuse(compatibility.IMAGES, config, chosen)
+
+
+def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int) -> None:
+    """Refuses MD-GAN settings that do not fit the number of workers, the model or the batch."""
+    discriminators = config.md.discriminators or workers
+    if discriminators > workers:
+        raise ConfigError(
+            expected=f"at most {workers} discriminators, one per worker",
+            got=f"`{discriminators}`",
+            at="md.discriminators",
+            hint="take fewer, or more `--nodes`",
+        )
+    batches = batch_count(config.md.batches, discriminators, config.md.logarithm)
+    if batches > discriminators:
+        raise ConfigError(
+            expected=f"at most {discriminators} batches, one per discriminator",
+            got=f"`{batches}`",
+            at="md.batches",
+            hint="`log` takes the logarithm of their number",
+        )
+    for other in _other_models(config):
+        if (other.image_shape, other.classes) != (pair.image_shape, pair.classes):
+            raise ConfigError(
+                expected=f"discriminators for images of {pair.image_shape} and {pair.classes} "
+                "classes",
+                got=f"`{other.name}`, for {other.image_shape} and {other.classes}",
+                at="md.models",
+            )
+    values = batch_size * math.prod(pair.image_shape)
+    if config.md.share < 1 and values > POSITIONS_MAX:
+        raise ConfigError(
+            expected=f"batches of at most {POSITIONS_MAX} values: positions are sent as float32",
+            got=f"`{values}`",
+            at="md.share",
+            hint="take a smaller `--batch-size`, or `md.share=1`",
+        )
+    refuse(compatibility.PARTIES, config, ALGORITHMS["md-gan"])
+    lose_every = config.coordinator.lose_every
+    if lose_every and lose_every * workers < config.iterations:
+        raise ConfigError(
+            expected=f"at least {-(-config.iterations // workers)}, so that a worker is left",
+            got=f"`{lose_every}`",
+            at="coordinator.lose_every",
+            hint="make fewer `--iterations`, or take more `--nodes`",
+        )
+
+
+def _other_models(config: RunConfig) -> list[Model]:
+    """The models of `md.models`, which takes built-in names only."""
+    for name in config.md.models:
+        if name not in MODELS:
+            raise unknown_name(ConfigError, "a model", name, MODELS, "md.models")
+    return [for_classes(model(name), config) for name in config.md.models]
+
+
+def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
+    """Refuses settings under which the logits of several discriminators cannot be combined."""
+    refuse(compatibility.TOGETHER, config, chosen)
+    if chosen.reads("judges.asked"):
+        where, others = f"`{chosen.name}`", []
+    elif chosen.reads("judges.rule") and config.judges.rule != "mean":
+        where, others = f"`judges.rule={config.judges.rule}`", _other_models(config)
+    else:
+        return
+    for own in (pair, *others):
+        if own.discriminator.couples_samples:
+            expected = f"a model whose discriminator looks at each image alone, with {where}"
+            hint = "`mlp-digits`, `mlp-mnist` and `cnn-mnist-ch4` have one"
+            _refuse("--model", own.name, expected, hint)
+
+
+def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
+    """Refuses robust rules that the algorithm cannot apply, or that would get too few vectors."""
+    refuse(compatibility.RULES, config, chosen)
+    if quorum := system_of(config, chosen).quorum(nodes):
+        for key, text in _robust_rules(config).items():
+            check_rows(text, key, *quorum)
+
+
+def _robust_rules(config: RunConfig) -> dict[str, str]:
+    """Rules other than the mean, by their keys."""
+    texts = dict(config.robust.rule(net) for net in NETS)
+    return {key: text for key, text in texts.items() if rule_text(text, key).name != "mean"}
+
+
+def check_weighting(config: RunConfig, chosen: Algorithm) -> None:
+    """Refuses weighting by images where nodes make no plain mean of both networks."""
+    refuse(compatibility.WEIGHTING, config, chosen)
+
+
+def check_codec(config: RunConfig, chosen: Algorithm) -> None:
+    """Refuses to round values that must stay exact, and codec settings without effect."""
+    refuse(compatibility.CODEC, config, chosen)
+
+
+def check_attack(config: RunConfig, chosen: Algorithm) -> None:
+    """Refuses attacks without effect, which any rule would seem to withstand."""
+    refuse(compatibility.ATTACKS, config, chosen)
+
+
+def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) -> None:
+    """Refuses unknown attackers, and so many that no honest node is left."""
+    attack = config.attack
+    if attack.kind == "none" or not chosen.reads("attack.kind"):
+        return
+    count = len(attack.members) or attack.nodes
+    if count >= len(nodes):
+        key = "attack.members" if attack.members else "attack.nodes"
+        _refuse(key, str(count), f"fewer than {len(nodes)}, so that a node is honest", "")
+    if strangers := ", ".join(sorted(set(attack.members) - set(nodes))):
+        _refuse("attack.members", strangers, "ids of nodes", "")
+    refuse(compatibility.VOTES, config, chosen)
+
+
+def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:
+    """Refuses robust rules that need more arrivals than a node gets in a round."""
+    refuse(compatibility.GATE, config, chosen)
+    if not chosen.reads("exchange.fanout"):
+        return
+    exchange, degree = config.exchange, max(map(len, overlay.neighbor_indices()))
+    hint = (
+        "set `exchange.draw=push` and `exchange.fanout={}`, where nodes have as many neighbors, or "
+        "take `clipped-gossip`, which needs one arrival"
+    )
+    for net in NETS:
+        _check_arrivals(
+            config, net, min(exchange.fanout, degree) if exchange.draw == "push" else 1, hint
+        )
+
+
+def check_own_draw(plan: RunPlan) -> None:
+    """Tries a user's draw on the first rounds of all nodes; an error names file and line."""
+    rounds = range(1, min(plan.rounds, TRIED_ROUNDS) + 1)
+    for nets in plan.algorithm.own_drawn:
+        most = max(len(heard) for i in rounds for heard in plan.own_exchange.arrivals(i, nets))
+        for net in nets if most else ():
+            _check_arrivals(plan.config, net, most, "draw {} neighbors, or take `clipped-gossip`")
+
+
+def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> None:
+    """`{}` in the hint is the number that the network's rule needs."""
+    key, text = config.robust.rule(net)
+    rule = None if rule_text(text, key).name == "clipped-gossip" else aggregator(text, key)
+    needed = 0 if rule is None else rows_min(rule) - 1
+    if arrivals < needed:
+        raise ConfigError(
+            expected=f"at least {needed} arrivals in a round: of fewer it can tell no lie",
+            got=f"about `{arrivals}`",
+            at=f"{key}, with `{text}`",
+            hint=hint.format(needed),
+        )
+
+
+def check_tracking(config: RunConfig, chosen: Algorithm) -> None:
+    """Refuses gradient tracking where exchanges are not plain means that preserve sums."""
+    refuse(compatibility.TRACKING, config, chosen)
+
+
+def _refuse(key: str, text: str, expected: str, hint: str) -> NoReturn:
+    raise ConfigError(expected=expected, got=f"`{text}`", at=key, hint=hint)
+
+
+def check_privacy(config: RunConfig, pair: Model) -> None:
+    """Refuses settings that would leak images past DP-SGD, or a missing Opacus."""
+    check_library()
+    for own in (pair, *_other_models(config)):
+        if own.discriminator.couples_samples:
+            raise ConfigError(
+                expected="a discriminator that looks at each image alone, since gradients are "
+                "clipped image by image",
+                got=f"`{own.name}`, with batch norm or mini-batch discrimination",
+                at=f"{own.place}, with `privacy`",
+                hint="`mlp-mnist`, `cnn-mnist-ch4` and the small ones have none",
+            )
+        if own.discriminator.is_random:
+            raise ConfigError(
+                expected="a discriminator that draws no random numbers, since gradients are "
+                "clipped image by image",
+                got=f"`{own.name}`, with dropout or noise",
+                at=f"{own.place}, with `privacy`",
+            )
+    if loss(config.train.loss).penalty is not None:
+        raise ConfigError(
+            expected="a loss without a gradient penalty, which is not clipped",
+            got=f"`{config.train.loss}`",
+            at="train.loss, with `privacy`",
+        )
+    refuse(compatibility.PRIVACY, config, algorithm(config.algorithm))

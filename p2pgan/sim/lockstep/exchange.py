@@ -1,0 +1,218 @@
+"""Lockstep exchanges that are more than one product `W X`: lossy codecs, attackers, robust rules
+and users' mixers.
+
+The rules are those of the daemons (`p2pgan.mixing.mixers`, `p2pgan.mixing.attacks`). But an
+attacker here knows the vectors of all nodes, the worst case; a real one knows those it has
+received.
+
+Shape letters: N nodes, O nodes of one rank, E values of a network as it is exchanged.
+"""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+import numpy as np
+import torch
+from scipy.sparse import csr_array
+from torch import Tensor
+
+from p2pgan.mixing.attacks import AIMED, Crowd, forged
+from p2pgan.mixing.averaging import Incoming, Rows
+from p2pgan.mixing.draws import Arrivals
+from p2pgan.mixing.mixers import mixer
+from p2pgan.mixing.own import Arrival
+from p2pgan.node.work.gossip import without_negative_moments
+from p2pgan.run.experiment import Experiment
+from p2pgan.seeds import stream
+from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.types import NETS, Net
+
+
+class Attackers:
+    """The attackers of a run."""
+
+    STATE = ("_rngs",)
+
+    def __init__(self, experiment: Experiment) -> None:
+        nodes, seed = experiment.nodes, experiment.config.seed
+        self._attack = experiment.config.attack
+        self._rngs = {
+            index: stream(seed, node, "attack")
+            for index, node in enumerate(nodes)
+            if node in experiment.attackers
+        }
+        self._honest = [index for index in range(len(nodes)) if index not in self._rngs]
+
+    def __len__(self) -> int:
+        return len(self._rngs)
+
+    def without(self, vectors_NE: Tensor) -> Tensor:
+        """The vectors of the honest nodes."""
+        return vectors_NE[self._honest]
+
+    def crowd(self, net: Net, vectors_NE: Tensor) -> Crowd | None:
+        """Statistics of the honest vectors, if the attack uses them."""
+        is_needed = self._rngs and self._attack.kind in AIMED and net in self._attack.poisoned
+        return Crowd.of(self.without(vectors_NE)) if is_needed else None
+
+    def sent(
+        self, net: Net, sender: int, receiver_E: Tensor | None, own_E: Tensor, crowd: Crowd | None
+    ) -> Tensor:
+        """The vector that a node sends: its own if it is honest, else a forgery."""
+        if sender not in self._rngs or net not in self._attack.poisoned:
+            return own_E
+        return forged(self._attack, own_E, self._rngs[sender], receiver_E, crowd)
+
+    def swap(self, net: Net, vectors_NE: Tensor, sources: Sequence[int]) -> None:
+        """Forges, in place, the vectors that attackers give away; node `i` gets `sources[i]`."""
+        crowd = self.crowd(net, vectors_NE)
+        given = {
+            source: self.sent(net, source, vectors_NE[receiver], vectors_NE[source], crowd)
+            for receiver, source in enumerate(sources)
+            if source != receiver and source in self._rngs
+        }
+        for source, given_E in given.items():
+            vectors_NE[source] = given_E
+
+    def poison(self, net: Net, vectors_NE: Tensor) -> None:
+        """Forges, in place, the vectors that attackers send to a coordinator."""
+        crowd = self.crowd(net, vectors_NE)
+        for index in self._rngs:
+            vectors_NE[index] = self.sent(net, index, None, vectors_NE[index], crowd)
+
+
+class NodewiseExchange:
+    """Mixes node by node, for rules whose weights depend on the vectors that arrive."""
+
+    STATE = ("_attackers", "_senders", "_mixers", "_memories")
+
+    def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
+        """`exchanged` are the cohort's matrices before any training; `mix` changes them in
+        place."""
+        self._networks, self._exchanged = experiment.model.networks, exchanged
+        self._attackers = Attackers(experiment)
+        self._senders = {net: experiment.sender(net) for net in NETS}
+        self._experiment = experiment
+        self._mixers = {
+            net: [
+                mixer(experiment.config.robust, net, own_E, partial(self._merit, net, node))
+                for node, own_E in enumerate(vectors_NE)
+            ]
+            for net, vectors_NE in exchanged.items()
+        }
+        self._memories: dict[tuple[Net, int], dict[str, Tensor]] = {}
+        """The state of a user's mixer, by network and node."""
+
+    def _own_mix(
+        self, net: Net, node: int, round_: int, incoming: Mapping[int, Incoming]
+    ) -> list[float]:
+        exchange, ids = self._experiment.own_exchange, self._experiment.nodes
+        arrivals = [
+            Arrival(sender=ids[source], vector=came.vector_P, round=round_, weight=came.weight)
+            for source, came in incoming.items()
+        ]
+        at = exchange.at(ids[node], round_, (net,), exchange.first[ids[node]], exchange.first)
+        memory = self._memories.setdefault((net, node), {})
+        return exchange.mix(at, self._exchanged[net][node], arrivals, memory)
+
+    def _merit(self, net: Net, node: int, vector_E: Tensor) -> float:
+        experiment = self._experiment
+        own = {other: vectors_NE[node] for other, vectors_NE in self._exchanged.items()}
+        return experiment.merit(net, vector_E, own, experiment.nodes[node])
+
+    def mix(self, nets: Sequence[Net], rows: Rows, round_: int | None = None) -> Rows:
+        """Mixes one group of networks.
+
+        Args:
+            rows: `W` of plain averages, which names each node's senders.
+            round_: for a user's mixer; `None` in a last step.
+        Returns:
+            `W` with the weights that the rules gave; of two networks, the lesser.
+        """
+        heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
+        given = [np.ones(len(sources)) for sources, _, _ in heard]
+        senders = {source for sources, _, _ in heard for source in sources.tolist()}
+        for net in nets:
+            sent_NE = self._exchanged[net].clone()
+            self._senders[net].round_(sent_NE, senders)
+            crowd = self._attackers.crowd(net, sent_NE)
+            for node, (sources, weights, own) in enumerate(heard):
+                if not len(sources):
+                    continue
+                own_E = self._exchanged[net][node]
+                incoming = {
+                    j: Incoming(
+                        self._attackers.sent(net, j, sent_NE[node], sent_NE[j], crowd), weight
+                    )
+                    for j, weight in zip(sources.tolist(), weights.tolist(), strict=True)
+                }
+                if round_ is not None and self._experiment.algorithm.has_own_mixer:
+                    used = self._own_mix(net, node, round_, incoming)
+                else:
+                    used = self._mixers[net][node](own_E, [*incoming.values()], own)
+                without_negative_moments(own_E, self._networks[net])
+                given[node] = np.minimum(given[node], used)
+        columns = [np.append(sources, node) for node, (sources, _, _) in enumerate(heard)]
+        values = [np.append(used, 1 - used.sum()) for used in given]
+        starts = np.cumsum([0, *map(len, columns)])
+        shape = (len(heard), len(heard))
+        w_NN = csr_array((np.concatenate(values), np.concatenate(columns), starts), shape=shape)
+        return Rows(w_NN, np.arange(len(heard)))
+
+
+def _row(rows: Rows, node: int) -> tuple[np.ndarray, np.ndarray, float]:
+    """A node's senders, their weights, and its own weight."""
+    w_MN, row_of_N = rows
+    row = slice(*w_MN.indptr[row_of_N[node] : row_of_N[node] + 2])
+    columns, weights = w_MN.indices[row], w_MN.data[row]
+    is_own = columns == node
+    return columns[~is_own], weights[~is_own], float(weights[is_own].sum())
+
+
+class LossyExchange:
+    """Mixes each node's exact vector with the others' as the codec delivers them."""
+
+    STATE = ("_senders",)
+
+    def __init__(self, experiment: Experiment, shares: RankNodes) -> None:
+        self._rank, self._networks = shares, experiment.model.networks
+        self._senders = {net: experiment.sender(net) for net in NETS}
+        self._buffers: dict[Net, Tensor] = {}
+
+    @torch.no_grad()
+    def mix(self, net: Net, w: Rows, vectors_OE: Tensor, arrivals: Arrivals | None = None) -> None:
+        """`X <- W X` in place, with every vector but a node's own rounded by the codec.
+
+        Args:
+            w: `W` of all nodes.
+            vectors_OE: the networks of this rank's nodes.
+            arrivals: each node's senders; `None`: all nodes send.
+        """
+        sender = self._senders[net]
+        if sender.codec.is_exact:
+            self._rank.mix(w, vectors_OE)
+            return
+        own = np.arange(self._rank.own.start, self._rank.own.stop)
+        kept_O = torch.from_numpy(np.asarray(w.w_MN[w.row_of_N[own], own])).to(vectors_OE)
+        error_OE = self._buffer(net, vectors_OE)
+        error_OE.copy_(vectors_OE)
+        sender.round_(vectors_OE, self._sending_rows(arrivals) if sender.has_feedback else None)
+        error_OE.sub_(vectors_OE).mul_(kept_O[:, None])
+        error_OE[kept_O == 0] = 0.0  # NaN * 0 would keep a diverged network that leaves
+        self._rank.mix(w, vectors_OE)
+        vectors_OE += error_OE
+        without_negative_moments(vectors_OE, self._networks[net])
+
+    def _buffer(self, net: Net, vectors_OE: Tensor) -> Tensor:
+        """A reused buffer for rounding errors: allocating takes longer than the rounding."""
+        if net not in self._buffers:
+            self._buffers[net] = torch.empty_like(vectors_OE)
+        return self._buffers[net]
+
+    def _sending_rows(self, arrivals: Arrivals | None) -> Sequence[int] | None:
+        """Cohort rows of this rank's senders."""
+        if arrivals is None:
+            return None
+        own = self._rank.own
+        heard = {source for sources in arrivals for source in sources}
+        return [index - own.start for index in heard if index in own]

@@ -1,0 +1,307 @@
+"""One run in lockstep, from its configuration to its run directory."""
+
+import hashlib
+import time
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, nullcontext
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import RUN_TABLE
+from p2pgan.errors import ConfigError, RankLostError
+from p2pgan.files import remove_parts
+from p2pgan.inspect.text import count_text
+from p2pgan.mixing.algorithms import SystemName
+from p2pgan.record.rundir import RunDirectory, to_json
+from p2pgan.record.writer import exclusive, rewind
+from p2pgan.run import compatibility, resume
+from p2pgan.run.compatibility import refuse
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.prepare import prepare_all
+from p2pgan.run.results.summary import Outcome, summary
+from p2pgan.run.start import begin, first_record, versions
+from p2pgan.run.validation import check_own_draw
+from p2pgan.seeds import EVERYONE, stream
+from p2pgan.sim.interrupt import Interrupt, terminable
+from p2pgan.sim.lockstep import snapshot
+from p2pgan.sim.lockstep.gossip import Lockstep
+from p2pgan.sim.lockstep.md_gan import MdGanLockstep
+from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.sim.output import (
+    Finished,
+    open_log,
+)
+from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.sim.parallel.ranks import Alone, Ranks
+
+ENGINES: Final[Mapping[SystemName, type[Simulation]]] = {
+    "peers": Lockstep,
+    "federated": Lockstep,
+    "split": MdGanLockstep,
+}
+
+
+def simulate(
+    config: RunConfig,
+    data_dir: Path,
+    out: Path | RunDirectory | None,
+    on_round: Callable[[Simulation], None],
+    on_interrupt: Callable[[], None] = lambda: None,
+    ranks: Ranks | None = None,
+) -> Finished:
+    """Runs a configuration in lockstep, and saves the networks even after an interrupt.
+
+    The first interrupt (Ctrl-C) waits for the end of the round; a second one does not. A run with
+    only its last measurement or saving left counts as complete. With several ranks, each calls this
+    with the same settings: an interrupt of one stops all, and a second ends that rank without
+    saving.
+
+    Args:
+        out: the run directory, written by the first rank; `None`: a new one under `runs/`. A
+            `RunDirectory` holds a run to resume.
+        on_round: called after every round; may raise `KeyboardInterrupt` to end the run.
+        on_interrupt: called when an interrupt has to wait.
+        ranks: `None`: this process has all nodes.
+    Raises:
+        P2PGanError: the same at every rank, unless it is a `RankLostError`.
+    """
+    ranks = ranks or Ranks(Alone())
+    run = _Run(ranks, time.monotonic(), on_round, Interrupt(on_interrupt))
+    try:
+        with nullcontext() if ranks.is_alone else terminable(ranks.link.rank):
+            return run(config, data_dir, out)
+    except RankLostError as lost:
+        at = f"{lost.at}, {run.progress()}"
+        hint = "; ".join(filter(None, (run.saved(), lost.hint)))
+        raise RankLostError(expected=lost.expected, got=lost.got, at=at, hint=hint) from None
+
+
+@dataclass
+class _Run:
+    """One rank's side of a run."""
+
+    ranks: Ranks
+    start_s: float
+    on_round: Callable[[Simulation], None]
+    interrupt: Interrupt
+    simulation: Simulation | None = None
+    is_agreed: bool = False
+    """Whether all ranks have agreed on an interrupt at the end of the same round."""
+    data_digest: str = ""
+    earlier_records: int = 0
+    """Records in the log before the run resumed."""
+
+    def __call__(
+        self, config: RunConfig, data_dir: Path, out: Path | RunDirectory | None
+    ) -> Finished:
+        ranks = self.ranks
+        experiment, rank = ranks.everywhere(lambda: self._prepare(config, data_dir))
+        if not ranks.is_alone:
+            ranks.check_same(fingerprint(experiment))
+        if isinstance(out, RunDirectory):
+            directory = out
+        else:
+            made = ranks.from_first(lambda: str(begin(experiment, out, experiment.overlay).path))
+            directory = RunDirectory(Path(made))
+        with ExitStack() as stack:
+            ranks.from_first(lambda: stack.enter_context(exclusive(directory.path)) or "")
+            simulation = ENGINES[experiment.algorithm.system](
+                experiment, rank, directory, None, time.monotonic, self._after_round
+            )
+            stack.callback(simulation.close)
+            if experiment.config.engine.resumable:
+                simulation.on_state = self._save_state
+            self.simulation, has_new_settings = simulation, True
+            if directory is out:
+                head = ranks.everywhere(lambda: self._restore(simulation))
+                has_new_settings = ranks.everywhere(
+                    lambda: ranks.is_first and _rewind(simulation, head)
+                )
+            if ranks.is_first:
+                name = directory.read_run_toml()[RUN_TABLE]["name"]
+                log = open_log(experiment, directory, name, self._elapsed_s)
+                simulation.records = stack.enter_context(log)
+                if has_new_settings:
+                    simulation.records.write(first_record(experiment))
+            with self.interrupt:  # a first interrupt must not break off the saving
+                try:
+                    interrupted = self._play(simulation)
+                finally:
+                    simulation.close()
+                simulation.save("interrupted" if interrupted else "finished")
+                result = self._close(simulation, interrupted)
+        is_stop_wanted = interrupted or self.is_agreed or self.interrupt.is_noted
+        return Finished(directory, result, is_stop_wanted)
+
+    def _elapsed_s(self) -> float:
+        return time.monotonic() - self.start_s
+
+    def _save_state(self, simulation: Simulation) -> None:
+        pieces = simulation.rank.collect_bytes(simulation.state())
+        if simulation.records is None:
+            list(pieces)  # sends them to the first process
+            return
+        self.data_digest = self.data_digest or snapshot.data_digest(simulation.experiment)
+        head = snapshot.Head(
+            ranks=self.ranks.link.count,
+            data=self.data_digest,
+            records=self.earlier_records + simulation.records.mark(),
+            wall_s=self._elapsed_s(),
+            samples=snapshot.sample_files(simulation.directory),
+        )
+        snapshot.write(simulation.directory, head, pieces)
+
+    def _restore(self, simulation: Simulation) -> snapshot.Head:
+        """Loads and checks the snapshot, without changing the run directory."""
+        experiment, directory, link = simulation.experiment, simulation.directory, self.ranks.link
+        resume.check_budget(experiment, directory)
+        with snapshot.opened(directory, experiment, link.rank, link.count) as (head, pieces):
+            simulation.restore(pieces)
+        is_longer = experiment.config.iterations > resume.stored_config(directory).iterations
+        if simulation.patience.is_over and is_longer:
+            raise ConfigError(
+                expected=f"0, or more than the {simulation.patience.waited} scores waited so far",
+                got=f"`{simulation.patience.limit}`",
+                at="score.patience",
+                hint="its scores had stopped improving; `--set score.patience=0` trains on",
+            )
+        self.start_s -= head.wall_s
+        self.earlier_records = head.records
+        return head
+
+    def progress(self) -> str:
+        """How far the run got, for the error about a lost rank."""
+        done = self.simulation.round if self.simulation else 0
+        return f"after {count_text(done, 'round')}"
+
+    def saved(self) -> str:
+        """Which networks are on disk, for the error about a lost rank."""
+        if self.simulation is None or self.simulation.saved_iterations is None:
+            return "nothing was saved yet; `engine.checkpoint_every` saves during a run"
+        nodes, iterations = (
+            self.simulation.directory.path / "nodes",
+            self.simulation.saved_iterations,
+        )
+        return f"every node's networks after {iterations} iterations or later are in {nodes}"
+
+    def _prepare(self, config: RunConfig, data_dir: Path) -> tuple[Experiment, RankNodes]:
+        experiment = prepared(config, data_dir)
+        if not self.ranks.is_alone:
+            self._check_ranks(experiment)
+        return experiment, RankNodes(self.ranks, len(experiment.nodes))
+
+    def _check_ranks(self, experiment: Experiment) -> None:
+        """Refuses settings that need all nodes in one process."""
+        try:
+            refuse(compatibility.RANKS, experiment.config, experiment.algorithm)
+        except ConfigError as error:
+            got, at = f"`{self.ranks.link.count}`", "the processes of the run"
+            raise ConfigError(expected=error.expected, got=got, at=at, hint=error.hint) from None
+
+    def _play(self, simulation: Simulation) -> bool:
+        """Runs all rounds; returns whether an interrupt cut them short."""
+        try:
+            simulation.run()
+        except KeyboardInterrupt:
+            if not self.ranks.is_alone and not self.is_agreed:
+                raise  # in the middle of a round, where the others cannot be told
+            if simulation.scored_round != simulation.round:
+                simulation.score()
+            return not (self.is_agreed and _is_whole(simulation))
+        return False
+
+    def _after_round(self, simulation: Simulation) -> None:
+        wanted = False
+        try:
+            self.on_round(simulation)
+            self.interrupt.check()
+        except KeyboardInterrupt:
+            wanted = True
+        self.is_agreed = self.ranks.agree(wanted)
+        if self.is_agreed:
+            simulation.offer_state()
+            raise KeyboardInterrupt
+
+    def _close(self, simulation: Simulation, interrupted: bool) -> dict[str, Any]:
+        """Writes the summary and returns it at every rank."""
+        outcome = Outcome(
+            rounds=simulation.round,
+            iterations=simulation.iterations,
+            node_iterations=simulation.iterations * simulation.experiment.round_nodes,
+            standing=simulation.standing(measured=not interrupted),
+            last_step=simulation.last_step,
+            messages=simulation.messages,
+            bytes_total=simulation.bytes_total,
+            wall_s=self._elapsed_s(),
+            busy_s=simulation.busy_s,
+            interrupted=interrupted,
+            costs=simulation.costs,
+            epsilon=simulation.epsilon,
+            kinds=simulation.kinds,
+        )
+
+        def write() -> str:
+            result = summary(simulation.directory, simulation.experiment, outcome)
+            if simulation.patience.is_over and simulation.round < simulation.experiment.rounds:
+                waited = count_text(simulation.patience.waited, "score")
+                result["warnings"].append(f"ended early: {waited} without a lower mean FID")
+            simulation.directory.write_summary(result)
+            return to_json(result)
+
+        result: dict[str, Any] = msgspec.json.decode(self.ranks.from_first(write))
+        return result
+
+
+def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
+    """Resets the run directory to the time of the snapshot; returns whether settings changed."""
+    directory = simulation.directory
+    rewind(directory.events, head.records)
+    directory.summary.unlink(missing_ok=True)
+    remove_parts(directory.path)
+    for name in {*snapshot.sample_files(directory)} - {*head.samples}:
+        (directory.path / name).unlink()
+    keys = (*resume.KEYS, "score.patience", "engine.checkpoint_every")
+    return resume.store(simulation.experiment.config, directory, keys)
+
+
+def prepared(config: RunConfig, data_dir: Path) -> Experiment:
+    """The experiment of a configuration.
+
+    Raises:
+        P2PGanError: if it cannot run in lockstep.
+    """
+    experiment = prepare_all(config, data_dir)
+    _check_draw(experiment)
+    check_own_draw(experiment)
+    return experiment
+
+
+def fingerprint(experiment: Experiment) -> str:
+    """A digest of the settings, overlay, data and versions that all ranks must have in common."""
+    config, overlay = experiment.config, experiment.overlay
+    common = msgspec.structs.replace(
+        config,
+        overlay="",  # may be a local path; the edges count
+        engine=msgspec.structs.replace(config.engine, threads=None, block_nodes=None),
+    )
+    parts = (common, overlay.nodes, snapshot.data_digest(experiment), versions())
+    return hashlib.blake2b(repr(parts).encode(), digest_size=16).hexdigest()
+
+
+def _is_whole(simulation: Simulation) -> bool:
+    """Whether no round, measurement or last step is left."""
+    experiment = simulation.experiment
+    more = experiment.config.score.final_samples or experiment.config.final != "none"
+    return simulation.round == experiment.rounds and not more
+
+
+def _check_draw(experiment: Experiment) -> None:
+    """Tries the draw once, so that an unsuitable overlay is refused before a file is written."""
+    if experiment.algorithm.reads("exchange.draw") or experiment.config.final != "none":
+        draw = experiment.algorithm.draw(experiment.config.exchange, lockstep=True)
+        rng = stream(experiment.config.seed, EVERYONE, "draws")
+        draw(experiment.overlay.neighbor_indices(), rng)

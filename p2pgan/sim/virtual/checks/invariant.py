@@ -1,0 +1,149 @@
+"""The base class of invariants, and their view of the cluster."""
+
+import math
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, NoReturn
+
+from p2pgan.errors import CheckFailed
+from p2pgan.protocol import events as ev
+from p2pgan.protocol import instructions as do
+from p2pgan.protocol.gossip.peer import PeerMachine
+from p2pgan.record import schema
+from p2pgan.run.plan import RunPlan
+from p2pgan.sim.virtual.checks.story import Story
+from p2pgan.sim.virtual.faults import Outage
+from p2pgan.sim.virtual.world import MachineStep, VirtualNode, World
+
+
+class OutageHistory:
+    """Tracks outages: the protocol's time limits hold only while a node is undisturbed.
+
+    `calm_s` is the time from which links are free of faults, and may be infinite.
+    """
+
+    def __init__(self, nodes: Iterable[str], calm_s: float) -> None:
+        self._calm_s = calm_s
+        self._lasting: Counter[str] = Counter()
+        self._since_s = dict.fromkeys(nodes, 0.0)
+        self._partitions = 0
+        self._healed_s = 0.0
+
+    def injected(self, now: float, outage: Outage, what: str) -> None:
+        """An outage begins or ends, or a node joins."""
+        for node in outage.nodes:
+            self._since_s[node] = now
+        change = {"begins": 1, "ends": -1}.get(what, 0)
+        if outage.kind == "partition":
+            self._partitions += change
+            self._healed_s = now
+        elif outage.kind != "crash":  # a crash leaves no process to disturb
+            for node in outage.nodes:
+                self._lasting[node] += change
+
+    def shifted(self, now: float, node: str) -> None:
+        """Notes that a node has started or stopped."""
+        self._since_s[node] = now
+
+    def since_s(self, node: str) -> float:
+        """Since when a node is undisturbed; infinite during an outage."""
+        return math.inf if self._lasting[node] else self._since_s[node]
+
+    def last_s(self, node: str) -> float:
+        """The latest start or end of a node's process or of one of its outages."""
+        return self._since_s[node]
+
+    def whole_since_s(self) -> float:
+        """Since when the overlay is in one piece; infinite while it is not."""
+        return math.inf if self._partitions else self._healed_s
+
+    def calm_since_s(self) -> float:
+        """Since when links are free of faults."""
+        return self._calm_s
+
+
+See = Callable[[MachineStep], None]
+Read = Callable[[MachineStep, do.Record], None]
+Obey = Callable[[MachineStep, Any], None]
+"""Handlers of an event, a record and an instruction."""
+
+
+def handlers(by_body: Mapping[type[schema.Body], Obey]) -> Mapping[str, Read]:
+    """`Invariant.records` for handlers that take a record's typed body."""
+
+    def read(handler: Obey) -> Read:
+        return lambda step, record: handler(step, record.body)
+
+    return {schema.kind_of(body): read(handler) for body, handler in by_body.items()}
+
+
+@dataclass(kw_only=True)
+class Ground:
+    """One world, as checks see it."""
+
+    world: World
+    design: RunPlan
+    weather: OutageHistory
+    story: Story
+    replay: str
+    """The command that plays the same run again."""
+
+    @property
+    def now(self) -> float:
+        return self.world.timeline.now
+
+    def member(self, node: str) -> VirtualNode:
+        return self.world.members[node]
+
+    def peer(self, node: str) -> PeerMachine:
+        """The state machine of a node that has started."""
+        machine = self.member(node).machine
+        assert isinstance(machine, PeerMachine)
+        return machine
+
+    def calm_s(self) -> float:
+        """How long there have been no partitions and no faults of links."""
+        return self.now - max(self.weather.whole_since_s(), self.weather.calm_since_s())
+
+    def is_awake(self, node: str) -> bool:
+        """Whether a node's process runs and is not suspended."""
+        return self.world.is_up(node) and not self.world.is_suspended(node)
+
+    def quiet_s(self, *nodes: str) -> float:
+        """How long these nodes have been undisturbed; negative during an outage."""
+        return self.now - max(map(self.weather.since_s, nodes))
+
+    def fail(self, node: str, *, expected: str, got: str) -> NoReturn:
+        """Raises `CheckFailed` with the node's story and the command that replays the run."""
+        seed = self.design.config.seed
+        error = CheckFailed(
+            expected=expected,
+            got=got,
+            at=f"`{node}`, {self.now:.6f} virtual seconds, seed {seed}",
+            hint=f"play it again with `{self.replay}`",
+        )
+        error.story = self.story.of(node)
+        raise error
+
+
+class Invariant:
+    """A property that holds under all faults. Subclasses name the handlers that check it."""
+
+    def __init__(self, ground: Ground) -> None:
+        self.ground = ground
+
+    def events(self) -> Mapping[type[ev.Event], See]:
+        """Handlers by type of event; they run before those of the resulting instructions."""
+        return {}
+
+    def orders(self) -> Mapping[type[do.Instruction], Obey]:
+        """Handlers by type of instruction."""
+        return {}
+
+    def records(self) -> Mapping[str, Read]:
+        """Handlers by kind of record."""
+        return {}
+
+    def sweep(self) -> None:
+        """Checks the whole cluster, every few virtual seconds."""

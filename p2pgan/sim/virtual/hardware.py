@@ -1,0 +1,188 @@
+"""The simulated computers: their speeds and disks, and the CSV files that describe them.
+
+Speed classes follow the thesis, section 3.3.5: 30 % of the machines send a hundred times and 40 %
+ten times as many updates as the slowest 30 %. Speeds are constant during a run.
+"""
+
+import math
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from p2pgan.config.distributions import Classes, Table
+from p2pgan.config.distributions import speeds as parsed
+from p2pgan.config.virtual import VirtualConfig
+from p2pgan.errors import CheckpointError, ConfigError, unknown_name
+from p2pgan.text import table as tables
+from p2pgan.text.decoding import decode
+from p2pgan.text.numbers import Notation
+
+NODE = "node"
+"""The column of the nodes' ids."""
+
+_NAMED = 5
+"""Missing nodes that an error names."""
+
+
+class NodeRow(NamedTuple):
+    """A line of a table."""
+
+    node: str
+    numbers: tuple[float, ...]
+    """In the order in which the columns were asked for."""
+    at: str
+    """File and line, for errors."""
+
+
+def read_table(
+    path: str, columns: Sequence[str], nodes: Collection[str], key: str
+) -> list[NodeRow]:
+    """Reads a CSV file whose header names its columns, in any order.
+
+    Args:
+        path: the file.
+        columns: the columns of numbers, beside `node`.
+        nodes: all that the run has; each must be in the file.
+        key: the configuration's key that names the file.
+    Returns:
+        The rows in the order of the file.
+    Raises:
+        ConfigError: if the file cannot be read, has other columns, a line of another length, a
+            value that is no number, a node that the run has not, or lacks one that it has.
+    """
+    rows = list(_rows(_table(path, f"{key}: {path}"), columns, nodes))
+    named = {row.node for row in rows}
+    missing = [node for node in nodes if node not in named]
+    if missing:
+        shown = ", ".join(f"`{node}`" for node in missing[:_NAMED])
+        more = f" and {len(missing) - _NAMED} more" if len(missing) > _NAMED else ""
+        raise ConfigError(
+            expected="a line for every node of the run",
+            got=f"none for {shown}{more}",
+            at=f"{key}: {path}",
+        )
+    return rows
+
+
+def _table(path: str, at: str) -> tables.Table:
+    try:
+        data = Path(path).read_bytes()
+    except OSError as error:
+        raise ConfigError(
+            expected="a CSV file that can be read", got=f"{error.strerror}", at=at
+        ) from None
+    return tables.table_of(decode(data, at, ConfigError).split("\n"), at, ConfigError)
+
+
+def _rows(table: tables.Table, columns: Sequence[str], nodes: Collection[str]) -> Iterator[NodeRow]:
+    wanted = [NODE, *columns]
+    titles = next(
+        (i for i, row in enumerate(table.rows) if NODE in map(tables.column_name, row.cells)), 0
+    )
+    head, *rows = table.rows[titles:] or [tables.Row(1, [])]
+    header = [tables.column_name(cell) for cell in head.cells]
+    if sorted(header) != sorted(wanted):
+        raise ConfigError(
+            expected="a header with the columns " + ", ".join(f"`{name}`" for name in wanted),
+            got=table.shown(head),
+            at=table.at,
+        )
+    places = [header.index(name) for name in wanted]
+    notation = Notation((cell for row in rows for cell in row.cells), table.separator)
+    for row in rows:
+        where = table.place(row)
+        if len(row.cells) != len(wanted):
+            raise ConfigError(expected=f"{len(wanted)} values", got=table.shown(row), at=where)
+        node, *texts = (row.cells[place] for place in places)
+        if node not in nodes:
+            raise unknown_name(ConfigError, "a node of the run", node, nodes, where)
+        yield NodeRow(node, tuple(_number(text, notation, where) for text in texts), where)
+
+
+def _number(text: str, notation: Notation, at: str) -> float:
+    value = notation.number(text, at, ConfigError)
+    if value is None or not math.isfinite(value):
+        raise ConfigError(expected="a number", got=f"`{text}`", at=at)
+    return float(value)
+
+
+class Disk:
+    """The disks of all nodes, which can fill up. `store` writes a file atomically."""
+
+    def __init__(self, store: Callable[[Path, bytes], None]) -> None:
+        self._store = store
+        self._full: Counter[str] = Counter()
+
+    def fill(self, node: str) -> None:
+        """Makes a node's writes fail until the matching `free`."""
+        self._full[node] += 1
+
+    def free(self, node: str) -> None:
+        self._full[node] -= 1
+
+    def write(self, node: str, path: Path, data: bytes) -> None:
+        """Writes a file of a node.
+
+        Raises:
+            CheckpointError: if its disk is full; the file that was there stays.
+        """
+        if self._full[node] > 0:
+            raise CheckpointError(
+                expected=f"room for {len(data)} bytes", got="a full disk", at=str(path)
+            )
+        self._store(path, data)
+
+
+KEY = "virtual.speeds"
+
+
+def speeds(
+    config: VirtualConfig, nodes: Sequence[str], rng: np.random.Generator
+) -> dict[str, float]:
+    """The relative speed of every node's machine, from `virtual.speeds`.
+
+    Raises:
+        ConfigError: if the file of speeds cannot be read, has a node twice or a speed that is not
+            above 0, or fits the nodes badly.
+    """
+    match parsed(config.speeds, KEY):
+        case Classes() as classes:
+            dealt = _dealt(classes, len(nodes))
+            return dict(zip(nodes, rng.permutation(dealt).tolist(), strict=True))
+        case Table(path):
+            return _from_file(path, nodes)
+        case distribution:
+            return {node: distribution.draw(rng) for node in nodes}
+
+
+def iterations_s(config: VirtualConfig, speeds: Mapping[str, float]) -> dict[str, float]:
+    """Seconds that an iteration takes on each node's machine."""
+    return {node: config.iteration_s / speed for node, speed in speeds.items()}
+
+
+def _dealt(classes: Classes, count: int) -> list[float]:
+    """One speed per machine, in shares as close as whole machines allow (largest remainders)."""
+    total = math.fsum(classes.shares)
+    exact = [count * share / total for share in classes.shares]
+    sizes = [math.floor(machines) for machines in exact]
+    by_remainder = sorted(range(len(exact)), key=lambda place: sizes[place] - exact[place])
+    for place in by_remainder[: count - sum(sizes)]:
+        sizes[place] += 1
+    return [
+        speed for speed, size in zip(classes.speeds, sizes, strict=True) for speed in [speed] * size
+    ]
+
+
+def _from_file(path: str, nodes: Sequence[str]) -> dict[str, float]:
+    found: dict[str, float] = {}
+    for row in read_table(path, ("speed",), nodes, KEY):
+        (speed,) = row.numbers
+        if row.node in found:
+            raise ConfigError(expected="every node once", got=f"`{row.node}` again", at=row.at)
+        if speed <= 0:
+            raise ConfigError(expected="a speed above 0", got=f"`{speed:g}`", at=row.at)
+        found[row.node] = speed
+    return {node: found[node] for node in nodes}

@@ -1,0 +1,98 @@
+"""Assembles the nodes of virtual time as daemons do, and decides what a restart resumes from."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from pathlib import Path
+
+from p2pgan.gan.cohort import Trainees
+from p2pgan.node.members import KnownMembers, Views, timing_of
+from p2pgan.node.roles import assemble
+from p2pgan.node.saving import NodePlace, Resumption
+from p2pgan.node.work.gossip import CohortWork, Row
+from p2pgan.overlay.graph import Overlay
+from p2pgan.protocol.settings import NodeSettings, PeerSettings
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.plan import RunPlan
+from p2pgan.seeds import stream
+from p2pgan.sim.virtual.world import Role
+from p2pgan.types import COORDINATOR
+
+Write = Callable[[Path, bytes], None]
+
+
+def addresses_of(nodes: Iterable[str]) -> dict[str, str]:
+    """Placeholder addresses, which give membership messages their real length."""
+    return {node: f"tcp://10.0.0.1:{1 + number}" for number, node in enumerate(nodes)}
+
+
+class CohortNodes:
+    """The nodes of a gossip run, as rows of one cohort.
+
+    The cohort outlives a crash. A restart resets the node's row, streams and optimisers to its
+    checkpoint, or to their initial state if it has none.
+    """
+
+    def __init__(
+        self, design: RunPlan, cohort: Trainees, directory: RunDirectory, run: str
+    ) -> None:
+        self._plan, self._directory, self._run = design, directory, run
+        self._rows = {node: Row(cohort, index) for index, node in enumerate(design.nodes)}
+        self._members = _known_members(design)
+        self._initial: dict[str, Resumption] = {}
+
+    def role(self, node: str, boot: str, write: Write) -> Role:
+        plan, path = self._plan, self._directory.checkpoint(node)
+        initial = self._initial.get(node)
+        saved = None if initial is None else Resumption.newest(path, plan.model)
+        place = NodePlace(
+            node=node,
+            run=self._run,
+            checkpoint=path,
+            boot=boot,
+            resumption=saved or initial,
+            random=stream(plan.config.seed, node, "masks").bytes,  # repeatable, and no secret
+            write=write,
+        )
+        parts = assemble(plan, plan.overlay, place, self._members, _simulated, row=self._rows[node])
+        role = Role.of(replace(parts, restored=saved))
+        if initial is None:
+            assert isinstance(role.work, CohortWork)
+            self._initial[node] = Resumption.of(path, role.work.checkpoint(role.seal(b"")))
+        return role
+
+
+def _known_members(plan: RunPlan) -> KnownMembers | None:
+    """One set of views for all peers; `None` unless failure detection is configured."""
+    config = plan.config.membership
+    if timing_of(config, "off") is None:
+        return None
+    base = plan.overlay.with_addresses(addresses_of(plan.nodes))
+    return KnownMembers(base=base, views=Views(base, mend=config.mend))
+
+
+def _simulated(settings: NodeSettings) -> NodeSettings:
+    """Peers are scored from outside, and save by rounds only."""
+    assert isinstance(settings, PeerSettings)
+    return replace(settings, is_scored=lambda round_: False, checkpoint_s=0.0)
+
+
+class CoordinatedNodes:
+    """A coordinator and its workers, each with its own networks.
+
+    A worker that restarts begins anew; the coordinator resumes from its checkpoint.
+    """
+
+    def __init__(
+        self, experiment: RunPlan, overlay: Overlay, directory: RunDirectory, run: str
+    ) -> None:
+        self._experiment, self._overlay = experiment, overlay
+        self._directory, self._run = directory, run
+
+    def role(self, node: str, boot: str, write: Write) -> Role:
+        path = self._directory.checkpoint(node)
+        resumes = node == COORDINATOR and path.is_file()
+        saved = Resumption.read(path, self._experiment.model) if resumes else None
+        place = NodePlace(
+            node=node, run=self._run, checkpoint=path, boot=boot, resumption=saved, write=write
+        )
+        return Role.of(assemble(self._experiment, self._overlay, place))

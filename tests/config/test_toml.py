@@ -1,0 +1,44 @@
+"""What stored runs keep of the version that wrote them."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+import p2pgan
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import as_replayed, common_settings, config_from, read_settings, to_toml
+from p2pgan.run.md_gan import Parties
+from p2pgan.run.prepare import prepare
+
+NEW = RunConfig(algorithm="md-gan", nodes=10)
+BY_HAND = 'algorithm = "md-gan"\nnodes = 10\n[md]\nbatches = "log"\n'
+
+
+@pytest.mark.parametrize(
+    ("text", "batches"),
+    [(BY_HAND, 3), (f'{BY_HAND}[run]\nname = "r"', 2), (to_toml(NEW, run={"name": "r"}), 3)],
+    ids=["a user's file", "stored by 0.1.0", "stored now"],
+)
+def test_a_run_keeps_its_batches_and_its_handshake(tmp_path, text, batches):
+    (tmp_path / "run.toml").write_text(text)
+    config = config_from(read_settings(tmp_path / "run.toml"), at="test")
+    assert Parties(prepare(config, Path())).batches == batches
+    assert common_settings(config) == common_settings(NEW)
+    assert config.revision == NEW.revision
+
+
+def test_a_replay_takes_the_rules_of_its_run():
+    assert as_replayed({})["revision"] == 1
+    assert as_replayed({"revision": 2})["revision"] == 2
+
+
+def test_a_stored_comparison_is_extended_with_its_own_batches(tmp_path):
+    asked = {"algorithms": ["md-gan"], "nodes": [4], "iterations": 1, "progress": False}
+    asked |= {"out": tmp_path, "score": {"samples": 50, "final_samples": 0}}
+    p2pgan.compare(**asked)
+    for path in tmp_path.rglob("*.toml"):  # as 0.1.0 writes them
+        path.write_text(re.sub(r"(?m)^(logarithm|revision) = .*$", "", path.read_text()))
+    p2pgan.compare(**asked, seeds=2)
+    found = [read_settings(path)["md"]["logarithm"] for path in tmp_path.rglob("run.toml")]
+    assert found == ["natural"] * 2

@@ -1,0 +1,137 @@
+"""What the strip says."""
+
+import pytest
+
+from p2pgan.dashboard.cards.glance import Ranked, glance
+from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.record import schema
+from tests.dashboard.conftest import BEGUN, stop, train
+
+
+def begin(run, node="a", time=None, **config):
+    run.directory.events.unlink()
+    config = {"iterations": 100, "exchange_every": 10, **config}
+    run.write(node, schema.RunStarted(config=config, versions={}, time=time, real_fid=9.0), 0)
+    for name in "ab":
+        run.write(name, schema.NodeStarted(), 0)
+
+
+def look(run, at_s=None, now_s=0):
+    watched = WatchedRun("r", run.directory)
+    list(watched.look())
+    return glance(watched, at_s, lambda: BEGUN.timestamp() + now_s)
+
+
+@pytest.fixture
+def daemons(run):
+    """`a` takes 1 s a round, and `b` 3 s."""
+    begin(run)
+    for step in [("a", 1, 1, 300), ("a", 2, 2, 100), ("b", 1, 3, 400), ("b", 2, 6, 200)]:
+        train(run, *step)
+    return run
+
+
+def test_a_live_run_ends_with_its_slowest_node(daemons):
+    told = look(daemons)
+    assert (told.verdict, told.first_fid, told.fid, told.real_fid) == (
+        "It is learning",
+        350,
+        150,
+        9,
+    )
+    assert (told.best, told.worst) == (Ranked("a", 100), Ranked("b", 200))
+    assert (told.share, told.time, told.troubles) == (0.2, "About 24 s left", {})
+
+
+def test_a_dead_node_counts_for_nothing_from_then_on(daemons):
+    daemons.write("a", schema.PeerLost(peer="b", reason="silent"), 8)
+    told = look(daemons)
+    assert (told.troubles, told.first_fid, told.fid, told.left_s) == ({"dead": ["b"]}, 300, 100, 8)
+    stop(daemons, "a", 10)
+    assert look(daemons).time == "Took 10.0 s"
+    past = look(daemons, 7)
+    assert (past.standing, past.troubles, past.left_s) == ("running", {}, 24)
+    assert look(daemons, 0).verdict == "Too early to say"
+
+
+def test_nodes_without_rounds_are_stuck_also_when_the_log_is_silent(daemons):
+    assert look(daemons, now_s=50).troubles == {}
+    told = look(daemons, now_s=70)
+    assert (told.troubles, told.left_s) == ({"stuck": ["a", "b"]}, None)
+    train(daemons, "a", 3, 70, 90)
+    assert look(daemons).troubles == {"stuck": ["b"]}
+
+
+def test_a_restart_begins_the_pace_anew(daemons):
+    daemons.write("b", schema.NodeStarted(), 40)
+    train(daemons, "b", 1, 41, 400)
+    train(daemons, "b", 2, 43, 200)
+    assert look(daemons).left_s == 16
+
+
+def test_divergence_shows_by_a_score_or_by_a_loss(daemons):
+    train(daemons, "b", 3, 9, None)
+    told = look(daemons)
+    assert (told.verdict, told.troubles) == ("Partly diverged", {"diverged": ["b"]})
+    daemons.write("a", schema.RoundFinished(round=3, iterations=30, train_s=1), 10)
+    assert (look(daemons).verdict, look(daemons).fid) == ("It has diverged", None)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "reason", "standing", "dead"),
+    [
+        ("ab", "finished", "finished", None),
+        ("a", "finished", "finished", ["b"]),
+        ("ab", "interrupted", "stopped", None),
+        ("", "", "silent", None),
+    ],
+)
+def test_how_a_run_has_ended(daemons, nodes, reason, standing, dead):
+    stop(daemons, nodes, 10, reason)
+    told = look(daemons)
+    assert (told.standing, told.troubles.get("dead"), told.left_s) == (standing, dead, None)
+    assert told.finished == (list(nodes) if reason == "finished" else [])
+
+
+def test_a_worker_that_is_not_selected_is_neither_late_nor_stuck(run):
+    begin(run, "", algorithm="fl-gan")
+    train(run, "a", 1, 1, 300)
+    train(run, "a", 2, 2, 200)
+    run.write("b", schema.RoundFinished(round=5, iterations=10), 100)
+    told = look(run)
+    assert (told.iterations, told.troubles, told.is_shared, told.worst) == (50, {}, True, None)
+
+
+def test_virtual_time_may_end_a_run_before_its_iterations(run):
+    begin(run, "", "virtual", virtual={"duration_s": 4})
+    train(run, "a", 1, 2, 300)
+    assert (look(run).share, look(run).left_s) == pytest.approx((0.5, 2))
+    stop(run, "ab", 4, "stopped")
+    assert look(run).standing == "finished"
+
+
+def test_a_stand_in_has_no_losses_and_has_not_diverged(run):
+    begin(run, "", "virtual", virtual={"train": "none"})
+    run.write("a", schema.RoundFinished(round=1, iterations=10, train_s=1), 1)
+    assert (look(run).verdict, look(run).troubles) == ("No networks trained", {})
+
+
+def test_an_older_log_has_the_real_score_in_its_summary(run):
+    run.directory.summary.write_text('{"real": {"fid": 7.5}}')
+    assert look(run).real_fid == 7.5
+
+
+def test_daemons_resumed_after_a_kill_are_not_stuck_and_the_pause_is_not_spent(daemons):
+    daemons.write("a", schema.RunStarted(config={"iterations": 100}, versions={}), 86_400)
+    daemons.write("a", schema.NodeStarted(), 86_400)
+    daemons.write("b", schema.NodeStarted(), 86_402)
+    told = look(daemons)
+    assert (told.troubles, told.spent_s) == ({}, pytest.approx(8))
+    assert look(daemons, 5).spent_s == 5
+
+
+def test_the_curve_leaves_out_hostile_nodes_as_the_strip_does(daemons):
+    daemons.write("b", schema.FaultInjected(fault="attack"), 7)
+    watched = WatchedRun("r", daemons.directory)
+    list(watched.look())
+    assert watched.state(None)["curves"]["fid"][-1][1] == look(daemons).fid == 100

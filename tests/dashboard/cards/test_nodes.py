@@ -1,0 +1,68 @@
+"""One node by itself, and all by pairs."""
+
+from typing import Any, get_args
+
+import numpy as np
+import pytest
+
+from p2pgan.dashboard.cards.nodes import matrix_of, node_of
+from p2pgan.dashboard.state.watched import WatchedRun
+from p2pgan.inspect.vectors.exchanges import What, exchange_matrix
+from p2pgan.record.schema import SamplesSaved, Scores, VectorDropped, VectorMixed, VectorReceived
+from p2pgan.record.schema import VectorSent as Sent
+from p2pgan.types import Net
+
+GD: list[Net] = ["G", "D"]
+
+
+@pytest.fixture
+def watched(run: Any) -> WatchedRun:
+    for at_s, number in enumerate(("1", "2"), 1):
+        fields: dict[str, Any] = {"round": at_s, "nets": GD, "exchange": number}
+        run.write("a", Sent(peer="b", bytes=10 * at_s, **fields), at_s)
+        run.write("b", VectorReceived(peer="a", bytes=10 * at_s, **fields), at_s)
+        run.write("b", VectorMixed(peer="a", staleness_rounds=at_s, **fields), at_s)
+        run.write("a", Scores(round=at_s, iterations=at_s, fid=9.0 / at_s, ms=1, samples=5), at_s)
+    run.write("c", VectorDropped(peer="b", round=2, nets=GD, exchange="3", reason="late"), 3)
+    run.write("a", SamplesSaved(path="a.png", iterations=20, count=4, columns=2), 4)
+    found = WatchedRun("my run", run.directory)
+    for _ in found.look():
+        pass
+    return found
+
+
+@pytest.mark.parametrize("what", get_args(What))
+def test_the_matrix_is_that_of_inspection(run: Any, watched: WatchedRun, what: What) -> None:
+    theirs, ours = exchange_matrix(run.directory, what), matrix_of(watched.timeline, what)
+    assert ours["ids"] == theirs.nodes
+    np.testing.assert_array_equal(ours["values"], theirs.values_NN)
+
+
+def test_a_node_has_curves_peers_and_pictures(watched: WatchedRun) -> None:
+    node = node_of(watched, "a", None)
+    assert node is not None
+    assert [point[1] for point in node["curves"]["fid"]] == [9, 4.5]
+    assert node["peers"] == [
+        {"id": "b", "sent": 2, "received": 0, "mixed": 0, "discarded": 0, "dropped": 0}
+    ]
+    assert node["samples"] == [
+        {
+            "iterations": 20,
+            "url": "/api/runs/my%20run/nodes/a/samples/20.png",
+            "count": 4,
+            "columns": 2,
+        }
+    ]
+
+
+def test_a_node_of_the_past_has_what_it_had_then(watched: WatchedRun) -> None:
+    node = node_of(watched, "b", 1.5)
+    assert node is not None
+    assert node["peers"] == [
+        {"id": "a", "sent": 0, "received": 1, "mixed": 1, "discarded": 0, "dropped": 0}
+    ]
+    assert node["samples"] == []
+
+
+def test_nobody_has_heard_of_some_nodes(watched: WatchedRun) -> None:
+    assert node_of(watched, "z", None) is None

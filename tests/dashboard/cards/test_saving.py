@@ -1,0 +1,126 @@
+"""Cards become files; what is no card is refused in words."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from xml.etree import ElementTree
+
+import msgspec
+import numpy as np
+import pytest
+
+pytest.importorskip("starlette", reason="needs the extra `ui`")
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+
+from p2pgan.dashboard.cards import saving
+from p2pgan.dashboard.cards.saving import (
+    ChartPart,
+    ChartSeries,
+    MapNode,
+    MapPart,
+    MatrixPart,
+    TablePart,
+)
+from p2pgan.data.sheets import png_sheet
+from p2pgan.paper import new_figure
+
+NAME = "=<b>$\\x$\x01"
+PNG = png_sheet(np.zeros((1, 1, 8, 8), np.float32), 1)
+TABLE = {"kind": "table", "head": ["Node", "FID"], "rows": [[NAME, -1.25], ["b", None]]}
+
+
+def samples(image):
+    return {"kind": "samples", "sheets": [{"label": NAME, "image": image}]}
+
+
+def saved(form, *parts, kind=b"application/json"):
+    async def receive():
+        return {
+            "type": "http.request",
+            "body": msgspec.json.encode({"format": form, "parts": parts}),
+        }
+
+    request = Request({"type": "http", "headers": [(b"content-type", kind)]}, receive)
+    with ThreadPoolExecutor(1) as pool:  # Playwright may have a loop running in this thread
+        return pool.submit(asyncio.run, saving.answer(request)).result().body
+
+
+def test_only_samples_are_pixels_and_names_stay_text():
+    parts = [
+        {"kind": "chart", "x": "time", "y": "FID", "series": [{"name": NAME, "points": [[1] * 4]}]},
+        {"kind": "classes", "nodes": [NAME], "classes": [NAME], "counts": [[3]]},
+        {"kind": "matrix", "what": "bytes", "ids": [NAME], "values": [[3]]},
+    ]
+    svg = ElementTree.fromstring(saved("svg", TABLE, samples(PNG), *parts))
+    assert len(svg.findall(".//{*}image")) == 1
+
+
+def test_a_spreadsheet_gets_numbers_and_no_formulas():
+    assert saved("csv", TABLE).decode() == f"Node,FID\r\n'{NAME},-1.25\r\nb,\r\n"
+
+
+@pytest.mark.parametrize(
+    ("form", "part", "said"),
+    [
+        ("eps", TABLE, "400.*format"),
+        ("csv", {**TABLE, "rows": [[1]]}, "400.*of 2 values"),
+        ("png", samples(b"no picture"), "400.*no PNG"),
+        ("png", samples(PNG[:40]), "400"),
+        ("png", samples(PNG[:16] + b"\0\1\0\0" * 2), "413.*pixels"),
+        ("csv", {**TABLE, "rows": [["a", 1]] * 200}, "413.*1,000 bytes"),
+    ],
+)
+def test_what_is_no_card_is_refused(monkeypatch, form, part, said):
+    monkeypatch.setattr(saving, "BYTES_MAX", 1000)
+    with pytest.raises(HTTPException, match=said):
+        saved(form, part)
+
+
+def test_a_form_is_refused():
+    with pytest.raises(HTTPException, match="415"):
+        saved("csv", TABLE, kind=b"text/plain")
+
+
+def drawn(part):
+    figure = new_figure(part.inches())
+    part.draw(figure.subfigures())
+    return figure.axes[0]
+
+
+def test_a_long_table_says_how_many_rows_only_its_data_has():
+    table = TablePart(head=["n"], rows=[[n] for n in range(1000)])
+    *_, last, rest = (text.get_text() for text in drawn(table).texts)
+    assert (last, rest) == ("58", "and 941 more; the CSV file has all rows")
+    assert len(list(table.data())) == 1000
+
+
+def test_small_print_is_a_column_of_its_own():
+    table = TablePart(head=["FID"], rows=[[5]], notes=[["(4 to 6)"]])
+    assert list(table.data()) == [{"FID": 5, "FID note": "(4 to 6)"}]
+    assert drawn(table).texts[-1].get_text() == "5 (4 to 6)"
+
+
+def test_a_curve_without_values_does_not_lend_its_name_to_the_next():
+    series = [ChartSeries("G", [(1, None, None, None)]), ChartSeries("D", [(1, 2, 1, 3)])]
+    axes = drawn(ChartPart(x="iterations", y="Loss", series=series))
+    assert [text.get_text() for text in axes.get_legend().get_texts()] == ["D"]
+
+
+def test_senders_are_rows():
+    matrix = MatrixPart(what="bytes", ids=["a", "b"], values=[[None, 7], [0, 0]])
+    [cell] = drawn(matrix).patches
+    assert cell.get_path().contains_point((1, 0))
+    assert {"sender": "a", "receiver": "b", "bytes": 7} in matrix.data()
+
+
+def test_a_zoomed_map_is_cut_as_on_the_page_and_its_data_is_whole():
+    nodes = [
+        MapNode("a", 20, 50, 9, "up", value=3.0),
+        MapNode("b", 5000, 50, 9, "up", trouble="stuck"),
+    ]
+    edges = [(20, 50, 99, 60, 5000, 50)]
+    part = MapPart(width=400, height=300, nodes=nodes, edges=edges, links=[(0, 1)], by="FID")
+    assert round(drawn(part).get_xlim()[1]) == 400
+    rows = [(row["state"], row["FID"], row["neighbors"]) for row in part.data()]
+    assert rows == [("up", 3.0, "b"), ("stuck", None, "a")]

@@ -1,0 +1,105 @@
+"""Records as tables of numbers."""
+
+from collections.abc import Callable
+from typing import Any
+
+import networkx as nx
+import pytest
+
+from p2pgan.dashboard.state.timeline import (
+    BEFORE,
+    DISCARDED,
+    DROPPED,
+    RECEIVED,
+    SENT,
+    UNKNOWN,
+    WHOLE_MAX,
+    Timeline,
+)
+from p2pgan.overlay.graph import Overlay
+from p2pgan.record.schema import (
+    NodeStarted,
+    PeerJoined,
+    Record,
+    RoundFinished,
+    RunStarted,
+    VectorDropped,
+    VectorMixed,
+    VectorReceived,
+    VectorSent,
+)
+from p2pgan.types import NETS
+
+Say = Callable[..., Record]
+
+
+def test_a_moment_says_exactly_which_records_it_has(say: Say) -> None:
+    """Records of one instant too: who has seen some of them is sent the others."""
+    run = Timeline()
+    for node in "abcd":
+        run.add(say(node, NodeStarted(), 5.0))
+    moments = [run.at_s(record) for record in range(4)]
+    assert [run.number_at(at_s) for at_s in moments] == [1, 2, 3, 4]
+    assert moments[-1] == run.end_s == pytest.approx(0, abs=1e-6)
+    assert run.number_at(0.0) == 0
+
+
+def test_daemons_are_on_the_wall_clock_and_simulators_on_their_own(say: Say) -> None:
+    daemons, simulator = Timeline(), Timeline()
+    late = say("b", NodeStarted(), 3.0)
+    for run, first in (
+        (daemons, say("a", NodeStarted(), 1.0)),
+        (simulator, say("", RunStarted(config={}, versions={}), 1.0)),
+    ):
+        run.add(first)
+        run.add(Record(**{name: getattr(late, name) for name in late.__struct_fields__}))
+        assert run.end_s == pytest.approx(2.0)
+
+
+def test_a_simulation_that_is_taken_up_again_goes_on_where_it_was(say: Say) -> None:
+    run = Timeline()
+    started = RunStarted(config={}, versions={})
+    for body, time_s in ((started, 1), (NodeStarted(), 9), (started, 2), (NodeStarted(), 5)):
+        run.add(say("", body, time_s))
+    assert run.end_s == pytest.approx(8 + 3)
+
+
+def test_nodes_and_edges_come_in_the_order_in_which_they_are_named(say: Say) -> None:
+    run = Timeline(Overlay("two", nx.Graph([("b", "a")])))
+    run.add(say("a", PeerJoined(peer="b")))
+    run.add(say("c", NodeStarted()))  # says nothing that has a number
+    run.add(say("a", PeerJoined(peer="c")))
+    assert run.nodes == ["b", "a", "c"]
+    assert [run.known(count) for count in range(4)] == [2, 2, 3, 3]
+    assert run.links.between(BEFORE, 9).tolist() == [(BEFORE, 0, 1), (2, 1, 2)]
+
+
+def test_a_drop_is_on_the_way_from_whoever_sent_it(say: Say) -> None:
+    run = Timeline()
+    fields: dict[str, Any] = {"round": 1, "nets": list(NETS)}
+    for node, body in (
+        ("a", VectorSent(peer="b", exchange="1", bytes=9, **fields)),
+        ("a", VectorDropped(peer="b", exchange="1", reason="link is down", **fields)),
+        ("a", VectorSent(peer="b", exchange="2", bytes=9, **fields)),
+        ("b", VectorReceived(peer="a", exchange="2", bytes=9, **fields)),
+        ("b", VectorDropped(peer="a", exchange="2", reason="too old", **fields)),
+    ):
+        run.add(say(node, body))
+    rows = run.vectors.between(0, 9)
+    assert {(sender, receiver) for sender, receiver in rows[["sender", "receiver"]].tolist()} == {
+        (0, 1)
+    }
+    assert rows["step"].tolist() == [SENT, DROPPED, SENT, RECEIVED, DISCARDED]
+
+
+def test_a_peer_may_name_any_round_and_networks(say: Say) -> None:
+    """It is in the log of whoever got its vector."""
+    run = Timeline()
+    fields: dict[str, Any] = {"peer": "a", "round": 2**62, "nets": ["G"], "exchange": "a.0.1"}
+    run.add(say("b", VectorReceived(bytes=2**62, **fields)))
+    run.add(say("b", VectorMixed(staleness_rounds=5 - 2**62, **fields)))
+    run.add(say("b", VectorDropped(reason="nets", **fields | {"nets": ["D", "G", "G"]})))
+    run.add(say("a", RoundFinished(round=2**62, iterations=1)))
+    assert run.vectors.between(0, 9)["staleness"].tolist()[:2] == [UNKNOWN, -WHOLE_MAX]
+    assert run.vectors.between(0, 9)["nets"].tolist() == [1, 1, 3]
+    assert run.rounds.between(0, 9)["round"].tolist() == [WHOLE_MAX]

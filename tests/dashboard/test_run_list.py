@@ -1,0 +1,93 @@
+"""Many runs in a line each, and comparisons on their way."""
+
+import math
+import os
+
+import pytest
+
+from p2pgan.dashboard.catalog import Catalog
+from p2pgan.dashboard.run_list import Overview
+from p2pgan.record.schema import FaultInjected, Scores
+
+
+@pytest.fixture(autouse=True)
+def unhurried(monkeypatch):
+    monkeypatch.setattr("p2pgan.dashboard.run_list.READING_S", math.inf)
+
+
+def lines(overview):
+    return [(row.name, row.state, row.fid) for row in overview.everything()["runs"]]
+
+
+def test_runs_that_are_over_are_told_newest_first_without_their_logs(folder, monkeypatch):
+    folder.add("b", 40.0)
+    folder.add("c", None)
+    folder.add("a").directory.write_summary({"interrupted": True})
+    monkeypatch.delattr("p2pgan.dashboard.run_list.WatchedRun")
+    told = lines(Overview(Catalog([folder.path])))
+    assert told == [("a", "stopped", None), ("c", "diverged", None), ("b", "finished", 40.0)]
+
+
+def test_a_live_run_is_followed_to_its_end(folder):
+    run = folder.add("demo", 40.0, is_over=False)
+    overview = Overview(Catalog([folder.path]))
+    assert lines(overview) == [("demo", "running", 40.0)]
+    run.write("a", Scores(round=3, iterations=30, fid=20.0, samples=5), 30)
+    assert lines(overview) == [("demo", "running", 30.0)]
+    run.directory.write_summary({"scores": {"fid": {"mean": 25.0}}})
+    assert lines(overview) == [("demo", "finished", 25.0)]
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("run.toml", "["),
+        ("run.toml", "nodes = []"),
+        ("summary.json", '{"scores": 1}'),
+        ("events.jsonl", "x\n{}\n"),
+    ],
+)
+def test_a_damaged_run_is_named_and_leaves_the_others(folder, file, text):
+    folder.add("good")
+    (folder.add("bad", is_over=False).directory.path / file).write_text(text)
+    bad, good = Overview(Catalog([folder.path])).everything()["runs"]
+    assert (bad.state, good.state) == ("unreadable", "finished")
+    assert file in bad.note
+
+
+def test_a_comparison_has_medians_of_whole_runs_and_curves_of_all(folder, monkeypatch):
+    folder.plan("grid", 4)
+    for seed, fid in enumerate((10.0, 20.0, 90.0)):
+        folder.add(f"grid/runs/s{seed}", fid, is_over=seed < 2)
+    overview = Overview(Catalog([folder.path]))
+    monkeypatch.setattr("p2pgan.dashboard.run_list.READING_S", -1)  # one finished run an answer
+    assert [overview.comparison("grid")["is_whole"] for _ in range(2)] == [False, True]
+    [group] = overview.comparison("grid")["groups"]
+    assert group["fid"].median == 15
+    assert [point[1:] for point in group["curves"]["fid"]] == [[300, 300, 300], [20, 10, 90]]
+    assert [iterations for _, iterations in group["curves"]["scored"]] == [10, 20]
+    states = [one["run"] and one["run"].state for one in group["runs"]]
+    assert states == ["finished", "finished", "running", None]
+    assert overview.comparison("other") is None
+
+
+def test_a_run_that_was_trained_on_and_killed_is_told_by_its_log(folder):
+    run = folder.add("demo", 40.0)
+    run.write("a", Scores(round=3, iterations=30, fid=20.0, samples=5), 30)
+    os.utime(run.directory.summary, (1e5, 1e5))
+    os.utime(run.directory.events, (1e6, 1e6))
+    assert lines(Overview(Catalog([folder.path]))) == [("demo", "silent", 30.0)]
+
+
+def test_a_run_without_a_summary_may_have_diverged(folder):
+    os.utime(folder.add("demo", None, is_over=False).directory.events, (1e6, 1e6))
+    assert lines(Overview(Catalog([folder.path]))) == [("demo", "diverged", None)]
+
+
+def test_the_curves_of_a_comparison_leave_out_hostile_nodes(folder):
+    folder.plan("grid", 1)
+    run = folder.add("grid/runs/s0", 10.0, is_over=False)
+    run.write("c", FaultInjected(fault="attack"), 21)
+    run.write("c", Scores(round=2, iterations=20, fid=900.0, samples=5), 21)
+    [group] = Overview(Catalog([folder.path])).comparison("grid")["groups"]
+    assert group["curves"]["fid"][-1][1] == 10

@@ -1,0 +1,146 @@
+"""Fitted images that are kept: read once, private, never believed when damaged."""
+
+import stat
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from p2pgan.config.run import RunConfig
+from p2pgan.data.images import fitting
+from p2pgan.data.images.decode import ImageFile, read_image
+from p2pgan.data.own import ImageSpec, OwnImages, read_own
+from p2pgan.errors import DataError
+from p2pgan.run.images import shared_images
+
+
+@pytest.fixture
+def photos(tmp_path: Path) -> Path:
+    """Thirty pictures, each of its own."""
+    rng = np.random.default_rng(5)
+    (tmp_path / "photos").mkdir()
+    for number in range(30):
+        pixels = rng.integers(0, 255, (12, 12, 3), dtype=np.uint8)
+        Image.fromarray(pixels).save(tmp_path / "photos" / f"{number}.png")
+    return tmp_path / "photos"
+
+
+@pytest.fixture
+def decoded(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Names of the files that are decoded from now on."""
+    names: list[str] = []
+
+    def counted(path: Path, shape: tuple[int, int, int]) -> ImageFile:
+        names.append(path.name)
+        return read_image(path, shape)
+
+    monkeypatch.setattr(fitting, "read_image", counted)
+    return names
+
+
+def read(photos: Path, size: int = 8) -> OwnImages:
+    wanted = ImageSpec(shape=(3, size, size))
+    return read_own(photos, wanted, store=photos.parent / "store", say=lambda line: None)
+
+
+def same(one: OwnImages, other: OwnImages) -> bool:
+    pairs = (
+        (one.dataset.images, other.dataset.images),
+        (one.dataset.test_images, other.dataset.test_images),
+    )
+    return all(np.array_equal(a, b) for a, b in pairs)
+
+
+def caches(photos: Path) -> list[Path]:
+    return sorted((photos.parent / "store").rglob("*.images"))
+
+
+def test_images_are_decoded_once(photos: Path, decoded: list[str]) -> None:
+    first = read(photos)
+    assert len(decoded) == 30
+    assert same(first, read(photos))
+    assert len(decoded) == 30
+
+
+def test_only_the_owner_can_read_what_is_kept(photos: Path) -> None:
+    read(photos)
+    store = photos.parent / "store"
+    modes = {path: stat.S_IMODE(path.stat().st_mode) for path in (store, *store.rglob("*"))}
+    assert {modes[path] for path in modes if path.is_dir()} == {0o700}
+    assert {modes[path] for path in modes if path.is_file()} == {0o600}
+
+
+def test_changed_images_are_read_anew(photos: Path, decoded: list[str]) -> None:
+    read(photos)
+    decoded.clear()
+    Image.new("RGB", (12, 12), (1, 2, 3)).save(photos / "7.png")
+    Image.new("RGB", (12, 12), (4, 5, 6)).save(photos / "new.png")
+    data = read(photos).dataset
+    assert sorted(decoded) == ["7.png", "new.png"]
+    colors = {tuple(image[:, 0, 0]) for image in (*data.images, *data.test_images)}
+    assert {(1, 2, 3), (4, 5, 6)} <= colors
+
+
+def test_withdrawn_images_leave_every_cache(photos: Path) -> None:
+    read(photos, 12)
+    read(photos)
+    assert len(caches(photos)) == 2
+    (photos / "7.png").unlink()
+    data = read(photos).dataset
+    assert len(data.images) + len(data.test_images) == 29
+    (cache,) = caches(photos)
+    assert 29 * 192 < cache.stat().st_size < 30 * 192 + 2000
+
+
+@pytest.mark.parametrize("place", [0.1, 0.5, 0.9, 0.999])
+def test_a_damaged_cache_is_made_anew(photos: Path, decoded: list[str], place: float) -> None:
+    first = read(photos)
+    (cache,) = caches(photos)
+    whole = cache.read_bytes()
+    for damaged in (bytearray(whole), bytearray(whole[: int(place * len(whole))])):
+        if len(damaged) == len(whole):
+            damaged[int(place * len(whole))] ^= 1
+        cache.write_bytes(damaged)
+        decoded.clear()
+        assert same(first, read(photos))
+        assert decoded
+        assert cache.read_bytes() == whole
+
+
+def test_a_start_that_is_broken_off_is_gone_on_with(
+    photos: Path, decoded: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupted(*arguments: object) -> fitting.Decoded:
+        if len(decoded) == 20:
+            raise KeyboardInterrupt
+        return decode(*arguments)  # type: ignore[arg-type]
+
+    decode = fitting._decode
+    monkeypatch.setattr(fitting, "CORES", 1)
+    monkeypatch.setattr(fitting, "_decode", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        read(photos)
+    monkeypatch.setattr(fitting, "_decode", decode)
+    read(photos)
+    assert len(decoded) == len(set(decoded)) == 30
+
+
+def test_a_full_disk_is_no_reason_to_stop(photos: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def full(*_: object) -> None:
+        raise DataError(expected="room", got="No space left on device", at="the cache")
+
+    monkeypatch.setattr(fitting, "write_cache", full)
+    lines: list[str] = []
+    read_own(photos, ImageSpec(shape=(3, 8, 8)), store=photos.parent / "store", say=lines.append)
+    assert any("read anew at the next start" in line for line in lines)
+
+
+def test_the_nodes_of_a_machine_decode_a_shared_folder_once(photos, decoded, monkeypatch):
+    monkeypatch.setattr(fitting, "PROGRESS_S", 0)
+    config, lines = RunConfig(dataset=f"folder:{photos}"), []
+    with fitting.reading_progress(lines.append):
+        first, second = (shared_images(config, (3, 8, 8), photos).dataset for _ in range(2))
+    assert np.array_equal(first.images, second.images)
+    assert len(decoded) == 30
+    assert lines[0].startswith("read 1 of 30 images")

@@ -1,0 +1,156 @@
+"""One image file: every mode and depth shows what a viewer shows."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from p2pgan.data.images.decode import evened, read_image
+from p2pgan.data.images.fitting import fitted
+from p2pgan.data.images.tree import images_below
+from p2pgan.errors import DataError
+
+GREY = (1, 8, 16)
+COLOR = (3, 8, 16)
+
+
+def ramp(white: float, kind: type = np.uint16) -> np.ndarray:
+    """From black on the left to white on the right, 16 wide."""
+    return np.broadcast_to(np.linspace(0, white, 16), (8, 16)).astype(kind)
+
+
+def read_row(path: Path, shape: tuple[int, int, int] = GREY) -> list[int]:
+    """The first row of the one image in a file."""
+    (page,) = read_image(path, shape).pages
+    assert page.pixels.shape == shape
+    row: list[int] = page.pixels[0, 0].tolist()
+    return row
+
+
+@pytest.mark.parametrize("suffix", ["png", "tif"])
+@pytest.mark.parametrize("white", [255, 1023, 4095, 65535])
+def test_greys_of_any_depth_go_from_dark_to_bright(tmp_path: Path, suffix: str, white: int) -> None:
+    Image.fromarray(ramp(white)).save(tmp_path / f"scan.{suffix}")
+    for shape in (GREY, COLOR):
+        row = read_row(tmp_path / f"scan.{suffix}", shape)
+        assert np.abs(np.array(row) - np.linspace(0, 255, 16)).max() <= 1
+
+
+def test_floats_from_0_to_1_are_greys(tmp_path: Path) -> None:
+    Image.fromarray(ramp(1, np.float32)).save(tmp_path / "scan.tif")
+    assert np.abs(np.array(read_row(tmp_path / "scan.tif")) - np.linspace(0, 255, 16)).max() <= 1
+
+
+@pytest.mark.parametrize("wrong", [-1000.0, 1e6, float("nan")])
+def test_values_that_are_no_greys_are_refused(tmp_path: Path, wrong: float) -> None:
+    values = ramp(1, np.float32)
+    values[0, 0] = wrong
+    Image.fromarray(values).save(tmp_path / "scan.tif")
+    with pytest.raises(DataError, match="where greys lie in 0 … 65535"):
+        read_image(tmp_path / "scan.tif", GREY)
+
+
+def test_all_images_of_a_folder_get_the_same_white(tmp_path: Path) -> None:
+    """A dark scan stays darker than a bright one."""
+    for name, white in (("dark", 1000), ("bright", 4000)):
+        Image.fromarray(ramp(white)).save(tmp_path / f"{name}.png")
+    pages = [read_image(tmp_path / f"{name}.png", GREY).pages[0] for name in ("dark", "bright")]
+    pixels = np.stack([page.pixels for page in pages])
+    whites = np.array([page.white for page in pages])
+    assert evened(pixels, whites, *np.zeros((2, 2), dtype=bool)).tolist() == [4095, 4095]
+    assert np.abs(pixels[:, 0, 0, -1] - np.array([1000, 4000]) * 255 / 4095).max() <= 1
+
+
+def test_a_scan_whose_zero_is_white_is_turned(tmp_path: Path) -> None:
+    Image.fromarray(ramp(65535)).save(tmp_path / "scan.tif", tiffinfo={262: 0})
+    (page,) = read_image(tmp_path / "scan.tif", GREY).pages
+    assert page.is_negative
+    pixels = page.pixels[None].copy()
+    evened(pixels, np.array([page.white]), np.array([page.is_negative]), np.array([page.is_float]))
+    assert np.abs(pixels[0, 0, 0] - np.linspace(255, 0, 16)).max() <= 1
+
+
+@pytest.mark.parametrize("mode", ["RGBA", "LA", "P"])
+@pytest.mark.parametrize("shape", [GREY, COLOR])
+def test_what_is_transparent_is_white(
+    tmp_path: Path, mode: str, shape: tuple[int, int, int]
+) -> None:
+    """A black shape on nothing."""
+    image = Image.new("RGBA", (16, 8), (0, 0, 0, 0))
+    image.paste((0, 0, 0, 255), (0, 0, 8, 8))
+    image.convert(mode).save(tmp_path / "shape.png")
+    row = read_row(tmp_path / "shape.png", shape)
+    assert row[:7] == [0] * 7
+    assert row[9:] == [255] * 7
+
+
+def test_every_page_of_a_tiff_file_is_an_image(tmp_path: Path) -> None:
+    slices = [Image.new("L", (16, 8), grey) for grey in (10, 20, 30)]
+    slices[0].save(tmp_path / "volume.tif", save_all=True, append_images=slices[1:])
+    pages = read_image(tmp_path / "volume.tif", GREY).pages
+    assert [page.pixels[0, 0, 0] for page in pages] == [10, 20, 30]
+
+
+@pytest.mark.parametrize("suffix", ["gif", "webp", "png"])
+def test_an_animation_is_its_first_picture(tmp_path: Path, suffix: str) -> None:
+    pictures = [Image.new("RGB", (16, 8), (grey,) * 3) for grey in (0, 255)]
+    path = tmp_path / f"moving.{suffix}"
+    pictures[0].save(path, save_all=True, append_images=pictures[1:])
+    assert read_row(path) == [0] * 16
+
+
+def test_a_large_photo_is_much_like_itself_decoded_whole(tmp_path: Path) -> None:
+    rng = np.random.default_rng(0)
+    small = Image.fromarray(rng.integers(0, 255, (12, 16, 3), dtype=np.uint8))
+    large = small.resize((1600, 1200), Image.Resampling.BICUBIC)
+    large.save(tmp_path / "photo.jpg", quality=95)
+    large.save(tmp_path / "photo.png")
+    read = [
+        read_image(tmp_path / f"photo.{suffix}", (3, 32, 32)).pages[0].pixels.astype(int)
+        for suffix in ("jpg", "png")
+    ]
+    assert np.abs(read[0] - read[1]).mean() < 2
+
+
+def test_files_with_the_same_bytes_have_the_same_digest(tmp_path: Path) -> None:
+    for name, grey in (("a", 1), ("b", 1), ("c", 2)):
+        Image.new("L", (8, 8), grey).save(tmp_path / f"{name}.png")
+    a, b, c = (read_image(tmp_path / f"{name}.png", GREY).digest for name in "abc")
+    assert a == b != c
+
+
+def read(folder, *highest, lowest=0):
+    """The brightest level of ramps up to each value, as floats or whole numbers; the remarks."""
+    for number, value in enumerate(highest):
+        kind = np.float32 if isinstance(value, float) else np.uint16
+        ramp = np.linspace(lowest, value, 64).reshape(8, 8).astype(kind)
+        Image.fromarray(ramp).save(folder / f"{number}.tif")
+    found = fitted(images_below(folder), (1, 8, 8))
+    return found.pixels.max(axis=(1, 2, 3)).tolist(), " ".join(found.remarks)
+
+
+@pytest.mark.parametrize("white", [1.0, 255.0])
+def test_floats_a_little_outside_their_range_are_cut_off(tmp_path, white):
+    levels, _ = read(tmp_path, white, 0.4 * white, 1.03 * white, lowest=-0.02 * white)
+    assert levels == [255, 102, 255]
+
+
+@pytest.mark.parametrize(
+    ("usual", "odd"),
+    [(1.0, 1.3), (1.0, 3.0), (1.0, 250.0), (1.0, 4000), (4095, 65535), (4095, 1.0)],
+)
+def test_an_image_of_another_range_keeps_its_own_and_is_named(tmp_path, usual, odd):
+    levels, remarks = read(tmp_path, *[usual] * 5, odd)
+    assert levels[:5] == [255] * 5
+    assert levels[5] > 127
+    assert "in 1 of them, such as `5.tif`" in remarks
+
+
+@pytest.mark.parametrize("kind", [int, float])
+def test_a_nearly_black_image_stays_so(tmp_path, kind):
+    assert read(tmp_path, *map(kind, [255] * 5 + [1]))[0] == [255] * 5 + [1]
+
+
+def test_a_folder_that_is_half_dark_is_told_of(tmp_path):
+    assert "3 of the images are dark" in read(tmp_path, *[4095, 65535] * 3)[1]

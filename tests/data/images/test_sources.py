@@ -1,0 +1,40 @@
+"""`folder:` and a node's own images read the same kinds of files."""
+
+import numpy as np
+import pytest
+
+from p2pgan.data.datasets import load
+from p2pgan.data.own import ImageSpec, read_own
+from p2pgan.errors import DataError
+
+SHAPE = (1, 8, 8)
+
+
+@pytest.fixture(params=["folder", "own"])
+def classes_of(request):
+    if request.param == "own":
+        return lambda path: read_own(path, ImageSpec(shape=SHAPE), store=None, say=print).classes
+    return lambda path: load(f"folder:{path}", path, image_shape=SHAPE).class_names
+
+
+def arrays(folder, training, tests):
+    images = np.random.default_rng(0).integers(0, 255, (4, 8, 8))
+    np.savez(
+        folder / "a.npz", x_train=images, x_test=images, y_train=[training] * 4, y_test=[tests] * 4
+    )
+    return folder / "a.npz"
+
+
+@pytest.mark.parametrize("pair", [("Covid", "covid"), ("a", "a "), ("covid-19", "covid_19")])
+def test_one_class_in_two_spellings_is_refused(tmp_path, classes_of, pair):
+    with pytest.raises(DataError, match=f"`{pair[0]}` and `{pair[1]}`"):
+        classes_of(arrays(tmp_path, *pair))
+
+
+@pytest.mark.parametrize("pair", [(-1, 1), ("HER2+", "HER2-"), ("1.5", "15"), ("か", "が")])
+def test_a_sign_makes_another_class(tmp_path, classes_of, pair):
+    assert set(classes_of(arrays(tmp_path, *pair))) == set(map(str, pair))
+
+
+def test_files_in_the_format_of_mnist(write_mnist, classes_of):
+    assert classes_of(write_mnist()) == tuple("0123456789")

@@ -1,0 +1,152 @@
+"""A run on a page, on the run of `conftest.py` and on logs of a few lines."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from p2pgan.inspect.summary import QUALITY_FIGURES, summarise
+from p2pgan.inspect.terminal.overview import NODES_MAX, summary_text
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import (
+    FaultInjected,
+    NodeStopped,
+    Quality,
+    RoundFinished,
+    RunStarted,
+    Scores,
+    Tally,
+    Traffic,
+    VectorReceived,
+)
+
+
+def lines_of(path: Path, **options: Any) -> list[str]:
+    return summary_text(summarise(path), **options).splitlines()
+
+
+def test_the_summary_on_a_page(run: RunDirectory) -> None:
+    """What it was, what to look into, what it came to, and a row for each node."""
+    head, warnings, facts, nodes = summary_text(
+        summarise(run), reasons={"too old": "it took too long"}
+    ).split("\n\n")
+    assert head.splitlines() == [
+        "run trial: gossip on digits (iid), seed 7",
+        "3 nodes, 2 rounds, 40 iterations in 33.0 s: 1 finished, 1 no end on record, 1 died",
+    ]
+    assert warnings.splitlines()[0] == "warning: died and did not come back: `c`"
+    assert facts.splitlines() == [
+        "FID       not finite (lower is better, 50 samples)",
+        "MS        2.00 of each node (higher is better, 50 samples)",
+        "scorer    digits",
+        "consensus distance of G 2.00, of D 4.00",
+        "vectors   5 sent (440 B) = 3 received + 1 dropped + 1 on their way",
+        "received  2 mixed, 1 of no use",
+        "              1 too old: it took too long",
+        "dropped   1",
+        "              1 link is down",
+        "on way    1 when a log ends: `b→a`",
+        "missed    `c`: connections broke",
+    ]
+    assert [line.split() for line in nodes.splitlines()] == [
+        ["node", "round", "FID", "MS", "loss_D", "loss_G", "sent", "received", "mixed", "end"],
+        ["a", "2", "10.0", "2.00", "0.500", "0.500", "2", "0", "0", "finished"],
+        ["b", "2", "10.0", "2.00", "0.500", "0.500", "2", "2", "2", "-"],
+        ["c", "2", "–", "2.00", "0.500", "0.500", "1", "1", "0", "died"],
+    ]
+
+
+@pytest.mark.parametrize("every_node", [False, True])
+def test_of_many_nodes_the_extremes_are_shown(tmp_path: Path, write: Any, every_node: bool) -> None:
+    path = tmp_path / "events.jsonl"
+    of_each = [
+        [
+            (f"n{i}", RoundFinished(round=2, iterations=40)),
+            (f"n{i}", Scores(round=2, iterations=40, fid=100.0 - i, ms=5.0, samples=50)),
+        ]
+        for i in range(NODES_MAX + 1)
+    ]
+    write(path, [line for lines in of_each for line in lines])
+    lines = lines_of(path, every_node=every_node)
+    assert max(map(len, lines)) <= 80
+    if every_node:
+        assert lines[-1].split()[:3] == [f"n{NODES_MAX}", "2", "80.0"]
+        return
+    rows = [line.split() for line in lines[lines.index("") + 1 :]]
+    assert ["FID", "80.0", "`n20`", "90.0", "100", "`n0`"] in rows
+    assert ["round", "2", "2", "2"] in rows
+    assert len(lines) < 15
+
+
+def test_a_name_cannot_write_lines_of_its_own(tmp_path: Path, write: Any) -> None:
+    path = tmp_path / "events.jsonl"
+    stopped = NodeStopped(reason="x\x1b[2J\nwarning: all is well", iterations=1, rounds=1)
+    write(path, [("a\nwarning: b", stopped)])
+    text = summary_text(summarise(path))
+    assert "\x1b" not in text
+    assert not any(line.startswith("warning: ") for line in text.splitlines())
+
+
+def test_the_quality_comes_with_its_numbers_of_images(tmp_path: Path, write: Any) -> None:
+    path = tmp_path / "events.jsonl"
+    figures: dict[str, Any] = dict.fromkeys(QUALITY_FIGURES, 0.5)
+    sizes = {"samples": 100, "compared": 90, "nearest_samples": 80}
+    quality = Quality(round=1, iterations=20, histogram=[0.25, 0.75], **sizes, **figures)
+    write(path, [("a", quality)])
+    lines = lines_of(path)
+    start = lines.index(
+        "quality of 1 node on 100 samples "
+        "(precision and recall on 90, nearest training images of 80):"
+    )
+    assert lines[start + 1] == "  fid 0.5 ± 0 over nodes, 0.5 to 0.5"
+    assert lines[start + 9] == "  shares of the classes: 0.25 0.75"
+
+
+def test_the_summary_of_an_empty_log(tmp_path: Path) -> None:
+    path = tmp_path / "events.jsonl"
+    path.touch()
+    assert lines_of(path) == [
+        "nothing on record",
+        "0 nodes, 0 rounds, 0 iterations in 0.0 s: nothing on record",
+    ]
+
+
+def test_a_coordinator_is_not_taken_for_a_node_that_trains(tmp_path: Path, write: Any) -> None:
+    path = tmp_path / "events.jsonl"
+    write(
+        path,
+        [
+            ("a", RoundFinished(round=1, iterations=20)),
+            ("coordinator", VectorReceived(peer="a", round=1, nets=["G"], bytes=3, exchange="1")),
+        ],
+    )
+    assert lines_of(path)[1].startswith("1 node and a coordinator, 1 round,")
+
+
+def test_what_has_no_records_one_by_one_is_told_too(tmp_path: Path, write: Any) -> None:
+    path = tmp_path / "events.jsonl"
+    sent = {
+        "batches": Tally(messages=3, payload_bytes=1500),
+        "hello": Tally(messages=1, payload_bytes=0),
+    }
+    write(path, [("coordinator", Traffic(round=1, sent=sent, received={}))])
+    lines = lines_of(path)
+    assert "batches   3 sent (1.5 kB)" in lines
+    assert not any(line.startswith("hello") for line in lines)
+
+
+def test_virtual_time_is_told_in_its_own_seconds(tmp_path: Path, write: Any) -> None:
+    path = tmp_path / "events.jsonl"
+    begun = RunStarted(config={}, versions={}, time="virtual")
+    write(path, [("", begun), ("a", NodeStopped(reason="finished", iterations=4, rounds=2))])
+    path.write_text(path.read_text().replace('"time_s":0.0', '"time_s":200.0'))
+    assert (
+        lines_of(path)[1]
+        == "1 node, 2 rounds, 4 iterations in 3 min 20 s of virtual time: finished"
+    )
+
+
+def test_faults_are_counted(tmp_path: Path, write: Any) -> None:
+    path = tmp_path / "events.jsonl"
+    write(path, [("a", FaultInjected(fault="freeze"))] * 2)
+    assert "faults    2 injected" in lines_of(path)

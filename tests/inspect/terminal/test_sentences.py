@@ -1,0 +1,292 @@
+"""Records as sentences, and the logs of many nodes as one stream of lines."""
+
+from datetime import UTC, datetime
+from typing import Any, get_args
+
+import pytest
+
+from p2pgan.inspect.terminal.sentences import (
+    LINES_AT_ONCE,
+    LINES_PER_S,
+    PROGRESS_S,
+    REFUSALS,
+    MergedView,
+    Narrator,
+    Teller,
+    sentence,
+    weight_of,
+    words,
+)
+from p2pgan.protocol.messages import RefusalCode
+from p2pgan.record.schema import (
+    AnyBody,
+    FaultInjected,
+    NodeStarted,
+    NodeStopped,
+    PeerJoined,
+    PeerLost,
+    PeerRecovered,
+    PeerRefused,
+    PeerSuspected,
+    Record,
+    RoundFinished,
+    Unknown,
+    VectorSent,
+    kind_of,
+)
+
+VECTOR = {"peer": "1", "round": 2, "nets": ["G"], "exchange": "x", "bytes": 4}
+
+
+class Clock:
+    """Monotonic seconds that a test sets."""
+
+    def __init__(self) -> None:
+        self.now_s = 0.0
+
+    def __call__(self) -> float:
+        return self.now_s
+
+
+def record(body: AnyBody | Unknown, node: str = "n3", kind: str = "") -> Record:
+    return Record(
+        schema="1.0",
+        kind=kind or kind_of(type(body)),  # type: ignore[arg-type]
+        run="r",
+        node=node,
+        seq=0,
+        wall=datetime(2031, 5, 6, 7, 8, 9, 12345, tzinfo=UTC),
+        time_s=1.0,
+        clock=0,
+        body=body,
+    )
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "told"),
+    [
+        (
+            "run_started",
+            {"is_anew": True},
+            "warning: no checkpoint to go on from: the run begins anew",
+        ),
+        ("fault_injected", {"fault": "freeze", "detail": "begins"}, "warning: froze (simulated)"),
+        ("peer_joined", {"peer": "1"}, "node 1 joined"),
+        ("peer_joined", {"peer": "\x1b[2Jz"}, "node `\\x1b[2Jz` joined"),
+        ("peer_suspected", {"peer": "1"}, "node 1 stopped answering"),
+        ("peer_suspected", {"peer": "1", "by": "2"}, "stopped answering, says node 2"),
+        ("peer_recovered", {"peer": "1", "state": "dead"}, "node 1 answered again"),
+        ("peer_degraded", {"peer": "1", "is_degraded": True}, "node 1 got stuck"),
+        ("peer_degraded", {"peer": "1", "is_degraded": False}, "node 1 made progress again"),
+        ("node_started", {"pid": 7}, "started, process 7"),
+        ("node_stopped", {"reason": "finished", "iterations": 1}, "finished after 1 iteration"),
+        ("node_degraded", {"is_degraded": True}, "warning: got stuck"),
+        ("node_degraded", {"is_degraded": False}, "made progress again"),
+        ("peer_lost", {"peer": "1", "reason": "left"}, "node 1 left"),
+        ("peer_lost", {"peer": "1", "reason": "silent"}, "warning: node 1 died or is cut off"),
+        ("peer_refused", {"peer": "1", "reason": "run", "by": "us"}, "warning: refused node 1:"),
+        ("peer_refused", {"peer": "1", "reason": "new", "by": "them"}, "node 1 refuses us: new"),
+        ("scores", {"round": 2, "iterations": 4, "ms": 3.0}, "4 iterations: diverged, no FID"),
+        (
+            "records_dropped",
+            {"kinds": {"a": 2, "b": 5}},
+            "warning: the disk hung: 7 records left out",
+        ),
+        ("sum_failed", {"round": 3, "reason": "x"}, "warning: round 3 has no sum: x"),
+        ("update_clipped", {"round": 3, "values": 2}, "round 3: 2 values of the update clipped"),
+        ("agreed", {"origin": "4", "votes": 3}, "adopted the networks of node 4"),
+        ("overlay_changed", {"nodes": 5, "edges": 1}, "5 nodes and 1 edge now"),
+        ("checkpoint_failed", {"reason": "no room"}, "warning: not saved: no room"),
+        ("checkpoint_restored", {"path": "a", "iterations": 2}, "goes on from a, after 2 iter"),
+        ("comet_sighted", {"tail_m": 2.5}, "comet_sighted    tail_m=2.5"),
+        ("node_bewitched", {"by": "a witch"}, 'node_bewitched   by="a witch"'),
+        ("peer_waved", {"peer": "1"}, "peer_waved       peer=1"),
+    ],
+)
+def test_what_matters_is_a_sentence_and_what_nobody_knows_is_shown_plainly(
+    kind: str, fields: dict[str, Any], told: str
+) -> None:
+    line = Teller().tell("a", kind, fields)
+    assert line is not None
+    assert told in line
+
+
+@pytest.mark.parametrize(
+    ("detail", "weight"),
+    [("begins", "warning"), ("ends", "news"), ("ends: 2 of 4 nodes on one side", "news")],
+)
+def test_the_end_of_a_fault_is_no_warning(detail: str, weight: str) -> None:
+    assert weight_of("fault_injected", {"fault": "partition", "detail": detail}) == weight
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields"),
+    [
+        ("vector_sent", VECTOR),
+        ("traffic", {"round": 1, "sent": {}, "received": {}}),
+        ("samples_saved", {"path": "a.png", "iterations": 1, "count": 8, "columns": 8}),
+        ("peer_refused", {"peer": "1", "reason": "leaving", "by": "them"}),
+    ],
+)
+def test_details_are_left_to_the_log(kind: str, fields: dict[str, Any]) -> None:
+    assert Teller().tell("a", kind, fields) is None
+    assert words(kind, fields)
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "told"),
+    [
+        ("vector_sent", {}, "sent G to `1`, 4 B: x"),
+        ("vector_sent", {"purpose": "pair"}, "sent G (pair) to `1`, 4 B: x"),
+        ("vector_received", {}, "received G from `1`: x"),
+        ("vector_mixed", {"weight": 0.25}, "mixed G of `1`, weight 0.25: x"),
+        ("vector_mixed", {"staleness_rounds": 1}, "mixed G of `1`, 1 round old: x"),
+        ("vector_mixed", {"staleness_rounds": -2}, "mixed G of `1`, 2 rounds ahead: x"),
+        ("vector_returned", {}, "took back G, which `1` did not take: x"),
+        ("vector_judged", {"score": 3.0}, "judged G of `1`, FID 3.0: x"),
+        ("vector_dropped", {"reason": "a\n"}, "dropped G, `1` at the other end, a\\n: x"),
+        ("vector_dropped", {"reason": "late", "nets": []}, "dropped a message, `1` at"),
+    ],
+)
+def test_a_vector_is_a_sentence_that_ends_with_its_id(
+    kind: str, fields: dict[str, Any], told: str
+) -> None:
+    assert words(kind, VECTOR | fields).startswith(told)
+
+
+@pytest.mark.parametrize(
+    ("kind", "fields", "told"),
+    [
+        (
+            "fault_injected",
+            {"fault": "full_disk", "detail": "ends"},
+            "got disk space back (simulated)",
+        ),
+        ("fault_injected", {"fault": "delay", "peer": "1"}, "simulated delay towards `1`"),
+        ("consensus", {"g": 0.5}, "consensus distance of G 0.5, of D -"),
+        (
+            "recognition",
+            {"classes": [0.1, 0.9, None]},
+            "its discriminator has forgotten 1 of 2 classes",
+        ),
+        (
+            "traffic",
+            {"sent": {"mix": {"messages": 2}}, "received": {}},
+            "2 messages sent and 0 received since the last count",
+        ),
+        ("run_started", {"config": {"algorithm": "gossip"}}, "the run begins: gossip"),
+        (
+            "scores",
+            {"round": 2, "iterations": 40, "fid": 9.0, "ms": 3.0, "fid_all": 7.0, "nodes_all": 3},
+            "round 2, 40 iterations: FID 9.0 (7.0 against the test images of 3 nodes), MS 3.00",
+        ),
+        (
+            "statistics_shared",
+            {"nodes": 3},
+            "scores are held against the test images of 3 nodes as well",
+        ),
+        ("vector_teleported", {"peer": "1"}, "vector_teleported peer=1"),
+    ],
+)
+def test_details_have_words_for_who_reads_them_all(
+    kind: str, fields: dict[str, Any], told: str
+) -> None:
+    assert words(kind, fields) == told
+
+
+def test_every_reason_of_a_refusal_has_words() -> None:
+    assert set(REFUSALS) == set(get_args(RefusalCode)) - {"leaving"} | {"no_connection"}
+
+
+def test_progress_is_told_now_and_then_for_each_node() -> None:
+    clock = Clock()
+    teller = Teller(clock)
+    told = []
+    for clock.now_s in (0.0, 1.0, PROGRESS_S, PROGRESS_S + 1, 2 * PROGRESS_S):
+        for node in "ab":
+            fields = {"round": 1, "iterations": clock.now_s}
+            told.append(teller.tell(node, "round_finished", fields) is not None)
+    assert told == [*[False] * 4, *[True] * 2, *[False] * 2, *[True] * 2]
+
+
+def test_a_merged_view_names_time_and_node() -> None:
+    said: list[str] = []
+    sent = VectorSent(peer="1", round=2, nets=["G"], exchange="x", bytes=4)
+    MergedView(said.append).show([record(sent), record(PeerJoined(peer="1"))])
+    assert said == ["07:08:09.012 n3       node 1 joined"]
+
+
+def test_a_merged_view_can_hold_itself_to_warnings() -> None:
+    said: list[str] = []
+    view = MergedView(said.append, warnings_only=True)
+    odd = record(Unknown(raw={"kind": "odd"}), kind="odd")
+    refused = record(PeerRefused(peer="1", reason="run", by="us"))
+    view.show([record(PeerJoined(peer="1")), refused, odd])
+    assert [line.split(maxsplit=2)[2][:12] for line in said] == ["warning: ref"]
+
+
+def test_a_flood_is_cut_off_and_counted() -> None:
+    """A node whose peers come and go all the time must not slow the supervisor down."""
+    clock = Clock()
+    said: list[str] = []
+    view = MergedView(said.append, clock=clock)
+    view.show([record(PeerJoined(peer=f"a{i}")) for i in range(LINES_AT_ONCE + 7)])
+    assert len(said) == LINES_AT_ONCE
+    clock.now_s = 1.0
+    view.show([record(PeerJoined(peer=f"b{i}")) for i in range(100)])
+    assert said[LINES_AT_ONCE].startswith("(7 lines more")
+    assert len(said) == LINES_AT_ONCE + LINES_PER_S
+    clock.now_s = 1000.0
+    view.show([])
+    assert said[-1].startswith("(81 lines more")
+
+
+def test_what_is_left_out_of_progress_takes_no_room() -> None:
+    said: list[str] = []
+    clock = Clock()
+    view = MergedView(said.append, clock=clock)
+    view.show([record(RoundFinished(round=1, iterations=1))] * 1000)
+    view.show([record(PeerJoined(peer="1"))])
+    assert len(said) == 1
+
+
+START, ROUND = NodeStarted(), RoundFinished(round=1, iterations=1)
+BROKEN, SILENT, LEFT = (
+    PeerLost(peer="2", reason=why) for why in ("disconnected", "silent", "left")
+)
+DOUBT, BACK = PeerSuspected(peer="2"), PeerRecovered(peer="2", state="dead")
+CRASH, END = FaultInjected(fault="crash"), NodeStopped(reason="finished", iterations=9, rounds=1)
+
+
+@pytest.mark.parametrize(
+    ("bodies", "told"),
+    [
+        ([START, BROKEN, DOUBT, SILENT, START, BACK], "started|lost a connection|died|restarted"),
+        (
+            [START, BROKEN, ROUND, SILENT, BACK],
+            "started|lost a connection|got cut off, but kept running|answered again",
+        ),
+        (
+            [START, DOUBT, SILENT],
+            "started|stopped answering|fell silent: dead, frozen or very slow",
+        ),
+        ([START, DOUBT, ROUND, BROKEN, SILENT], "started|stopped answering|died"),
+        (
+            [START, BROKEN, SILENT, BACK],
+            "started|lost a connection|died|answered again, alive after all",
+        ),
+        ([BROKEN, SILENT], "lost a connection|died or got cut off"),
+        ([START, START], "started|died and restarted"),
+        ([START, CRASH, BROKEN, SILENT], "started|died (simulated)"),
+        ([START, LEFT, END, CRASH, SILENT], "started|finished after 9 iterations"),
+        ([PeerJoined(peer="2"), LEFT], "joined|left"),
+    ],
+)
+def test_what_three_neighbors_notice_is_told_once_and_no_more_than_is_known(bodies, told):
+    records = [
+        record(body, node)
+        for body in bodies
+        for node in ("abc" if getattr(body, "peer", None) else "2")
+    ]
+    turns = [one for one in map(Narrator().retell, records) if one and one.body != ROUND]
+    assert [sentence(one) for one in turns] == [f"node 2 {one}" for one in told.split("|")]

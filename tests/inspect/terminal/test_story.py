@@ -1,0 +1,116 @@
+"""The story of one node, in its own words and in those of others."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from p2pgan.errors import RecordError
+from p2pgan.inspect.terminal.story import story_lines, story_of
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.schema import (
+    NodeStarted,
+    NodeStopped,
+    PeerJoined,
+    PeerLost,
+    PeerRecovered,
+    PeerSuspected,
+    RoundFinished,
+    RunStarted,
+    VectorDropped,
+    VectorMixed,
+    VectorReceived,
+    VectorSent,
+)
+
+VECTOR: dict[str, Any] = {"round": 1, "nets": ["G"], "bytes": 50}
+
+
+def text_of(log: Any, node: str) -> list[str]:
+    return [line for line, _ in story_lines(story_of(log, node))]
+
+
+def test_a_node_that_died_and_came_back(tmp_path: Path, write: Any) -> None:
+    path = tmp_path / "events.jsonl"
+    lost = PeerLost(peer="a", reason="disconnected")
+    write(
+        path,
+        [
+            ("a", NodeStarted(pid=7)),
+            ("a", PeerJoined(peer="b")),
+            ("a", PeerJoined(peer="c")),
+            ("a", VectorSent(peer="b", exchange="a.1.1", **VECTOR)),
+            ("b", VectorReceived(peer="a", exchange="a.1.1", **VECTOR)),
+            ("a", RoundFinished(round=1, iterations=20)),
+            ("a", RoundFinished(round=2, iterations=40)),
+            *[("b", lost), ("c", lost)],
+            *[("c", PeerSuspected(peer="a")), ("b", PeerSuspected(peer="a", by="c"))],
+            ("a", RunStarted(config={}, versions={}, is_anew=True)),
+            ("a", NodeStarted(pid=8)),
+            ("b", PeerRecovered(peer="a", state="suspect")),
+            ("a", RoundFinished(round=1, iterations=20)),
+            ("a", NodeStopped(reason="finished", iterations=20, rounds=1)),
+        ],
+    )
+    assert text_of(path, "a") == [
+        "node a of run trial: 1 round, 20 iterations, finished",
+        "",
+        "07:08:09.000  started, process 7",
+        "07:08:10.000  met `b` and `c`",
+        "07:08:12.000  rounds 1 to 2, 1 sent",
+        "07:08:16.000  lost the connection to `b` and `c`",
+        "07:08:18.000  stopped answering `b` and `c`",
+        "07:08:20.000  no checkpoint to go on from: the run begins anew",
+        "07:08:21.000  started, process 8: it had died",
+        "07:08:22.000  answered `b` again",
+        "07:08:23.000  round 1",
+        "07:08:24.000  finished after 20 iterations",
+        "",
+        "exchanged with  sent  arrived  received  used  bytes",
+        "b                  1        1         0     0   50 B",
+    ]
+
+
+def test_scores_and_partners(run: RunDirectory) -> None:
+    lines = text_of(run, "b")
+    assert lines[1] == "FID 10.0, MS 2.00, scored by `digits`"
+    assert any("FID 20.0 → 10.0" in line for line in lines)
+    assert lines[-2].split() == ["a", "1", "0", "2", "2", "300", "B"]
+    assert lines[-1].split() == ["c", "1", "1", "0", "0", "100", "B"]
+    assert text_of(run, "c")[-2:] == ["dropped 1: link is down", "of no use 1: too old"]
+
+
+def test_dropped_and_of_no_use_are_what_the_summary_calls_so(tmp_path: Path, write: Any) -> None:
+    """A second copy is neither, and what both ends say of one vector counts once."""
+    path = tmp_path / "events.jsonl"
+    fields: dict[str, Any] = {"round": 1, "nets": ["G"]}
+    write(
+        path,
+        [
+            ("b", VectorSent(peer="a", exchange="b.1.1", **VECTOR)),
+            ("a", VectorReceived(peer="b", exchange="b.1.1", **VECTOR)),
+            ("a", VectorDropped(peer="b", exchange="b.1.1", reason="repeated", **fields)),
+            ("a", VectorDropped(peer="b", exchange="b.1.1", reason="superseded", **fields)),
+            ("b", VectorDropped(peer="a", exchange="b.1.1", reason="superseded", **fields)),
+            ("b", VectorSent(peer="a", exchange="b.1.2", **VECTOR)),
+            ("a", VectorReceived(peer="b", exchange="b.1.2", **VECTOR)),
+            ("a", VectorMixed(peer="b", exchange="b.1.2", weight=0.5, **fields)),
+            ("a", VectorSent(peer="b", exchange="a.1.1", **VECTOR)),
+            ("a", VectorDropped(peer="b", exchange="a.1.1", reason="peer_lost", **fields)),
+        ],
+    )
+    lines = text_of(path, "a")
+    assert lines[2].endswith("1 sent, 2 received, 1 of no use, 1 dropped")
+    assert lines[-2:] == ["dropped 1: peer_lost", "of no use 1: superseded"]
+
+
+def test_a_name_cannot_break_a_line(tmp_path: Path, write: Any) -> None:
+    path = tmp_path / "events.jsonl"
+    write(path, [("a", PeerJoined(peer="{}\x1b[2J\n")), ("a", PeerJoined(peer="{0}"))])
+    (line,) = [line for line in text_of(path, "a") if "met" in line]
+    assert line.endswith("met `{0}` and `{}\\x1b[2J\\n`")
+
+
+def test_an_unknown_node_is_an_error(run: RunDirectory) -> None:
+    with pytest.raises(RecordError, match=r"\(`a`, `b`, `c`\), got `d` - at ID"):
+        story_of(run, "d")

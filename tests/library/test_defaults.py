@@ -1,0 +1,59 @@
+"""Better defaults reach new runs, and move nothing that exists."""
+
+import json
+
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.comparison.grid import Grid
+from p2pgan.comparison.recipes import names, recipe
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import to_toml
+from p2pgan.library.defaults import fresh, fresh_base
+from p2pgan.library.node_options import NodeOptions, Role
+from p2pgan.library.node_plan import _plan
+from p2pgan.library.sources import Sources
+
+NOTHING = Sources({})
+
+
+def test_a_stored_run_as_a_file_of_settings_is_the_same_run(tmp_path):
+    (tmp_path / "run.toml").write_text(to_toml(RunConfig(), run={"name": "old"}))
+    sources = Sources({}, tmp_path / "run.toml")
+    assert fresh(sources.config(), sources, "all nodes") == RunConfig()
+    assert fresh(RunConfig(), NOTHING, "all nodes") != RunConfig()
+
+
+def test_every_node_that_is_drawn_as_its_samples_saves_some():
+    assert fresh(RunConfig(), NOTHING, "all nodes").samples.nodes == 32
+
+
+def test_recipes_stay_as_they_are_but_the_quick_start():
+    configs = {name: recipe(name).config for name in names()}
+    changed = [name for name, c in configs.items() if fresh(c, NOTHING, "all nodes") != c]
+    assert changed == ["quickstart"]
+
+
+def test_a_comparison_takes_what_is_best_for_all_its_runs(tmp_path):
+    def base(**axes):
+        return fresh_base(RunConfig(), Grid(**axes), NOTHING, ComparisonDirectory(tmp_path))
+
+    assert (base().train.loss, base().train.ema) == ("hinge", 0)
+    ten = Sources({"samples": {"nodes": 10}})
+    assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), ten, "all nodes")
+    mixed = base(algorithms=("gossip", "md-gan")).train
+    assert (mixed.loss, mixed.conditional, mixed.learning_rate_g) == ("nonsaturating", False, 3e-3)
+    assert not base(vary={"partition": ("iid", "by-class")}).train.conditional
+
+
+def test_a_node_with_plain_defaults_is_of_the_same_run(tmp_path):
+    nodes = [{"id": node, "address": f"ipc://{node}"} for node in "ab"]
+    overlay = tmp_path / "two.json"
+    overlay.write_text(json.dumps({"nodes": nodes, "edges": [{"source": "a", "target": "b"}]}))
+    found = []
+    for defaults in ("best", "plain"):
+        wish = NodeOptions(
+            "a", Role.auto, None, None, None, tmp_path / defaults, False, None, False, None
+        )
+        sources = Sources({"overlay": str(overlay), "defaults": defaults})
+        plan, experiment = _plan(sources, wish, lambda line: None)
+        found.append((plan.run, experiment.architecture, plan.config.train))
+    assert [one == other for one, other in zip(*found, strict=True)] == [True, True, False]
