@@ -1,6 +1,6 @@
 """Modules of earlier releases under the names that programs import them by.
 
-`import p2pgan.runs` gives a module whose names are those of `p2pgan.run.summary`, with a warning
+`import p2pgan.design` gives a module whose names are those of `p2pgan.run.plan`, with a warning
 that says so. A module that still exists answers to the names that have left it. Nothing in the
 package itself uses an old name, and the type checker knows none.
 """
@@ -374,6 +374,7 @@ RENAMED: Final = {
     "node.host.Machinery": "EventHandler",
     "node.host.Network": "Wire",
     "node.host.Voice": "Forger",
+    "node.incoming.Frames": "CountedFrames",
     "node.kept.Kept": "WorkState",
     "node.kept.Sealed": "SealedState",
     "node.ledger.read": "read_ledger",
@@ -487,6 +488,8 @@ def names_of(module: str) -> Callable[[str], Any]:
     old = module.removeprefix(f"{PACKAGE}.")
 
     def find(name: str) -> Any:
+        if name == "__all__":
+            return _exported(old)
         if not name.startswith("__"):
             wanted = RENAMED.get(f"{old}.{name}", name)
             if wanted in (own := vars(sys.modules[module])):
@@ -498,6 +501,14 @@ def names_of(module: str) -> Callable[[str], Any]:
         raise AttributeError(f"module `{module}` has no attribute `{name}`", name=name, obj=old)
 
     return find
+
+
+def _exported(old: str) -> list[str]:
+    """The names that `from ... import *` takes from an old module."""
+    names = {key.rpartition(".")[2] for key in RENAMED if key.rpartition(".")[0] == old}
+    for place in (old, *MOVED[old].split()):
+        names.update(vars(importlib.import_module(f"{PACKAGE}.{place}")))
+    return sorted(name for name in names if not name.startswith("_"))
 
 
 class WithOldNames(SourceFileLoader):

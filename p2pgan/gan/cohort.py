@@ -79,18 +79,13 @@ class RowViews(NamedTuple):
     """The networks, `(N, P)` each."""
     exchanged: dict[Net, Tensor]
     """What changes hands: the vectors, or `(N, 3P)` with Adam's moments behind them."""
-    scored: Tensor
+    judged: Tensor
     """The generators that are scored and sampled, `(N, P)`: those, or with `train.ema` their
     running means, which are the last columns."""
     corrections: dict[Net, Tensor]
     """What is added to the networks in every iteration, `(N, P)` each; empty: nothing is."""
     anchors: dict[Net, Tensor]
     """Where they are pulled to, `(N, P)` each; empty: nowhere."""
-
-    @property
-    def judged(self) -> Tensor:
-        """Alias of `scored`."""
-        return self.scored
 
     @classmethod
     def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> "RowViews":

@@ -27,6 +27,7 @@ from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.networks import Network
 from p2pgan.user_code import blamed
 
+# --------------------------------------------------------------------------------------------------
 # A generator as a module of plain PyTorch, and the Python text that builds the same one.
 #
 # Networks of p2pgan are layers of many nodes with gradients of their own; here one node's becomes
@@ -232,6 +233,9 @@ def with_weights(network: Network, parts: Sequence[TorchLayer], vector_P: Tensor
 def _code(parts: Sequence[TorchLayer]) -> str:
     return "\n    ".join(["nn.Sequential(", *(f"{part}," for part in parts)]) + "\n)"
 
+
+# --------------------------------------------------------------------------------------------------
+# File formats.
 
 ABOUT: Final = "about"
 """Name, within a file, of the JSON that says what the generator is."""

@@ -145,6 +145,7 @@ class Reminder:
         return difference.mul_(2 * self._weight / difference.numel())
 
 
+# --------------------------------------------------------------------------------------------------
 # The training step of nodes whose generators learn from each other's discriminators.
 #
 # A peer-to-peer MD-GAN: in every iteration a node's images go to its own discriminator and to

@@ -10,6 +10,7 @@ to 30 s.
 import math
 import warnings
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from importlib import import_module
@@ -121,15 +122,19 @@ def check_library() -> None:
 
 @cache
 def _opacus() -> Any:
-    """Opacus's module for Rényi divergences, loaded without its package, which takes seconds."""
+    """Opacus's module for Rényi divergences.
+
+    The package takes seconds to import, so the file is loaded alone wherever that works.
+    """
     check_library()
     roots = getattr(find_spec("opacus"), "submodule_search_locations", ())
     spec = PathFinder.find_spec("rdp", [f"{root}/accountants/analysis" for root in roots])
-    if spec is None or spec.loader is None:
-        return import_module("opacus.accountants.analysis.rdp")
-    module = module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
+    if spec is not None and spec.loader is not None:
+        module = module_from_spec(spec)
+        with suppress(ImportError):
+            spec.loader.exec_module(module)
+            return module
+    return import_module("opacus.accountants.analysis.rdp")
 
 
 # --------------------------------------------------------------------------------------------------

@@ -32,7 +32,7 @@ SystemName = Literal["peers", "federated", "split"]
 """The set of roles that nodes play (`p2pgan.node.roles`)."""
 
 Trade = Literal["push", "mass", "pair", "swap", "images"]
-"""How a peer's vectors get to others (`protocol.gossip.trades`)."""
+"""How a peer's vectors get to others (`protocol.gossip.strategies`)."""
 
 # Keys of the configuration; one that ends in a dot stands for its table.
 PERIODS: Final = ("exchange_every", "exchange_epochs")
@@ -157,14 +157,14 @@ class Algorithm:
         return self.traits.system
 
     @cached_property
-    def kinds(self) -> set[str]:
+    def kinds(self) -> frozenset[str]:
         """The names by which rows of `run.compatibility` refer to it."""
         special = {
             "apart": len(self.groups) > 1,
             "own draw": self.has_own_draw,
             "own mixer": self.has_own_mixer,
         }
-        return {self.family, *(kind for kind, holds in special.items() if holds)}
+        return frozenset({self.family, *(kind for kind, holds in special.items() if holds)})
 
     @property
     def has_own_draw(self) -> bool:

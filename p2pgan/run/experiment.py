@@ -52,7 +52,7 @@ class Experiment(RunPlan):
     shards: Mapping[str, np.ndarray]
     whole: Dataset
     """The data set with all its training images, of which `dataset` may have fewer."""
-    tests: Mapping[str, np.ndarray] = field(default_factory=dict)
+    tests: Mapping[str, np.ndarray] = field(default_factory=dict, kw_only=True)
     """Positions of test images that only one node has; empty: all nodes share them."""
     secret: int | None = field(default=None, repr=False)
     """Seed of the privacy noise, if peers may know the run's seed; `None`: the run's."""

@@ -20,7 +20,7 @@ from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import images
 from p2pgan.gan.models import Model
-from p2pgan.gan.scoring import merit as glance
+from p2pgan.gan.scoring import merit
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import Reference, Scores, reference, score
@@ -205,17 +205,17 @@ class Scoring:
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
         """See `RunPlan.merit`."""
         rng = stream(self._seed, node, "merits")
-        chosen = _choose(self.dataset.images[self.shards[node]], glance.IMAGES, rng)
+        chosen = _choose(self.dataset.images[self.shards[node]], merit.IMAGES, rng)
         if net == "D":
             tried = torch.cat([chosen, self._generated(own["G"], len(chosen), rng)])
             projection = self.plan.config.train.projection
-            return glance.discriminator_merit(
+            return merit.discriminator_merit(
                 self.plan.model, vector_P, own["D"], tried, projection=projection
             )
         if node not in self._shard_features:
-            self._shard_features[node] = glance.mean_features(self.scorer, chosen)
+            self._shard_features[node] = merit.mean_features(self.scorer, chosen)
         images_KCHW = self._generated(vector_P, len(chosen), rng)
-        return glance.generator_merit(self.scorer, self._shard_features[node], images_KCHW)
+        return merit.generator_merit(self.scorer, self._shard_features[node], images_KCHW)
 
     # Diagnostics: recognition, saved samples and the final quality.
 
@@ -232,11 +232,11 @@ class Scoring:
         fake = self._generated(generator_P, self._samples, stream(self._seed, node, "recognition"))
         projection = self.plan.config.train.projection
         real_M, fake_K = (
-            glance.logits(model or self.plan.model, discriminator_P, shown, projection=projection)
+            merit.logits(model or self.plan.model, discriminator_P, shown, projection=projection)
             for shown in (real, fake)
         )
         labels_M = torch.from_numpy(data.test_labels[chosen]).long()
-        return glance.recognition(real_M, labels_M, fake_K, data.classes)
+        return merit.recognition(real_M, labels_M, fake_K, data.classes)
 
     @cached_property
     def sampled_nodes(self) -> Sequence[str]:

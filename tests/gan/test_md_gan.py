@@ -1,6 +1,6 @@
 """MD-GAN's arithmetic: the generator's gradient is the whole system's, and what feedback becomes.
 
-Whole trainings are tested against a textbook loop in `tests/sim/test_split.py`.
+Whole trainings are tested against a textbook loop in `tests/sim/test_split_textbook.py`.
 """
 
 import math

@@ -2,11 +2,14 @@
 
 import math
 import sys
+from types import SimpleNamespace
 
 import pytest
 from opacus.accountants import RDPAccountant
+from opacus.accountants.analysis import rdp
 
 from p2pgan.errors import ConfigError
+from p2pgan.gan import privacy
 from p2pgan.gan.privacy import Spending, check_library, epsilon, noise_for
 
 
@@ -52,3 +55,13 @@ def test_who_lacks_the_library_is_told_how_to_get_it(monkeypatch: pytest.MonkeyP
     monkeypatch.setitem(sys.modules, "opacus", None)
     with pytest.raises(ConfigError, match="pip install"):
         check_library()
+
+
+@pytest.mark.parametrize("file", ["rdp.py", "elsewhere.py"])
+def test_opacus_is_imported_whole_if_its_file_does_not_load_alone(file, tmp_path, monkeypatch):
+    folder = tmp_path / "accountants/analysis"
+    folder.mkdir(parents=True)
+    (folder / file).write_text("from . import sibling")
+    package = SimpleNamespace(submodule_search_locations=[tmp_path])
+    monkeypatch.setattr(privacy, "find_spec", lambda _: package)
+    assert privacy._opacus.__wrapped__() is rdp

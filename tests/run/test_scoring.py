@@ -190,5 +190,6 @@ def test_a_record_names_the_shared_reference_only_if_there_is_one():
     assert (alone.fid_all, alone.nodes_all, alone.images_all) == (None, None, None)
 
 
-def test_runs_share_a_scorer_which_its_released_name_still_reaches():
-    assert experiment(seed=1).scorer is experiment(seed=2).scoring.scorer
+def test_the_released_name_reaches_the_scorer():
+    run = experiment()
+    assert run.scorer is run.scoring.scorer

@@ -150,6 +150,7 @@ def seeded(seed: int, device: torch.device = CPU) -> Iterator[torch.Generator]:
             generator.set_state(before)
 
 
+# --------------------------------------------------------------------------------------------------
 # Spectral norm after averaging.
 #
 # PyTorch divides a weight W by `uᵀ W v`, with unit vectors that only a pass in training renews. A

@@ -20,6 +20,7 @@ from torch import Tensor
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, activations, scores_of
 
+# --------------------------------------------------------------------------------------------------
 # Whether a generator makes training images again.
 #
 # Held-out images lie at some distance from their nearest training images. Generated
@@ -197,6 +198,9 @@ def nearest_neighbors(
         start += len(part)
     return distance_K.cpu(), place_K.cpu()
 
+
+# --------------------------------------------------------------------------------------------------
+# All figures together.
 
 COMPARED_MAX = 5_000
 """Images of each side that precision and recall take: their cost grows with the square. For

@@ -23,6 +23,7 @@ from torch.nn import functional
 
 from p2pgan.errors import CheckpointError, ConfigError
 
+# --------------------------------------------------------------------------------------------------
 # Files of pretrained networks: fetched once from a model hub, and known by their contents.
 #
 # They lie in the cache of the hub's own client, whose variables hold here as well: `HF_HOME` names
@@ -95,6 +96,9 @@ def _check(path: Path, sha256: str) -> None:
             hint="without the file, it is fetched again",
         )
 
+
+# --------------------------------------------------------------------------------------------------
+# The network.
 
 WEIGHTS = HubFile(
     repository="timm/resnet18.a1_in1k",

@@ -8,6 +8,7 @@ Shape letters: B batch, C channels, H height, W width, F features.
 """
 
 import hashlib
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import cache
 from http.client import HTTPException
@@ -85,6 +86,9 @@ class RandomFeatures(nn.Module):
         features_BF = SCALE * functional.adaptive_avg_pool2d(maps, GRID).flatten(1)
         return features_BF.new_zeros(len(features_BF), 1), features_BF
 
+
+# --------------------------------------------------------------------------------------------------
+# Trained classifiers, and the loading of every scorer.
 
 POOL = 0
 """In `Architecture.layers`: a 2 x 2 max pooling in place of a convolution."""
@@ -239,13 +243,13 @@ def load_scorer(
             ConfigError, "a known scorer", name=name, known=scorer_names(), at="score.scorer"
         )
     if folder is None:
-        return _packaged(name, torch.device(device))
+        return deepcopy(_packaged(name, torch.device(device)))
     return _trained(name, torch.device(device), folder)
 
 
 @cache
 def _packaged(name: str, device: torch.device) -> Scorer:
-    """Read once, and shared by all runs of a process."""
+    """Read and checked once. Callers get copies, since a module can be changed in place."""
     return _trained(name, device, files("p2pgan.gan") / "scorers")
 
 

@@ -17,6 +17,7 @@ from torch import Tensor
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.scorer import Scorer
 
+# --------------------------------------------------------------------------------------------------
 # FID to real data whose statistics have noise that privacy has asked for.
 #
 # Noise in a covariance adds positive and negative eigenvalues. In its trace they cancel; in the
@@ -82,6 +83,9 @@ def _root_trace(covariance_FF: Tensor, root_FF: Tensor) -> float:
     values_F = torch.linalg.eigvalsh((product_FF + product_FF.mT) / 2)
     return float(values_F.clamp(min=0).sqrt().sum())
 
+
+# --------------------------------------------------------------------------------------------------
+# MS and FID.
 
 _BATCH = 100
 """Images per pass through the classifier: what it computes of them stays in the cache."""

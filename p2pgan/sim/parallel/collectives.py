@@ -205,9 +205,9 @@ class PartialSums:
     """The weights of its vectors in these rows, without duplicates."""
 
     @classmethod
-    def of(cls, w_UN: csr_array, owned: range) -> "PartialSums":
+    def of(cls, w_UN: csr_array, share: range) -> "PartialSums":
         """The contribution of one rank's nodes to some rows of `W`."""
-        w_UO = w_UN[:, owned.start : owned.stop]
+        w_UO = w_UN[:, share.start : share.stop]
         rows = np.flatnonzero(np.diff(w_UO.indptr))
         return cls(w_UO.shape[0], rows, averaging.unique_rows(w_UO[rows]))
 

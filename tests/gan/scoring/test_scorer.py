@@ -281,3 +281,11 @@ def test_a_missing_file_is_refused(copied: Path, suffix: str) -> None:
 def test_cards_survive_the_way_through_json() -> None:
     card = read_card(SHIPPED / "digits.json")
     assert msgspec.json.decode(msgspec.json.encode(card), type=type(card)) == card
+
+
+def test_a_change_to_one_scorer_does_not_reach_the_next():
+    changed, images = load_scorer("digits"), torch.ones(2, 1, 8, 8)
+    _, features = changed(images)
+    for parameter in changed.network.parameters():
+        parameter.zero_()
+    assert torch.equal(load_scorer("digits")(images)[1], features)
