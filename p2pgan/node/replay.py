@@ -72,13 +72,9 @@ class Played(NamedTuple):
     """Why the tape ends before its node; empty: it does not, or the node was killed."""
 
     def __str__(self) -> str:
-        machine_inputs = (
-            f"{self.instructions:,} instructions are the same after {self.events:,} events"
-        )
+        counts = f"{self.instructions:,} instructions are the same after {self.events:,} events"
         early = f"; the tape ends early: {self.ended}" if self.ended else ""
-        return (
-            f"node {self.node}: {machine_inputs} in {self.lasted_s:.1f} s ({self.path.name}){early}"
-        )
+        return f"node {self.node}: {counts} in {self.lasted_s:.1f} s ({self.path.name}){early}"
 
     def to_dict(self) -> dict[str, Any]:
         return {**self._asdict(), "path": str(self.path)}
@@ -189,7 +185,7 @@ class _Player:
         given, error = self._given(step)
         if error != step.error:
             raise self._failed(step, step.error or "no error", error or "no error")
-        for expected, got in zip_longest(map(_as_logged, step.answers), given):
+        for expected, got in zip_longest(map(_as_logged, step.answers), map(_as_logged, given)):
             if not is_same(expected, got) and not (self._is_older and _extends(got, expected)):
                 raise self._failed(step, in_short(expected), in_short(got))
         if self._asked:
@@ -234,7 +230,7 @@ class _Player:
 
 
 def _as_logged(instruction: Plain) -> Plain:
-    """Removes what older tapes hold in a `Record` though it never reached the log."""
+    """Removes the fields of a `Record` that never reach the log; versions differ in them."""
     match instruction:
         case ["Record", kind, dict(fields), clock]:
             logged = {name: value for name, value in fields.items() if value is not None}
@@ -261,9 +257,7 @@ def _extends(new: Any, old: Any) -> bool:
 def _hint(made_by: Mapping[str, str]) -> str:
     """Names the versions that differ from the recording, which may explain a mismatch."""
     unlike = [
-        f"{name} {machine_inputs}"
-        for name, machine_inputs in made_by.items()
-        if versions().get(name) != machine_inputs
+        f"{name} {version}" for name, version in made_by.items() if versions().get(name) != version
     ]
     return f"it was written with {', '.join(unlike)}" if unlike else ""
 
@@ -334,8 +328,8 @@ def _overlay(text: str) -> Overlay:
 def line_of(step: TapeStep) -> str:
     """A step as one line of text."""
     answers = "; ".join(map(in_short, step.answers)) or step.error
-    machine_inputs = f"  {step.now:12.6f} s  {in_short(step.event)}"
-    return f"{machine_inputs} -> {answers}" if answers else machine_inputs
+    line = f"  {step.now:12.6f} s  {in_short(step.event)}"
+    return f"{line} -> {answers}" if answers else line
 
 
 def in_short(value: Plain | None) -> str:
@@ -344,11 +338,11 @@ def in_short(value: Plain | None) -> str:
         return "no further instruction"
     name, *fields = value
     if name == "Record":
-        name, machine_inputs = fields[0], _listed(fields[1])
+        name, listed = fields[0], _listed(fields[1])
     else:
         names = names_of(name) or [str(place) for place in range(len(fields))]
-        machine_inputs = _listed(dict(zip(names, fields, strict=False)))
-    text = f"{name}({machine_inputs})"
+        listed = _listed(dict(zip(names, fields, strict=False)))
+    text = f"{name}({listed})"
     return f"{text[:SHOWN_CHARACTERS]}…" if len(text) > SHOWN_CHARACTERS else text
 
 

@@ -5,7 +5,7 @@ Tapes store an instruction by its class name and the order of its fields.
 
 from collections.abc import Mapping
 from functools import cached_property
-from typing import Any, Self
+from typing import Any, Final, Self
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -274,6 +274,10 @@ class HangUp(Instruction, frozen=True, kw_only=True):
     peer: str
 
 
+_WITH_ALL_FIELDS: Final = frozenset({"node_started", "overlay_changed", "round_finished", "scores"})
+"""Kinds whose `fields` include those that are `None`: programs written for 0.1.0 index them."""
+
+
 class Record(Instruction, frozen=True, kw_only=True, dict=True):
     """Write a line to the log, before any later instruction takes effect.
 
@@ -287,8 +291,10 @@ class Record(Instruction, frozen=True, kw_only=True, dict=True):
     @classmethod
     def of(cls, body: Body, clock: int) -> Self:
         """The record of a typed body, at a Lamport time."""
-        fields = {name: value for name, value in asdict(body).items() if value is not None}
-        record = cls(kind=kind_of(type(body)), fields=fields, clock=clock)
+        kind, fields = kind_of(type(body)), asdict(body)
+        if kind not in _WITH_ALL_FIELDS:
+            fields = {name: value for name, value in fields.items() if value is not None}
+        record = cls(kind=kind, fields=fields, clock=clock)
         vars(record)["body"] = body  # fills the cache
         return record
 

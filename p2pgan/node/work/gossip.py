@@ -158,9 +158,9 @@ class CohortWork(ScoredWork):
     def images(self) -> bytes:
         """Images are due at the end of a round, once the initial rounds alone are over."""
         plan, made = self._experiment, self._iterations
-        own_cohort = min(plan.rounds_alone * plan.exchange_every, plan.config.iterations)
+        first_due = min(plan.rounds_alone * plan.exchange_every, plan.config.iterations)
         is_over = not made % plan.exchange_every or made >= plan.config.iterations
-        is_due = plan.images_bytes and is_over and made >= max(1, own_cohort)
+        is_due = plan.images_bytes and is_over and made >= max(1, first_due)
         return self._cohort.pack(self._index, -(-made // plan.exchange_every)) if is_due else b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:

@@ -208,7 +208,7 @@ class OwnPush(Push):
         self._overlay = self._told = settings.own.overlay
         """The current overlay, and the one last passed to the shell."""
         self._seen: object = None
-        """The last `View` merged into the overlay."""
+        """The last `OverlayView` merged into the overlay."""
 
     def targets(
         self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()

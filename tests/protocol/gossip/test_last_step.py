@@ -44,7 +44,7 @@ def test_all_adopt_one_pair(
     assert pairs(party) == [before[origin]] * len(party.members)
     for member in party.members.values():
         assert member.kinds("node_stopped")[0]["reason"] == "finished"
-        assert [fields.get("after") for fields in member.kinds("scores")] == [None, "agree"]
+        assert [fields["after"] for fields in member.kinds("scores")] == [None, "agree"]
         own = member.settings.identity.node
         peers = {fields["peer"] for fields in member.kinds("vector_judged")}
         assert peers == set(member.settings.neighbors)
@@ -70,7 +70,7 @@ def test_averaging_is_exchanges_without_training(
         rounds = [fields["round"] for fields in member.kinds("vector_sent")]
         assert rounds == list(range(1, 3 + 7 + 1))
         assert [fields["round"] for fields in member.kinds("round_finished")] == [1, 2, 3]
-        assert [fields.get("after") for fields in member.kinds("scores")] == [None, "average"]
+        assert [fields["after"] for fields in member.kinds("scores")] == [None, "average"]
         assert any(fields["round"] > 3 for fields in member.kinds("vector_mixed"))
     assert not party.logged("agreed")
 
