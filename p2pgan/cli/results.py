@@ -130,7 +130,9 @@ def sample(
     ] = None,
     model: ModelOption = None,
     seed: Annotated[int, typer.Option(help="Decides the latents.")] = 0,
-    force: ForceOption = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Replace the file; in a folder, those of equal name.")
+    ] = False,
 ) -> None:
     """Save generated images, or an animation.
 

@@ -24,8 +24,8 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     final_round_s: float = 0.5
     """Time between rounds of the last step."""
     chunk_bytes: int = 262_144
-    """Size of a vector's frames; less on slow links, which heartbeats delayed by large frames would
-    cut."""
+    """Size of a vector's frames; less on slow links. Large frames delay heartbeats until such a
+    link is cut."""
     threads: int = 1
     """CPU threads for training."""
     checkpoint_every: int = 0
@@ -40,15 +40,15 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     """`HOST:PORT` or local port for `/healthz`, `/readyz` and `/metrics`; empty: off. Under `p2pgan
     up` further nodes take the next ports."""
     tape_mb: float = 0.0
-    """Megabytes after which the tape for `p2pgan logs replay` ends, beside the log; 0: no tape. A
-    busy node writes about one a minute."""
+    """Size at which a node stops recording its tape, a file beside the log for `p2pgan logs
+    replay`; 0: no tape. A busy node writes about 1 MB a minute."""
 
     readers: tuple[str, ...] = ()
-    """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller. Its
-    losses reveal more of the data than networks do."""
+    """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller; empty:
+    none. Logged losses reveal more of the data than networks do."""
     relays: int = 256
-    """Most circuits relayed, unreadably, between neighbors that cannot call each other; a pair
-    needs two."""
+    """Most circuits relayed between neighbors that cannot call each other, two per pair; 0: off.
+    The relay cannot read them."""
 
     def __post_init__(self) -> None:
         check(self.wait_s >= 0, "daemon.wait_s", "0 or more seconds", self.wait_s)
@@ -109,8 +109,8 @@ class MembershipConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     helpers: int | None = None
     """Members asked to probe a silent one."""
     suspicion: float | None = None
-    """Probe intervals that a suspect has to refute, times max(1, log₁₀ members); up to six times
-    more while unconfirmed."""
+    """Probe intervals that a suspect has to refute, times max(1, log₁₀ members); up to six times as
+    many while unconfirmed."""
     rumor_s: float | None = None
     """Time between messages with news alone; probes carry news too."""
     mend: bool = True

@@ -78,14 +78,14 @@ class ExchangeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     probability: float = 1.0
     """Chance that a node pushes or asks for a pair after a round (GoSGD's p)."""
     staleness: str = "none"
-    """`polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the receiver's
-    by `(1+s)^-A`. Lockstep has no older ones."""
+    """`none`, or `polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the
+    receiver's by `(1+s)^-A`. Lockstep has no older ones."""
     weighting: Literal["auto", "samples", "uniform"] = "auto"
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
     `samples` with own images and without `robust`."""
     threshold: float = 0.0
-    """Send only once a network has moved by this share of its norm since the last send. For
-    `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
+    """Send only once a network has moved by this share of its norm since the last send; 0: every
+    round. For `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
     moments: Literal["stay", "reset", "travel"] = "stay"
     """Adam's moments `stay`, `reset` to 0 (on every node after every round), or `travel` and are
     mixed (triple traffic)."""

@@ -90,7 +90,7 @@ class RobustConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     """The rule for discriminators; `same`: the generators'. `md-gan` mixes none."""
     score_gate: float = 0.0
     """`gossip`, `gossip-ind`: drop a network that does this many times worse than the node's own on
-    100 local images; 0: off. Honest ones pass 3. Costs a few passes per arrival."""
+    100 local images; 0: off. At 3, honest ones pass. Costs a few passes per arrival."""
 
     def __post_init__(self) -> None:
         is_factor = self.score_gate == 0 or 1 <= self.score_gate < math.inf

@@ -17,7 +17,7 @@ class SiteConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
     together: str = "none"
     """Images, such as a patient's, never split between training and tests. `folder`: a subfolder of
-    a class; `name:SEPARATOR`: file names equal up to the separator."""
+    a class; `name:SEPARATOR`: file names equal up to the separator, as in `name:_`; or `none`."""
     test_share: float = 0.1
     """Share of images held out for scores."""
     share_classes: bool = False
@@ -138,7 +138,7 @@ class JudgesConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     proportional traffic."""
     reminding: float = 0.0
     """Simulated `md-gan` with `coordinator.lose_every`: weight of a term that keeps images near
-    those at the last worker's loss (TDGAN)."""
+    those made when a worker was last lost (TDGAN)."""
 
     def __post_init__(self) -> None:
         sharpness = self.sharpness
@@ -238,8 +238,8 @@ class ScoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     discriminators: bool = False
     """Test discriminators on each class at every score, for `p2pgan logs discriminators`."""
     patience: int = 0
-    """Stop after this many scores without a new lowest FID; 0: never. Lockstep takes the nodes'
-    mean, a daemon its own; in virtual time only coordinators do."""
+    """Stop after this many scores in a row without a new lowest FID; 0: never. Lockstep takes the
+    nodes' mean, a daemon its own; in virtual time only coordinators stop early."""
 
     def __post_init__(self) -> None:
         if self.every is not None:
@@ -262,14 +262,15 @@ class EngineConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     seed; equal threads, blocks and processes repeat a run exactly."""
 
     threads: int | None = None
-    """Processors of a simulation; `None`: PyTorch's choice."""
+    """Processors of a simulation; `None`: PyTorch's choice. Daemons: `daemon.threads`."""
     block_nodes: int | None = None
     """Nodes trained in one computation; `None`: as many as fit the cache."""
     precision: Literal["float32", "tf32"] = "float32"
     """On GPUs only, `tf32` rounds factors to 10 bits and should be several times faster (not
     measured)."""
     checkpoint_every: int = 0
-    """Rounds between a simulation's checkpoints; 0: only at the end."""
+    """Rounds between a simulation's checkpoints; 0: only at the end. Daemons:
+    `daemon.checkpoint_every`."""
     resumable: bool = True
     """Save `state.zip` in lockstep, for `--resume`; about three times the size of all networks."""
     rank_timeout_s: float = 300.0

@@ -62,14 +62,14 @@ class ExchangeSettings(TypedDict, total=False):
     probability: float
     """Chance that a node pushes or asks for a pair after a round (GoSGD's p)."""
     staleness: str
-    """`polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the receiver's
-    by `(1+s)^-A`. Lockstep has no older ones."""
+    """`none`, or `polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the
+    receiver's by `(1+s)^-A`. Lockstep has no older ones."""
     weighting: Literal["auto", "samples", "uniform"]
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
     `samples` with own images and without `robust`."""
     threshold: float
-    """Send only once a network has moved by this share of its norm since the last send. For
-    `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
+    """Send only once a network has moved by this share of its norm since the last send; 0: every
+    round. For `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
     moments: Literal["stay", "reset", "travel"]
     """Adam's moments `stay`, `reset` to 0 (on every node after every round), or `travel` and are
     mixed (triple traffic)."""
@@ -144,7 +144,7 @@ class JudgesSettings(TypedDict, total=False):
     proportional traffic."""
     reminding: float
     """Simulated `md-gan` with `coordinator.lose_every`: weight of a term that keeps images near
-    those at the last worker's loss (TDGAN)."""
+    those made when a worker was last lost (TDGAN)."""
 
 
 class ScoreSettings(TypedDict, total=False):
@@ -172,8 +172,8 @@ class ScoreSettings(TypedDict, total=False):
     discriminators: bool
     """Test discriminators on each class at every score, for `p2pgan logs discriminators`."""
     patience: int
-    """Stop after this many scores without a new lowest FID; 0: never. Lockstep takes the nodes'
-    mean, a daemon its own; in virtual time only coordinators do."""
+    """Stop after this many scores in a row without a new lowest FID; 0: never. Lockstep takes the
+    nodes' mean, a daemon its own; in virtual time only coordinators stop early."""
 
 
 class SamplesSettings(TypedDict, total=False):
@@ -191,7 +191,7 @@ class SiteSettings(TypedDict, total=False):
 
     together: str
     """Images, such as a patient's, never split between training and tests. `folder`: a subfolder of
-    a class; `name:SEPARATOR`: file names equal up to the separator."""
+    a class; `name:SEPARATOR`: file names equal up to the separator, as in `name:_`; or `none`."""
     test_share: float
     """Share of images held out for scores."""
     share_classes: bool
@@ -289,7 +289,7 @@ class RobustSettings(TypedDict, total=False):
     """The rule for discriminators; `same`: the generators'. `md-gan` mixes none."""
     score_gate: float
     """`gossip`, `gossip-ind`: drop a network that does this many times worse than the node's own on
-    100 local images; 0: off. Honest ones pass 3. Costs a few passes per arrival."""
+    100 local images; 0: off. At 3, honest ones pass. Costs a few passes per arrival."""
 
 
 class PrivacySettings(TypedDict, total=False):
@@ -396,8 +396,8 @@ class DaemonSettings(TypedDict, total=False):
     final_round_s: float
     """Time between rounds of the last step."""
     chunk_bytes: int
-    """Size of a vector's frames; less on slow links, which heartbeats delayed by large frames would
-    cut."""
+    """Size of a vector's frames; less on slow links. Large frames delay heartbeats until such a
+    link is cut."""
     threads: int
     """CPU threads for training."""
     checkpoint_every: int
@@ -412,14 +412,14 @@ class DaemonSettings(TypedDict, total=False):
     """`HOST:PORT` or local port for `/healthz`, `/readyz` and `/metrics`; empty: off. Under `p2pgan
     up` further nodes take the next ports."""
     tape_mb: float
-    """Megabytes after which the tape for `p2pgan logs replay` ends, beside the log; 0: no tape. A
-    busy node writes about one a minute."""
+    """Size at which a node stops recording its tape, a file beside the log for `p2pgan logs
+    replay`; 0: no tape. A busy node writes about 1 MB a minute."""
     readers: list[str] | tuple[str, ...]
-    """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller. Its
-    losses reveal more of the data than networks do."""
+    """Ids whose keys may fetch the log (`p2pgan logs fetch`); `*`: every admitted caller; empty:
+    none. Logged losses reveal more of the data than networks do."""
     relays: int
-    """Most circuits relayed, unreadably, between neighbors that cannot call each other; a pair
-    needs two."""
+    """Most circuits relayed between neighbors that cannot call each other, two per pair; 0: off.
+    The relay cannot read them."""
 
 
 class MembershipSettings(TypedDict, total=False):
@@ -436,8 +436,8 @@ class MembershipSettings(TypedDict, total=False):
     helpers: int | None
     """Members asked to probe a silent one."""
     suspicion: float | None
-    """Probe intervals that a suspect has to refute, times max(1, log₁₀ members); up to six times
-    more while unconfirmed."""
+    """Probe intervals that a suspect has to refute, times max(1, log₁₀ members); up to six times as
+    many while unconfirmed."""
     rumor_s: float | None
     """Time between messages with news alone; probes carry news too."""
     mend: bool
@@ -460,14 +460,15 @@ class EngineSettings(TypedDict, total=False):
     seed; equal threads, blocks and processes repeat a run exactly."""
 
     threads: int | None
-    """Processors of a simulation; `None`: PyTorch's choice."""
+    """Processors of a simulation; `None`: PyTorch's choice. Daemons: `daemon.threads`."""
     block_nodes: int | None
     """Nodes trained in one computation; `None`: as many as fit the cache."""
     precision: Literal["float32", "tf32"]
     """On GPUs only, `tf32` rounds factors to 10 bits and should be several times faster (not
     measured)."""
     checkpoint_every: int
-    """Rounds between a simulation's checkpoints; 0: only at the end."""
+    """Rounds between a simulation's checkpoints; 0: only at the end. Daemons:
+    `daemon.checkpoint_every`."""
     resumable: bool
     """Save `state.zip` in lockstep, for `--resume`; about three times the size of all networks."""
     rank_timeout_s: float
