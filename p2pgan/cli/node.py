@@ -19,6 +19,8 @@ from p2pgan.text.escaping import printable
 if TYPE_CHECKING:
     from p2pgan.daemon.control import Answer, Request
 
+app = group("Start one daemon, or query and control running ones.")
+
 Wish = NodeOptions  # its released name
 
 HttpOption = Annotated[
@@ -36,6 +38,7 @@ AddressOption = Annotated[
 ]
 
 
+@app.command()
 @with_sources()
 def start(
     sources: Sources,
@@ -117,10 +120,6 @@ def _say(line: str) -> None:
 
     say(line)
     Notifier(os.environ).starting()
-
-
-app = group("Start one daemon, or query and control running ones.")
-app.command()(start)
 
 
 RunOption = Annotated[

@@ -1,20 +1,13 @@
 """From a user's recipe, settings and axes to base settings and a grid."""
 
+from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from p2pgan.config.run import RunConfig
-from p2pgan.library.sources import Layer
-
-if TYPE_CHECKING:
-    from p2pgan.comparison.recipes import Recipe
-
-from collections.abc import Container, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
-
 from p2pgan.config.toml import flat
 from p2pgan.errors import ConfigError
-from p2pgan.library.sources import Sources
+from p2pgan.library.sources import Layer, Sources
 from p2pgan.run.own_code.loading import admit
 from p2pgan.user_code import is_own
 

@@ -3,7 +3,6 @@ import numpy as np
 import pytest
 from scipy.sparse import csr_array
 
-from p2pgan.overlay import layout as stress
 from p2pgan.overlay.generate import generate
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import (
@@ -128,7 +127,7 @@ def test_nodes_that_nothing_tells_apart_lie_apart(graph: nx.Graph) -> None:
 def test_nodes_beyond_the_landmarks_lie_among_them(monkeypatch: pytest.MonkeyPatch) -> None:
     graph = nx.convert_node_labels_to_integers(nx.grid_2d_graph(9, 9))
     whole = stress_of(graph, placed(graph))
-    monkeypatch.setattr(stress, "LANDMARKS_MAX", 40)
+    monkeypatch.setattr("p2pgan.overlay.layout.LANDMARKS_MAX", 40)
     assert stress_of(graph, placed(graph)) < 2 * whole + 10
 
 

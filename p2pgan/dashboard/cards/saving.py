@@ -2,6 +2,10 @@
 
 import csv
 import io
+import re
+import textwrap
+from collections.abc import Iterator
+from itertools import islice, zip_longest
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import msgspec
@@ -10,34 +14,6 @@ from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
-
-from p2pgan.inspect.pictures import stroke
-from p2pgan.inspect.text import number_text
-from p2pgan.paper import (
-    AMOUNTS,
-    COLUMN_INCHES,
-    INK,
-    PAGE_INCHES,
-    PRINT_DPI,
-    SCORES,
-    color_bar,
-    new_figure,
-    ramp,
-    rendered,
-    short,
-    styled,
-)
-from p2pgan.text.escaping import csv_cell
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import SubFigure
-
-import re
-import textwrap
-from collections.abc import Iterator
-from itertools import islice, zip_longest
-from typing import TYPE_CHECKING
 
 from p2pgan.inspect.pictures import (
     CHART_INCHES,
@@ -48,15 +24,30 @@ from p2pgan.inspect.pictures import (
     key_above,
     key_columns,
     sheets_inches,
+    stroke,
 )
+from p2pgan.inspect.text import number_text
 from p2pgan.paper import (
+    AMOUNTS,
+    COLUMN_INCHES,
+    INK,
+    PAGE_INCHES,
+    PRINT_DPI,
+    SCORES,
     class_bars,
     class_bars_inches,
+    color_bar,
     name_ticks,
+    new_figure,
+    ramp,
+    rendered,
+    short,
+    styled,
 )
-from p2pgan.text.escaping import printable
+from p2pgan.text.escaping import csv_cell, printable
 
 if TYPE_CHECKING:
+    from matplotlib.axes import Axes
     from matplotlib.figure import SubFigure
 
 
@@ -492,6 +483,8 @@ class MapPart(CardPart, frozen=True):
                 ha="center", va="center_baseline", size=min(8, 1.25 * label.size * points_per_px)
             )
 
+
+# The card and its files.
 
 PATH: Final = "/api/figure"
 
