@@ -4,6 +4,7 @@ Commands import slow modules themselves, so that help, lists and completion answ
 """
 
 import errno
+import io
 import os
 import sys
 from pathlib import Path
@@ -28,7 +29,6 @@ from p2pgan.cli import (
     simulate,
     up,
 )
-from p2pgan.cli import results as export
 from p2pgan.cli.completion import rejoined
 from p2pgan.cli.group import group
 from p2pgan.cli.terminal import say
@@ -57,7 +57,7 @@ app.command(rich_help_panel=RESULTS)(runs.runs)
 app.command(rich_help_panel=RESULTS)(dashboard.dashboard)
 app.command(rich_help_panel=RESULTS)(results.sample)
 app.command(rich_help_panel=RESULTS)(results.score)
-app.command(rich_help_panel=RESULTS)(export.export)
+app.command(rich_help_panel=RESULTS)(results.export)
 app.add_typer(logs.app, name="logs", rich_help_panel=RESULTS)
 
 app.command(rich_help_panel=PREPARE)(recipes.recipes)
@@ -93,6 +93,8 @@ def main() -> None:
     # another program of several threads. Read when torch is loaded, so set before.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
     os.environ.update(rejoined(os.environ))
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
+        sys.stdout.reconfigure(errors="backslashreplace")  # a pipe on Windows has no ε
     try:
         app(prog_name="p2pgan")  # also when it runs as `python -m p2pgan`
     except P2PGanError as error:

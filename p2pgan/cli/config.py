@@ -40,7 +40,7 @@ def config(
     if as_json:
         print_json(found)
     elif toml:
-        typer.echo("\n\n".join(_as_toml(found)))
+        typer.echo("\n\n".join(_as_toml(found)).encode())  # TOML is always UTF-8
     elif word is None:
         rows = [
             (one.key, one.default_text or None, textwrap.shorten(one.type, 32, placeholder=" …"))

@@ -44,7 +44,7 @@ def runs(
         heads = ("run", "algorithm", "nodes", "iterations", "FID", "state", "written")
         print_columns([heads, *map(_cells, rows)])
     else:
-        say(f"no runs in {folder or 'runs'}; `p2pgan simulate` makes one")
+        say(printable(f"no runs in {folder or 'runs'}; `p2pgan simulate` makes one"))
 
 
 class _Row(msgspec.Struct):
@@ -60,7 +60,7 @@ class _Row(msgspec.Struct):
 
 def _row(run: "RunDirectory") -> _Row:
     """Reads no log. A damaged run does not keep the others from being listed."""
-    path = str(run).encode(errors="replace").decode()
+    path = str(run)
     written = datetime.fromtimestamp(int(_written_s(run)), UTC).astimezone()
     with suppress(P2PGanError, LookupError, TypeError, msgspec.ValidationError):
         if run.summary.is_file():
@@ -146,8 +146,10 @@ def _named_or_latest(context: typer.Context, path: Path | None) -> Path | None:
     return path if context.resilient_parsing else _named(context, path) or latest_run()
 
 
-def run_paths() -> list[str]:
+def run_paths(incomplete: str) -> list[str]:
     """Completes a run. Names that a shell would interpret are left to its own completion."""
+    if ":" in incomplete:  # bash would put the whole path behind the colon
+        return []
     with suppress(P2PGanError):
         paths = [str(run) for run in _by_age()]
         return [path for path in (*paths, str(LATEST)) if shell_word(path) == path]
@@ -155,12 +157,18 @@ def run_paths() -> list[str]:
 
 
 class RunAndId(TyperCommand):
-    """A command of `[RUN] ID`: a single argument is the id, unless it is the path of a run."""
+    """A command of `[RUN] ID`: a single argument is the id, unless it names a run."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         given = self.make_parser(ctx).parse_args(args=list(args))[0]
         first, second = (given.get(str(parameter.name)) for parameter in self.params[:2])
-        is_id = first and "/" not in first and not os.path.isfile(f"{first}/run.toml")
+        is_id = first and not _names_run(first)
         if is_id and second is None and not (ctx.resilient_parsing or given.get("help")):
             args = [str(latest_run()), *args]
         return super().parse_args(ctx, args)
+
+
+def _names_run(word: str) -> bool:
+    """Whether a word is a path, `latest`, or a run, log or archive in the working directory."""
+    is_log = "." in word and os.path.isfile(word)
+    return "/" in word or word == str(LATEST) or is_log or os.path.isfile(f"{word}/run.toml")

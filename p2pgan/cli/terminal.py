@@ -1,10 +1,12 @@
 """Printing: remarks, JSON, columns, and the lines of a log, colored on a terminal only."""
 
+import json
 import sys
 from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
 import typer
 
 from p2pgan.text.escaping import printable
@@ -31,10 +33,17 @@ def say(line: str) -> None:
 
 
 def print_json(document: Any) -> None:
-    """Prints the one document of `--json`."""
+    """Prints the one document of `--json`; in ASCII with escapes where UTF-8 is not possible."""
     from p2pgan.record.rundir import to_json
 
-    sys.stdout.write(to_json(document))
+    try:
+        text = to_json(document)
+        is_utf8 = (sys.stdout.encoding or "utf-8").lower() == "utf-8"
+    except UnicodeEncodeError:  # a path with bytes of another encoding
+        text, is_utf8 = json.dumps(msgspec.to_builtins(document)), False
+    if not is_utf8:
+        text = json.dumps(json.loads(text, parse_constant=lambda _: None), indent=2) + "\n"
+    sys.stdout.write(text)
 
 
 def print_columns(rows: Iterable[Sequence[object]]) -> None:

@@ -58,3 +58,9 @@ def test_bash(complete, line, offered):
 
 def test_other_shells_replace_the_whole_assignment(complete):
     assert '"train.loss=hinge"' in complete("simulate --set train.loss=h", "zsh")
+
+
+def test_a_path_is_left_to_bash_behind_a_colon(complete, tmp_path):
+    (tmp_path / "runs/demo").rename(tmp_path / "runs/12:30")
+    assert complete("logs summary runs/1") == "runs/12:30"
+    assert complete("logs summary runs/12:3") == ""

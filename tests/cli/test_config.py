@@ -1,5 +1,6 @@
 """`p2pgan config`."""
 
+import io
 import json
 import re
 import tomllib
@@ -7,7 +8,7 @@ import tomllib
 import pytest
 from typer.testing import CliRunner
 
-from p2pgan.cli.app import app
+from p2pgan.cli.app import app, main
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, to_tables
 
@@ -46,3 +47,13 @@ def test_the_file_sets_nothing_and_shows_the_defaults():
     assert flat(tomllib.loads(text)) == {}
     uncommented = tomllib.loads(re.sub(r"(?m)^# (\w+ = )", r"\1", text))
     assert uncommented == json.loads(json.dumps(to_tables(RunConfig())))
+
+
+@pytest.mark.parametrize(("word", "written"), [("--toml", "ε".encode()), ("privacy", rb"\u03b5")])
+def test_greek_letters_pass_a_narrow_encoding(monkeypatch, word, written):
+    out = io.TextIOWrapper(io.BytesIO(), "cp1252")
+    monkeypatch.setattr("sys.stdout", out)
+    monkeypatch.setattr("sys.argv", ["p2pgan", "config", word])
+    with pytest.raises(SystemExit, match="0"):
+        main()
+    assert written in out.buffer.getvalue()

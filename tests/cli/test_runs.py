@@ -48,6 +48,8 @@ def test_names_cannot_steer_the_terminal():
     Path("runs/b").rename("runs/\x1b]0;b")
     assert "\x1b" not in run("runs").output + run("logs summary").stderr
     assert "]0;b" in run("runs").stdout
+    Path("\x1b]0;empty").mkdir()
+    assert "\\x1b]0;empty" in run("runs \x1b]0;empty").stderr
 
 
 @pytest.mark.parametrize(
@@ -77,8 +79,17 @@ def test_diff_takes_the_latest_other_runs(named, found):
     assert "".join(line[-1] for line in run(f"logs diff {named}").stderr.splitlines()) == found
 
 
-def test_a_run_is_not_taken_for_an_id():
-    assert "Missing argument 'ID'" in run("logs node runs/a").stderr
+@pytest.mark.parametrize("word", ["runs/a", "latest", "events.jsonl"])
+def test_a_run_is_not_taken_for_an_id(word):
+    shutil.copy("runs/a/events.jsonl", ".")
+    assert "Missing argument 'ID'" in run(f"logs node {word}").stderr
+
+
+@pytest.mark.parametrize(("name", "charset"), [("\udcff", "utf-8"), ("é日", "cp1252")])
+def test_json_keeps_any_path_in_any_encoding(name, charset):
+    Path("runs/b").rename(f"runs/{name}")
+    result = CliRunner(charset=charset).invoke(app, ["runs", "--json"])
+    assert json.loads(result.stdout_bytes)[-1]["path"] == f"runs/{name}"
 
 
 def test_questions_go_to_the_latest_daemons_and_commands_never_guess():
