@@ -77,13 +77,6 @@ def new(
         str | None,
         typer.Option(help="Address of the first node; the others get the ports that follow."),
     ] = None,
-    hosts: Annotated[
-        str | None,
-        typer.Option(
-            metavar="HOST,…",
-            help="The machine of each node, such as 10.0.0.3,lab.example.org:6000.  [port: 5550]",
-        ),
-    ] = None,
     hub: Annotated[
         bool,
         typer.Option(
@@ -96,6 +89,13 @@ def new(
     listed: Annotated[bool, typer.Option("--list", help="As `p2pgan overlay list`.")] = False,
     as_json: JsonOption = False,
     force: ForceOption = False,
+    hosts: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST,…",
+            help="The machine of each node, such as 10.0.0.3,lab.example.org:6000.  [port: 5550]",
+        ),
+    ] = None,
 ) -> None:
     """Make an overlay.
 

@@ -149,7 +149,7 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     troubled: list[NodeTroubles]
     """Nodes that died, were started again, suspected, missed, or could not save."""
     faults: int
-    scorer: str
+    scorer: str = ""
     """The scorer's name; empty if the log has none."""
     scores: dict[str, dict[str, float]]
     """`score_statistics` of each node's last scores."""

@@ -117,5 +117,5 @@ def test_a_start_that_gets_on_asks_for_time(
     systemd: Systemd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", systemd.variables["NOTIFY_SOCKET"])
-    node._report_start("read 400 of 10,000 images, about 4 min left")
+    node._say("read 400 of 10,000 images, about 4 min left")
     assert systemd.heard() == [["EXTEND_TIMEOUT_USEC=120000000"]]

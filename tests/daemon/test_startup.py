@@ -27,7 +27,7 @@ def test_without_its_address_a_coordinator_cannot_be_found(tmp_path: Path) -> No
     experiment = experiment_of(tmp_path, algorithm="md-gan")
     overlay = roles.whole_overlay(experiment)
     assert overlay.nodes == ("coordinator", "0", "1")
-    with pytest.raises(ConfigError, match=r"topology new complete .* --hub") as caught:
+    with pytest.raises(ConfigError, match=r"overlay new complete .* --hub") as caught:
         startup.check_addresses(experiment, overlay, "0", "tcp://127.0.0.1:*")
     assert caught.value.expected == "an address of node `coordinator`"
 

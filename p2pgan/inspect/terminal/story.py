@@ -117,7 +117,7 @@ class NodeStory(msgspec.Struct, frozen=True, kw_only=True):
     """The events and exchanges of one node."""
 
     run: str
-    scorer: str
+    scorer: str = ""
     """As in `RunSummary`."""
     node: NodeSummary
     chapters: list[Chapter]
