@@ -1,2 +1,2 @@
 """Networks and their training, batched over nodes: `layers` make `networks` and `models`; `players`
-optimise them, `blocks` hold the training step, and a `cohort` holds the nodes."""
+optimise them, `training_step` trains them, and a `cohort` holds the nodes."""

@@ -3,7 +3,7 @@
 The simulator's cohort has many nodes, a daemon's has one; between two exchanges nodes are
 independent, so both compute the same up to the rounding of batched kernels. The cohort keeps the
 nodes' networks and takes them block by block (`p2pgan.gan.hardware`); a block holds the training
-step (`p2pgan.gan.blocks`).
+step (`p2pgan.gan.training_step`).
 
 Shape letters: N nodes, P parameters, B batch, Z latent, C H W image.
 """
@@ -21,7 +21,6 @@ from torch import Tensor
 
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.augmentation import Augmenter
-from p2pgan.gan.blocks import Batch, Block, DiscriminatorStep, Feed, Game, Logits
 from p2pgan.gan.checkpoint import Memory, ResumableSampler, to_bytes, to_tensor
 from p2pgan.gan.hardware import Hardware, blocks, keep_freed_memory, products_in, threads_of_calls
 from p2pgan.gan.judges import Asking, AskingBlock
@@ -31,6 +30,7 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.players import Adam, Player, StepCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
+from p2pgan.gan.training_step import Batch, Block, DiscriminatorStep, Feed, Game, Logits
 from p2pgan.seeds import go_to, position
 from p2pgan.types import NETS, Net
 

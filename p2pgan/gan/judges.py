@@ -18,10 +18,10 @@ from torch import Tensor
 from torch.nn.functional import logsigmoid
 
 from p2pgan.config.training import JudgesConfig
-from p2pgan.gan.blocks import Block, DiscriminatorStep, Feed, Game, Logits
 from p2pgan.gan.losses import Curve
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player
+from p2pgan.gan.training_step import Block, DiscriminatorStep, Feed, Game, Logits
 
 LOGIT = Curve(torch.clone, torch.ones_like)
 """The identity as a loss: its gradient is sent where logits are combined first."""

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 import torch
 from torch import Tensor
 
-from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Logits
 from p2pgan.gan.judges import LOGIT, Opinion
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.players import Player, Staleness, StalenessRule, Tape, UpdateCounts
+from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
 
 
 @dataclass(frozen=True)

@@ -32,9 +32,9 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.blocks import Batch
 from p2pgan.gan.latents import ask_for
 from p2pgan.gan.models import Model
+from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import scaled, to_uint8
 from p2pgan.seeds import go_to, position
 

@@ -1,2 +1,2 @@
-"""The arithmetic of an exchange, without I/O: `algorithms` lists the methods, `draws` decides who
-receives a vector, and `averaging`, `weights` and `robust` decide what becomes of it."""
+"""The arithmetic of an exchange, without I/O: `algorithms` lists the methods, `peer_selection`
+decides who receives a vector, and `averaging`, `weights` and `robust` decide what becomes of it."""

@@ -14,8 +14,8 @@ from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError, unknown_name
-from p2pgan.mixing.draws import Arrivals, Draw, everyone, matching, permutation, push
 from p2pgan.mixing.own_calls import OwnCode
+from p2pgan.mixing.peer_selection import Arrivals, Draw, everyone, matching, permutation, push
 from p2pgan.mixing.weights import Averaging, Merging, SumWeights, weighting
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import Registry, is_own

@@ -16,7 +16,7 @@ import torch
 from torch import Tensor
 from torch.nn.functional import embedding_bag
 
-from p2pgan.mixing.draws import Arrivals
+from p2pgan.mixing.peer_selection import Arrivals
 
 if TYPE_CHECKING:
     from scipy.sparse import csr_array

@@ -27,7 +27,7 @@ from typing import NamedTuple, TypeVar
 import numpy as np
 
 from p2pgan.mixing.averaging import mixing_rows, sparse_matrix
-from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, push_targets
+from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, push_targets
 
 T = TypeVar("T")
 

@@ -91,7 +91,7 @@ class OwnExchange:
         return is_newcomer or peer in at.overlay[at.node] + self.first[at.node]
 
     def arrivals(self, round_: int, nets: tuple[Net, ...]) -> list[list[int]]:
-        """The draws of all nodes at one instant, as `draws.Arrivals`; raises as `targets`."""
+        """The draws of all nodes at one instant, as `Arrivals`; raises as `targets`."""
         heard: dict[str, list[int]] = {node: [] for node in self.first}
         for sender, (node, around) in enumerate(self.first.items()):
             for peer in self.targets(node, round_, nets, around, self.first) if around else ():

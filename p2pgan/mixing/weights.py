@@ -31,7 +31,7 @@ import numpy as np
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.mixing.averaging import Rows, shares, sparse_matrix
-from p2pgan.mixing.draws import Arrivals
+from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 
 Merging = Literal["average", "sum-weights", "push-sum", "pairwise", "keep"]

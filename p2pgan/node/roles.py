@@ -16,10 +16,10 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.sums import most_nodes
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.common_sum import Masks
-from p2pgan.mixing.draws import push_targets, stops
 from p2pgan.mixing.fl_gan import asked, count, select
 from p2pgan.mixing.last_step import Schedule, Voter, judges_of
 from p2pgan.mixing.md_gan import first_places, moved, replacement
+from p2pgan.mixing.peer_selection import push_targets, stops
 from p2pgan.mixing.secure_sum import least_of, most_bytes
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.members import (

@@ -23,8 +23,8 @@ from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.hooks import Hooks
 from p2pgan.protocol.links.handshake import Link, Outward
+from p2pgan.protocol.links.joins_and_deaths import Rewiring
 from p2pgan.protocol.links.neighborhood import GREET_TIMER, Neighborhood
-from p2pgan.protocol.links.rewiring import Rewiring
 from p2pgan.protocol.membership.swim import TIMERS
 from p2pgan.protocol.messages import (
     Ask,

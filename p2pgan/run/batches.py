@@ -16,9 +16,9 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.batches import BatchSampler, PoissonSampler
 from p2pgan.data.datasets import Dataset, scaled
-from p2pgan.gan.blocks import Batch
 from p2pgan.gan.latents import GPU_AT_ONCE, to_device
 from p2pgan.gan.privacy import PrivacyTerms, Spending, epsilon, noise_for
+from p2pgan.gan.training_step import Batch
 from p2pgan.run.systems import system_of
 from p2pgan.seeds import stream
 

@@ -12,7 +12,6 @@ from torch import Tensor
 from p2pgan.compression.formats import WORD_BYTES as WORD_BYTES
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RemoteProtocolError
-from p2pgan.gan.blocks import Critics, Game
 from p2pgan.gan.cohort import adam_of, game_of
 from p2pgan.gan.judges import Opinion, rule_of, together
 from p2pgan.gan.latents import LatentSource
@@ -20,6 +19,7 @@ from p2pgan.gan.md_gan import Fakes, Source, combined, dense, kept_values, spars
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player
+from p2pgan.gan.training_step import Critics, Game
 from p2pgan.mixing.md_gan import batch_count, batches_of, first_places
 from p2pgan.mixing.robust import aggregate, rule_for
 from p2pgan.run.batches import RealBatches

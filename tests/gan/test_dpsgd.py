@@ -8,12 +8,12 @@ import pytest
 import torch
 from torch import Tensor
 
-from p2pgan.gan.blocks import Batch, Critics, Game
 from p2pgan.gan.layers import Layer
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import MODELS, Model, model
 from p2pgan.gan.players import Adam, Player
 from p2pgan.gan.privacy import PrivacyTerms
+from p2pgan.gan.training_step import Batch, Critics, Game
 from tests.gan.pairs import narrowed
 
 NODES, DRAWN, BATCH = 2, 3, 4

@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 from torch import Tensor
 
 from p2pgan.config.training import JudgesConfig
-from p2pgan.gan.blocks import Batch, Feed, Game
 from p2pgan.gan.judges import Asking, AskingBlock, Opinion, Turns, rule_of, together
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.losses import LOSSES, loss
 from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.training_step import Batch, Feed, Game
 from tests.gan.pairs import DIGITS
 
 RULES: tuple[Any, ...] = ("mean", "odds", "forgiver-first", "forgiving")

@@ -14,13 +14,13 @@ from hypothesis import strategies as st
 from torch import Tensor
 from torch.nn import functional
 
-from p2pgan.gan.blocks import Batch, Critics, Game
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import LOSSES, loss
 from p2pgan.gan.md_gan import Fakes, Source, combined, criticise, dense, kept_values, sparse
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.training_step import Batch, Critics, Game
 from tests.gan.pairs import CONV, DIGITS, narrowed
 
 BOUND = {torch.float32: 1e-5, torch.float64: 1e-12}

@@ -7,9 +7,9 @@ import pytest
 import torch
 from torch import Tensor
 
-from p2pgan.gan.blocks import Batch
 from p2pgan.gan.latents import images
 from p2pgan.gan.stores import ORIGINS_MAX, Store, Stores, StoreSettings, origin_of, packet_bytes
+from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import scaled, to_uint8
 from tests.gan.pairs import CONV, DIGITS
 

@@ -12,8 +12,8 @@ from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import ALGORITHMS, OPTIONAL, TRAITS, Algorithm, algorithm
 from p2pgan.mixing.averaging import consensus_distance, mix, mixing_rows, unique_rows
-from p2pgan.mixing.draws import Neighbors
 from p2pgan.mixing.own import Algorithm as OwnAlgorithm
+from p2pgan.mixing.peer_selection import Neighbors
 from p2pgan.run.own_code.loading import admit
 from p2pgan.types import NETS, Net
 

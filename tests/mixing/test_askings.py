@@ -4,7 +4,7 @@ import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.mixing.draws import in_turns
+from p2pgan.mixing.peer_selection import in_turns
 
 COMPLETE = [[other for other in range(5) if other != node] for node in range(5)]
 

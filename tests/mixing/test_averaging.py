@@ -22,7 +22,7 @@ from p2pgan.mixing.averaging import (
     unique_rows,
     weighted_sums,
 )
-from p2pgan.mixing.draws import Arrivals, everyone
+from p2pgan.mixing.peer_selection import Arrivals, everyone
 
 
 def vectors(nodes: int, seed: int = 0, parameters: int = 7) -> Tensor:

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from torch import Tensor
 
 from p2pgan.mixing.averaging import mix, mixing_rows
-from p2pgan.mixing.draws import everyone
 from p2pgan.mixing.fl_gan import Server, asked, count, mean, mean_rows, select, shares
+from p2pgan.mixing.peer_selection import everyone
 from p2pgan.seeds import EVERYONE, stream
 
 SIZE = 9

@@ -10,7 +10,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.mixing.draws import Draw, Neighbors, permutation, push
 from p2pgan.mixing.last_step import (
     CANDIDATE_SHRINKAGE,
     JUDGE_SHRINKAGE,
@@ -25,6 +24,7 @@ from p2pgan.mixing.last_step import (
     merits,
     spreading_rounds,
 )
+from p2pgan.mixing.peer_selection import Draw, Neighbors, permutation, push
 
 votes = st.lists(
     st.builds(Vote, st.sampled_from("abc"), st.sampled_from("abc"), st.floats(0, WORST, width=32)),

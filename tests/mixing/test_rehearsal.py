@@ -6,8 +6,8 @@ import pytest
 
 from p2pgan.mixing import last_step as rehearsal
 from p2pgan.mixing.averaging import mixing_rows
-from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, permutation, push
 from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
+from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, permutation, push
 
 
 def neighbors_of(graph: nx.Graph) -> Neighbors:

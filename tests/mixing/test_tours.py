@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.mixing.draws import Tours, extended, stops
+from p2pgan.mixing.peer_selection import Tours, extended, stops
 
 ROUNDS = 200
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from p2pgan.config.exchange import ExchangeConfig
 from p2pgan.mixing.averaging import shares
-from p2pgan.mixing.draws import push
+from p2pgan.mixing.peer_selection import push
 from p2pgan.mixing.weights import (
     MOST_TIMES,
     Averaging,

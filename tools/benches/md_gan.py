@@ -19,7 +19,6 @@ import typer
 from torch import Tensor
 
 from p2pgan.config.training import TrainConfig
-from p2pgan.gan.blocks import Batch, Critics, DiscriminatorStep, Game, Logits
 from p2pgan.gan.cohort import Cohort, Inputs, mean_losses
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
@@ -28,6 +27,7 @@ from p2pgan.gan.md_gan import Fakes, criticise
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Game, Logits
 from p2pgan.seeds import EVERYONE, Purpose, stream
 from tools.benches.counts import criticism, iteration
 from tools.benches.workloads import chosen

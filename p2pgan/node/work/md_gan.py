@@ -12,11 +12,11 @@ from pathlib import Path
 import torch
 
 from p2pgan.errors import RemoteProtocolError
-from p2pgan.gan.blocks import Batch, Critics
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import mean_losses
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.md_gan import Batches, criticise
+from p2pgan.gan.training_step import Batch, Critics
 from p2pgan.node.jobs import Criticised, NodeScores, NodeWork
 from p2pgan.node.saving import (
     NodePlace,

@@ -18,9 +18,9 @@ from torch import Tensor
 
 from p2pgan.mixing.attacks import AIMED, Crowd, forged
 from p2pgan.mixing.averaging import Incoming, Rows
-from p2pgan.mixing.draws import Arrivals
 from p2pgan.mixing.mixers import mixer
 from p2pgan.mixing.own import Arrival
+from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream

@@ -9,7 +9,7 @@ import torch
 
 from p2pgan.gan.judges import Asking, Turns, rule_of
 from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Rows, arrival_weight
-from p2pgan.mixing.draws import Arrivals, in_turns
+from p2pgan.mixing.peer_selection import Arrivals, in_turns
 from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import WORD_BYTES

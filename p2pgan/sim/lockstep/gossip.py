@@ -27,9 +27,9 @@ from p2pgan.mixing.averaging import (
     mixing_rows,
     swapping_rows,
 )
-from p2pgan.mixing.draws import Arrivals, Draw, Neighbors, Tours
 from p2pgan.mixing.drift import movement
 from p2pgan.mixing.last_step import Schedule, averaging_rounds, judging, spreading_rounds
+from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
 from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.record import schema

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 from torch import Tensor
 
-from p2pgan.mixing.draws import Arrivals
 from p2pgan.mixing.last_step import WORST, Schedule, Stage, Voter
+from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.run.experiment import Experiment
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog
 from p2pgan.sim.parallel.collectives import RankNodes

@@ -12,7 +12,7 @@ from scipy.sparse import csr_array
 
 from p2pgan.errors import ConfigError
 from p2pgan.mixing import averaging
-from p2pgan.mixing.draws import Arrivals, everyone, permutation, push
+from p2pgan.mixing.peer_selection import Arrivals, everyone, permutation, push
 from p2pgan.sim.parallel import collectives as module
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks

@@ -13,7 +13,7 @@ from p2pgan.mixing.averaging import merge
 from p2pgan.node.wire import Outbox, QueuedVector
 from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.links.handshake import Link
-from p2pgan.protocol.links.rewiring import Rewiring
+from p2pgan.protocol.links.joins_and_deaths import Rewiring
 from p2pgan.protocol.membership.rumors import RumorQueues
 from p2pgan.protocol.membership.swim import Membership
 from p2pgan.protocol.membership.table import Suspicions

@@ -9,9 +9,9 @@ import torch
 import typer
 from typer.testing import CliRunner
 
-from p2pgan.gan.blocks import Critics
 from p2pgan.gan.cohort import Cohort
 from p2pgan.gan.models import model
+from p2pgan.gan.training_step import Critics
 from tools.benches import md_gan as bench_split
 from tools.benches.counts import criticism, iteration, products
 from tools.benches.md_gan import ROUND, WORKLOADS, Cost, Workload, cost_s, measure

@@ -5,8 +5,8 @@ from typing import Final
 
 from p2pgan.node.members import timing_of
 from p2pgan.overlay.mending import adjacency_now
+from p2pgan.protocol.links.joins_and_deaths import GONE
 from p2pgan.protocol.links.neighborhood import GREET_AGAIN_MAX_S, REFUSED_S
-from p2pgan.protocol.links.rewiring import GONE
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.settings import Timing
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant

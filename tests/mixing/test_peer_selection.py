@@ -10,8 +10,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pgan.errors import OverlayError
-from p2pgan.mixing import draws
-from p2pgan.mixing.draws import Draw, Neighbors, everyone, matching, permutation, push, push_targets
+from p2pgan.mixing import peer_selection
+from p2pgan.mixing.peer_selection import (
+    Draw,
+    Neighbors,
+    everyone,
+    matching,
+    permutation,
+    push,
+    push_targets,
+)
 
 
 def rng(seed: int = 0) -> np.random.Generator:
@@ -147,7 +155,7 @@ def test_many_nodes_on_a_complete_overlay_cost_no_matching(
     monkeypatch: pytest.MonkeyPatch, fixed_points: bool
 ) -> None:
     """A matching among all pairs of 1,000 nodes took longer than some rounds of training."""
-    monkeypatch.setattr(draws, "_cheapest_permutation", None)
+    monkeypatch.setattr(peer_selection, "_cheapest_permutation", None)
     arrivals = permutation(fixed_points=fixed_points)(complete(300), rng())
     assert {len(sources) for sources in arrivals} == ({0, 1} if fixed_points else {1})
 

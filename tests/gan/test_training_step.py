@@ -12,11 +12,11 @@ import torch
 from torch import Tensor
 from torch.utils._python_dispatch import TorchDispatchMode
 
-from p2pgan.gan.blocks import Batch, Block, Feed, Game, Logits
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.losses import LOSSES, Curve, loss
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.players import Adam, Player
+from p2pgan.gan.training_step import Batch, Block, Feed, Game, Logits
 
 NODES, BATCH = 2, 4
 
