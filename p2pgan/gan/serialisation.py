@@ -39,7 +39,7 @@ def restored(value: Any, saved: Any) -> Any:
     if hasattr(value, "STATE"):
         for name in value.STATE:
             before = getattr(value, name)
-            if (after := restored(before, saved[name])) is not before:
+            if (after := restored(before, _entry(saved, name, before))) is not before:
                 setattr(value, name, after)
     elif isinstance(value, np.random.Generator):
         go_to(value, saved)
@@ -57,6 +57,15 @@ def restored(value: Any, saved: Any) -> Any:
     else:
         return saved
     return value
+
+
+def _entry(saved: dict[str, Any], name: str, value: Any) -> Any:
+    """An attribute's saved value, also from a snapshot that has it under a former name."""
+    if name in saved:
+        return saved[name]
+    if name == "_round":
+        return {"tracked": dict(zip(value.tracked, saved["_tracked"], strict=True))}
+    return saved[{"_attackers": "_liars", "_lossy": "_telling"}[name]]
 
 
 def _plain(value: Any) -> Any:
