@@ -319,7 +319,7 @@ def test_two_tasks_find_each_other_through_the_shared_folder(
     """Each is asked to start its node where the overlay says that it is; ids begin anywhere."""
     shared = tmp_path / "shared"
     python = shlex.quote(sys.executable)
-    program = f'[ "$1" = topology ] && exec {python} -m p2pgan "$@"; printf "%s\\n" "$@"'
+    program = f'[ "$1" = overlay ] && exec {python} -m p2pgan "$@"; printf "%s\\n" "$@"'
     common = {
         **shims(program),
         "SHARED": str(shared),
