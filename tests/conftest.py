@@ -1,6 +1,5 @@
 """What every test needs: torch in the same surroundings as under the command line."""
 
-import gc
 import os
 import signal
 from collections.abc import Callable, Iterable
@@ -25,11 +24,6 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     # Under `nohup`. Children inherit an ignored signal, but not a handler.
     signal.signal(signal.SIGHUP, lambda number, frame: None)
-
-
-def pytest_collection_finish():
-    """Keeps the garbage collector from walking all modules and tests again and again."""
-    gc.freeze()
 
 
 Line = tuple[str, Body]
