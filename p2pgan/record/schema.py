@@ -203,7 +203,7 @@ UNRECORDED: Final = ("batches", "feedback", "relay", "shares", "sums")
 refused is."""
 
 
-class VectorBody(Body, frozen=True, kw_only=True):
+class _Vector(Body, frozen=True, kw_only=True):
     """The fields that all records of a vector share."""
 
     peer: str
@@ -225,21 +225,25 @@ class VectorBody(Body, frozen=True, kw_only=True):
     """Share of the vector in what the receiver mixes, in [0, 1]."""
 
 
-class VectorSent(VectorBody, frozen=True, kw_only=True):
+VectorBody = _Vector
+"""The type of any record of a vector."""
+
+
+class VectorSent(_Vector, frozen=True, kw_only=True):
     """A vector was handed to the network."""
 
     bytes: int
     """Size of the vector as sent, headers not counted."""
 
 
-class VectorReceived(VectorBody, frozen=True, kw_only=True):
+class VectorReceived(_Vector, frozen=True, kw_only=True):
     """A vector arrived whole and was accepted."""
 
     bytes: int
     """Size of the vector as sent, headers not counted."""
 
 
-class VectorMixed(VectorBody, frozen=True, kw_only=True):
+class VectorMixed(_Vector, frozen=True, kw_only=True):
     """A received vector went into the node's own networks."""
 
     bytes: int | None = None
@@ -249,12 +253,12 @@ class VectorMixed(VectorBody, frozen=True, kw_only=True):
     two, times `weight`, was added (`ad-psgd`); left out where it went into a mean."""
 
 
-class VectorReturned(VectorBody, frozen=True, kw_only=True):
+class VectorReturned(_Vector, frozen=True, kw_only=True):
     """A vector that its receiver refused went back into the networks of its sender, as they were
     when it was sent (`push-sum`, which loses nothing); `peer` is who refused it."""
 
 
-class VectorJudged(VectorBody, frozen=True, kw_only=True):
+class VectorJudged(_Vector, frozen=True, kw_only=True):
     """A received pair was scored on the node's own shard, which is its vote (`final = "agree"`)."""
 
     score: float
@@ -263,7 +267,7 @@ class VectorJudged(VectorBody, frozen=True, kw_only=True):
     """Size of the vector as sent, headers not counted."""
 
 
-class VectorDropped(VectorBody, frozen=True, kw_only=True):
+class VectorDropped(_Vector, frozen=True, kw_only=True):
     """A vector was given up, by its sender on the way or by its receiver."""
 
     reason: str
