@@ -38,7 +38,7 @@ TESTS = (
     "tests/inspect/exports",
     "tests/inspect/report/test_page.py",
     "tests/inspect/test_pictures.py",
-    "tests/mixing/test_draws.py",
+    "tests/mixing/test_peer_selection.py",
     "tests/mixing/test_secure_keys.py",
     "tests/overlay",
     "tests/protocol/test_frames.py",
