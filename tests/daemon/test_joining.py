@@ -12,7 +12,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.training import ScoreConfig
 from p2pgan.daemon import joining
-from p2pgan.daemon.network.keys import Keyring, create
+from p2pgan.daemon.network.keys import create
 from p2pgan.daemon.network.transport import Transport
 from p2pgan.daemon.up.processes import NodeProcesses
 from p2pgan.daemon.up.supervisor import UpOptions, gathered, reserve_ports
@@ -151,15 +151,6 @@ def family(tmp_path: Path, until: Until) -> Iterator[NodeProcesses]:
         yield found
 
 
-def admits(member, run):
-    """Whether a member has found the new key; it looks twice a second."""
-    try:
-        joining.ask(member, keys=Keyring(run.keys, "new"))
-    except TransportError:
-        return False
-    return True
-
-
 def newcomer(member, run, out, *more):
     own = "--id", "new", "--address", "tcp://127.0.0.1:*", "--out", out, "--keys", run.keys
     return node_start("--join", member, *own, *more)
@@ -173,7 +164,6 @@ def test_a_node_comes_to_daemons_that_run(
     since its key has been put beside theirs."""
     member = bodies(family.directory, NodeStarted)[0].address
     create(family.directory.keys, "new")
-    until(lambda: admits(member, family.directory))
     with newcomer(member, family.directory, tmp_path / "new") as process:
         own = RunDirectory(tmp_path / "new")
         until(lambda: own.node_events("new").exists() and bodies(own, RoundFinished))
@@ -213,7 +203,6 @@ def test_a_worker_comes_to_a_coordinator_that_runs(
         until(lambda: run.event_files() and len(bodies(run, RoundFinished, "coordinator")) > 2)
         hub = bodies(run, NodeStarted, "coordinator")[0].address
         create(run.keys, "new")
-        until(lambda: admits(hub, run))
         with newcomer(hub, run, tmp_path / "new", "--data", sites / "a") as process:
             own = RunDirectory(tmp_path / "new")
             until(lambda: own.node_events("new").exists() and bodies(own, RoundFinished))

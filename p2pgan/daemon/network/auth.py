@@ -51,7 +51,10 @@ class Authenticator:
         poller: zmq.Poller,
         keys: Keyring,
         say: Callable[[str], None],
+        check_keys: Callable[[], None] = lambda: None,
     ) -> None:
+        """`check_keys` rereads the key files, before a caller with an unknown key is denied."""
+        self._check_keys = check_keys
         self._context, self._poller, self._keys, self._say = context, poller, keys, say
         self._told: set[str] = set()
         self._callers: dict[int, str] = {}
@@ -101,6 +104,8 @@ class Authenticator:
             key = z85.encode(credentials[0]).decode()
             if time.monotonic() < self._banned_s.get(key, -math.inf):
                 return DENIED, ""
+            if self._keys.node_of(key) is None:
+                self._check_keys()
             if self._keys.node_of(key) is not None:
                 return (OK, key) if self._may_call(key) else (BUSY, "")
             self._tell(

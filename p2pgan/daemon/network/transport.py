@@ -50,6 +50,9 @@ from p2pgan.record.schema import LinkChanged, Way
 KEYS_S: Final = 0.5
 """Interval between checks of the key files; most rounds take longer."""
 
+EARLY_CHECKS: Final = 4
+"""Further checks per interval for callers with unknown keys; bounded, since anybody can call."""
+
 TOO_OLD: Final = "its version of p2pgan needs an open port on both sides"
 
 LAST_WORDS_S: Final = 1.0
@@ -96,7 +99,7 @@ class Transport:
         """Answers to callers that were gone or did not read."""
         self.tallies = Tallies()
         self._intake = Intake()
-        self._keys, self._look_s = keys, -math.inf
+        self._keys, self._look_s, self._early_checks = keys, -math.inf, 0
         self._authenticator: Authenticator | None = None
         self._dialer = Dialer(self._context, self._poller, self._intake, keys, clock, say)
         self._has_circuits = station is not None
@@ -127,7 +130,9 @@ class Transport:
         if places.remark:
             say(f"warning: {places.remark}")
         if keys is not None:  # before the port opens
-            self._authenticator = Authenticator(self._context, self._poller, keys, say)
+            self._authenticator = Authenticator(
+                self._context, self._poller, keys, say, self._check_keys_early
+            )
         first, *others = places.addresses
         own = keys.own if keys else None
         self._router, self._arrivals = listen(self._context, first, own, others)
@@ -439,11 +444,22 @@ class Transport:
         self._dialer.hang_up(peer)
 
     def _follow_keys(self) -> None:
-        """Applies changed key files: cuts revoked peers and calls newly authorized ones."""
-        if self._keys is None or self._authenticator is None or self._clock() < self._look_s:
+        if self._authenticator is None or self._clock() < self._look_s:
             return
-        self._look_s = self._clock() + KEYS_S
+        self._look_s, self._early_checks = self._clock() + KEYS_S, EARLY_CHECKS
         self._authenticator.attend()
+        self._check_keys()
+
+    def _check_keys_early(self) -> None:
+        """A newcomer may call in the moment after its key was copied."""
+        if self._early_checks:
+            self._early_checks -= 1
+            self._check_keys()
+
+    def _check_keys(self) -> None:
+        """Applies changed key files: cuts revoked peers and calls newly authorized ones."""
+        assert self._keys is not None
+        assert self._authenticator is not None
         changed = self._keys.look()
         if changed:
             self._authenticator.cut_strangers()

@@ -132,6 +132,29 @@ def test_an_unknown_key_does_not(
     assert serves(called, join, until)
 
 
+def test_a_key_counts_from_the_moment_it_is_copied(called, folder, join, until, monkeypatch):
+    monkeypatch.setattr(transport, "KEYS_S", 1e6)
+    called.of(ev.Received)  # the last regular check
+    create(folder, "D")
+    newcomer = join("D", A=called.transport.address)
+    until(lambda: called.of(ev.LinkUp) or newcomer.of(ev.LinkUp))
+    assert (turned_away(called), called.said) == (0, [])
+
+
+def test_strangers_cause_few_checks_of_the_key_files(called, until, monkeypatch):
+    monkeypatch.setattr(transport, "KEYS_S", 1e6)
+    called.of(ev.Received)
+    checks = []
+    monkeypatch.setattr(called.keys, "look", lambda: checks.append(1))
+    with zmq.Context() as context:
+        for _ in range(transport.EARLY_CHECKS + 3):
+            with context.socket(zmq.DEALER) as stranger:
+                stranger.setsockopt(zmq.LINGER, 0)
+                encrypt(stranger, called, zmq.curve_keypair())
+                assert is_turned_away(stranger, called, until)
+    assert len(checks) == transport.EARLY_CHECKS
+
+
 def test_who_has_no_key_does_not(
     called: Party, dealer: Any, join: Callable[..., Party], until: Until
 ) -> None:
