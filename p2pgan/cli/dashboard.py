@@ -49,7 +49,7 @@ def dashboard(
     runs: Annotated[
         list[Path] | None,
         typer.Argument(
-            metavar="RUN...",
+            metavar="RUN",
             help="Runs, comparisons, or folders of them.  [default: runs]",
             autocompletion=run_paths,
         ),

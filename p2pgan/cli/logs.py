@@ -526,7 +526,7 @@ def report(
 def fetch(
     members: Annotated[
         list[str],
-        typer.Argument(metavar="ADDRESS...", help="Any member, such as tcp://10.0.0.3:5550."),
+        typer.Argument(metavar="ADDRESS", help="Any member, such as tcp://10.0.0.3:5550."),
     ],
     keys: KeysOption = None,
     out: Annotated[

@@ -27,6 +27,7 @@ class LogTraits(NamedTuple):
 
 
 LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
+    "gossip": LogTraits(),
     "gossip-ind": LogTraits(groups=APART),
     "gossip-swap": LogTraits(groups=[("G",)]),
     "gossip-feedback": LogTraits(groups=[("G",)]),

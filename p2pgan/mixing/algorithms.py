@@ -1,7 +1,7 @@
 """The built-in algorithms, and what each answers about its exchanges.
 
-To add one, add a row to `ALGORITHMS`. A new draw or mixing rule goes into the row's `own`, written
-like a user's `p2pgan.Algorithm`, and then runs under all three clocks.
+To add one, add a row to `ALGORITHMS` and run `tools/make_reference.py`. A new draw or mixing rule
+goes into the row's `own`, written like a user's `p2pgan.Algorithm`, and runs under every clock.
 """
 
 import math

@@ -269,16 +269,17 @@ def _check(config: Mapping[str, Any], at: str) -> None:
             )
 
 
-def _own_groups(log: Log) -> Sequence[tuple[Net, ...]]:
-    """The networks that travel together in a user's algorithm, which only the log tells here.
+def _logged_groups(log: Log) -> Sequence[tuple[Net, ...]]:
+    """The networks that travel together, for an algorithm that `GROUPS` does not list.
 
     Raises:
         RecordError: if its mixer has made anything but weighted means.
     """
-    is_apart = False
+    groups: set[tuple[Net, ...]] = set()
     for record in skimmed(log):
         if isinstance(record.body, VectorMixed):
-            is_apart = is_apart or len(record.body.nets) == 1
+            if record.body.purpose is None:
+                groups.add(tuple(record.body.nets))
             if record.body.weight is None:
                 raise RecordError(
                     expected="a mixer that makes weighted means",
@@ -286,14 +287,14 @@ def _own_groups(log: Log) -> Sequence[tuple[Net, ...]]:
                     at=str(log),
                     hint="`p2pgan logs exchanges` shows who sent to whom",
                 )
-    return APART if is_apart else [NETS]
+    return [group for group in APART if group in groups] or [NETS]
 
 
 def _courses(log: Log, begun: Record, nets: Sequence[Net]) -> Iterator[MixingMode]:
     """One for each group of networks that travels together."""
     assert isinstance(begun.body, RunStarted)
     algorithm = begun.body.config["algorithm"]
-    for group in _own_groups(log) if is_own(algorithm) else GROUPS.get(algorithm, [NETS]):
+    for group in GROUPS.get(algorithm) or _logged_groups(log):
         if not {*group}.isdisjoint(nets):
             yield MixingMode(
                 nets=group,
