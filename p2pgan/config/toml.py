@@ -99,6 +99,8 @@ ADDED: Final = (
     "fl.step_size",
     "train.augment",
     "train.projection",
+    "train.optimizer",
+    "md.images",
 )
 """Keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""

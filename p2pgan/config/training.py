@@ -173,6 +173,8 @@ class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The generator's Adam step size; `None`: by the model."""
     learning_rate_d: float | None = None
     """The discriminator's Adam step size; `None`: by the model."""
+    optimizer: Literal["adam", "sgd"] = "adam"
+    """`adam`, or `sgd`: plain steps along the gradient, without moments."""
     beta1: float = 0.5
     """Adam's first-moment decay; GANs want less than 0.9."""
     beta2: float = 0.999

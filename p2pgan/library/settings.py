@@ -21,6 +21,8 @@ class TrainSettings(TypedDict, total=False):
     """The generator's Adam step size; `None`: by the model."""
     learning_rate_d: float | None
     """The discriminator's Adam step size; `None`: by the model."""
+    optimizer: Literal["adam", "sgd"]
+    """`adam`, or `sgd`: plain steps along the gradient, without moments."""
     beta1: float
     """Adam's first-moment decay; GANs want less than 0.9."""
     beta2: float
@@ -273,6 +275,8 @@ class SplitSettings(TypedDict, total=False):
     share: float
     """Share of feedback values sent, largest magnitudes first. Positions go along, so only below
     0.5 saves traffic."""
+    images: Literal["float32", "bytes"]
+    """Generated batches travel as `float32`, or as `bytes`, which halves the traffic."""
 
 
 class RobustSettings(TypedDict, total=False):
