@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from p2pgan.inspect.progress import left_text, mean_fid, time_left_s, trend
+from p2pgan.inspect.progress import in_steps, left_text, mean_fid, time_left_s, trend
 
 
 @pytest.mark.parametrize(
@@ -37,3 +37,13 @@ def test_time_left_goes_by_the_pace_so_far():
 def test_a_diverged_node_is_not_left_out_of_the_mean():
     assert (mean_fid([]), mean_fid([1, 3])) == (None, 2)
     assert math.isnan(mean_fid([1, None]))
+
+
+def test_a_plateau_far_from_real_images_is_told_apart():
+    assert trend([687, 599, 545, 562, 580, 590, 595], 9.4) == "far"
+    assert trend([83, 36, 20, 19, 20, 19, 19], 9.4) == "plateau"
+
+
+def test_a_long_curve_is_averaged_in_steps():
+    curve = [(1, 9.0), (11, 6.0), (12, 4.0), (50, 3.0), (100, 2.0)]
+    assert (in_steps(curve), in_steps(curve[:1])) == ([9, 5, 3, 2], [9])

@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
 from typing import Any, Final
@@ -14,11 +14,20 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from p2pgan.dashboard.answers import Json, number
+from p2pgan.dashboard.cards.class_mix import mix_of
 from p2pgan.dashboard.state.timeline import figure_in
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.liveness import STATUSES, Status
-from p2pgan.inspect.progress import Trend, left_text, mean_fid, time_left_s, trend
+from p2pgan.inspect.progress import (
+    STEPS,
+    Trend,
+    left_text,
+    mean_fid,
+    time_left_s,
+    trend,
+    trend_text,
+)
 from p2pgan.inspect.report.verdict import TITLES, RunStatus
 from p2pgan.inspect.text import duration_text
 from p2pgan.record.rundir import RunDirectory
@@ -32,18 +41,8 @@ STUCK_ROUNDS: Final = 10
 STUCK_S: Final = 60.0
 """In real time it must also be silent this long, since scoring and saving take time."""
 
-STEPS: Final = 10
-"""Segments of the run whose mean FIDs give its trend."""
-
-VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
-    "unknown": ("Too early to say", "Too few scores to say"),
-    "learning": ("It is learning", "It kept learning"),
-    "plateau": ("Learned, now level", "Learned, then level"),
-    "flat": ("Not improving", "It did not improve"),
-    "worse": ("Getting worse", "It got worse"),
-    "diverged": ("It has diverged", "It has diverged"),
-}
-"""The wording of each trend during the run and after it."""
+SWAP_HINT: Final = "the shards are uneven: try `--algorithm gossip-swap`"
+"""For plain gossip that is level far from real images."""
 
 
 class Ranked(msgspec.Struct, frozen=True):
@@ -86,7 +85,7 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     finished: list[str] = []
     """Nodes that completed their training."""
     warnings: list[str]
-    """The warnings of the summary, once the run is over."""
+    """The warnings of the summary, once the run is over, and what to try."""
 
 
 def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = time.time) -> Glance:
@@ -94,13 +93,15 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
     look = _Look(run, at_s, clock())
     fids, ranked, is_over = look.fids(), look.ranked(), look.standing != "running"
     tendency = "diverged" if "diverged" in look.troubles else trend(fids, look.real_fid())
-    verdict = VERDICTS[tendency][is_over]
-    if tendency == "diverged" and ranked and not look.is_shared:
-        verdict = "Partly diverged"
+    verdict = trend_text(tendency, is_over=is_over, has_sound=bool(ranked) and not look.is_shared)
     if run.timeline.is_stand_in:
         tendency, verdict = "unknown", "No networks trained"
     has_ranks = len(ranked) > 1 and not look.is_shared
-    warnings = look.summary.get("warnings") if is_over else None
+    told = look.summary.get("warnings") if is_over else None
+    warnings = [str(line) for line in told] if isinstance(told, list) else []
+    is_plain = run.timeline.settings.get("algorithm") == "gossip"
+    if tendency == "far" and is_plain and mix_of(run.timeline)["is_uneven"]:
+        warnings.append(SWAP_HINT)
     time_text, time_note = look.times()
     return Glance(
         standing=look.standing,
@@ -124,7 +125,7 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         nodes=int((look.ids != COORDINATOR).sum()),
         troubles=look.troubles,
         finished=look.finished(),
-        warnings=[str(line) for line in warnings] if isinstance(warnings, list) else [],
+        warnings=warnings,
     )
 
 

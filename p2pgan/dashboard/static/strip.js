@@ -5,7 +5,7 @@ import { element } from "./dom.js";
 import { followMix } from "./mix.js";
 import { count, many, number } from "./words.js";
 
-const TONES = { learning: "good", plateau: "good", flat: "warn", worse: "bad", diverged: "bad" };
+const TONES = { learning: "good", plateau: "good", far: "warn", flat: "warn", worse: "bad", diverged: "bad" };
 const NAMED = 3; // nodes of one trouble
 const SILENCE_MS = 5000; // a run that hangs sends no frames
 
@@ -69,10 +69,11 @@ export class Strip {
   }
 
   _troubles() {
-    const { troubles, nodes } = this.glance;
+    const { troubles, nodes, is_shared } = this.glance;
     const name = "Dead, stuck or diverged";
     const [first, ...rest] = Object.entries(troubles).map(([what, ids]) => this._trouble(what, ids));
-    const all = `of ${many(nodes, "node")}${this.mix?.is_uneven ? ". The shards are uneven." : ""}`;
+    const hub = is_shared ? " and the coordinator" : "";
+    const all = `of ${many(nodes, "node")}${hub}${this.mix?.is_uneven ? ". The shards are uneven." : ""}`;
     if (!first) return { name, big: ["None"], note: [all] };
     const note = rest.length ? rest.flatMap((parts) => [" · ", ...parts]).slice(1) : [all];
     return { name, big: first, note, tone: troubles.dead || troubles.diverged ? "bad" : "warn" };

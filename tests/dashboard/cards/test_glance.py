@@ -135,3 +135,20 @@ def test_the_curve_leaves_out_hostile_nodes_as_the_strip_does(daemons):
     watched = WatchedRun("r", daemons.directory)
     list(watched.look())
     assert watched.state(None)["curves"]["fid"][-1][1] == look(daemons).fid == 100
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "classes", "has_hint"),
+    [("gossip", [0, 90], True), ("gossip", [90, 0], False), ("gossip-swap", [0, 90], False)],
+)
+def test_a_plateau_far_from_real_images_says_what_to_try(run, algorithm, classes, has_hint):
+    run.directory.events.unlink()
+    held = {"a": [90, 0], "b": classes}
+    shards = {node: schema.Shard(images=90, classes=own) for node, own in held.items()}
+    told = {"shards": shards, "class_names": ["0", "1"], "real_fid": 9.4}
+    run.write("", schema.RunStarted(config={"algorithm": algorithm}, versions={}, **told), 0)
+    for round_, fid in enumerate([687, 599, 545, 562, 580, 590, 595], 1):
+        train(run, "a", round_, round_, fid)
+    seen = look(run)
+    assert (seen.trend, seen.verdict) == ("far", "Level, far from real images")
+    assert any("--algorithm gossip-swap" in line for line in seen.warnings) == has_hint
