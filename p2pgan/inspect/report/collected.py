@@ -55,6 +55,8 @@ class ReportData:
         self.distances: dict[str, float] = {}
         """Each generator's latest distance from the mean."""
         self.last: datetime | None = None
+        self.real_fids: list[float] = []
+        """The FID of real images, from each log that has it."""
 
     def add(self, record: Record) -> None:
         """Takes the next record, in the order of wall time."""
@@ -65,6 +67,8 @@ class ReportData:
         match body:
             case RunStarted():
                 self.versions, self.commit = self.versions or body.versions, body.commit
+                if body.real_fid is not None and math.isfinite(body.real_fid):
+                    self.real_fids.append(body.real_fid)
             case RoundFinished() if record.node != COORDINATOR or body.loss_g is not None:
                 self.losses[body.iterations][record.node] = body.loss_d, body.loss_g
             case VectorMixed() if body.staleness_rounds is not None:

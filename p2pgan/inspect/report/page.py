@@ -19,6 +19,7 @@ from markupsafe import Markup
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
+from p2pgan.inspect.progress import mean_fid
 from p2pgan.inspect.recognition import FORGOTTEN
 from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
 from p2pgan.inspect.report.figures import (
@@ -29,7 +30,7 @@ from p2pgan.inspect.report.figures import (
     time_line,
 )
 from p2pgan.inspect.report.mixed import mixed
-from p2pgan.inspect.report.verdict import state_of, verdict
+from p2pgan.inspect.report.verdict import diverged_of, learning, state_of, verdict
 from p2pgan.inspect.summary import RunSummary, summarise
 from p2pgan.inspect.text import bytes_text, count_text, duration_text, figure_text, like, printable
 from p2pgan.inspect.vectors.exchanges import VectorTally
@@ -105,7 +106,7 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
             continue
         notes = [BETTER[name], *([f"scorer: {summary.scorer}"] if summary.scorer else [])]
         if math.isnan(score["mean"]):
-            notes.append("a node has diverged")
+            notes.append(_diverged_note(summary))
         if score["std"] > 0:
             notes.append(f"nodes: {figure_text(score['min'])} to {figure_text(score['max'])}")
         if (real := _number(result, "real", name)) is not None and _number(
@@ -141,6 +142,13 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
     return found
 
 
+def _diverged_note(summary: RunSummary) -> str:
+    diverged, scored = diverged_of(summary)
+    if diverged < 2:
+        return "a node has diverged"
+    return f"{'all' if diverged == scored else f'{diverged:,} of'} {scored:,} nodes have diverged"
+
+
 def _number(result: Mapping[str, Any], table: str, key: str) -> float | None:
     """A number in an untrusted `summary.json`."""
     below = result.get(table)
@@ -167,6 +175,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     summary = summarise(log, collected, vectors=vectors)
     result, tables = _result(log), _tables(log) or collected.traffic.config
     stands = verdict(summary, collected.last, now, is_over=bool(result))
+    real_fid = mean_fid(collected.real_fids) or _number(result, "real", "fid")
     has_log = vectors.writers
     states = {
         node.node: state_of(node, stands.standing, has_log=node.node in has_log)
@@ -180,6 +189,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,
         verdict=stands,
+        learning=learning(summary, real_fid, stands.standing),
         states=states,
         now=now,
         tiles=tiles(summary, result, collected),

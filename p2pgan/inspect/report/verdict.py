@@ -1,13 +1,15 @@
 """The overall state of a run and of each node, as the report words it."""
 
+import math
 from datetime import datetime
 from typing import Final, Literal
 
 import msgspec
 
 from p2pgan.inspect.drawing.overlay_map import State
+from p2pgan.inspect.progress import Trend, in_steps, trend, trend_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
-from p2pgan.inspect.text import count_text
+from p2pgan.inspect.text import count_text, figure_text
 from p2pgan.types import COORDINATOR
 
 RunStatus = Literal["finished", "stopped", "running", "silent", "empty"]
@@ -40,6 +42,37 @@ def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_ove
     silent_s = (now - last).total_seconds() if last else 0.0
     standing = _standing(summary, is_live=not is_over and silent_s < SILENT_AFTER_S)
     return Verdict(standing=standing, title=TITLES[standing], told=_told(standing, summary, last))
+
+
+class Learning(msgspec.Struct, frozen=True, kw_only=True):
+    """Whether the run has learned, by the rule of the dashboard's strip."""
+
+    trend: Trend
+    title: str
+    told: str
+    """The scores behind it; empty without any."""
+
+
+def learning(summary: RunSummary, real_fid: float | None, standing: RunStatus) -> Learning | None:
+    """`None` for a run without scores."""
+    diverged, scored = diverged_of(summary)
+    if not scored:
+        return None
+    curve = [(point.iterations, point.fid.mean) for point in summary.curves.scores]
+    fids = in_steps([point for point in curve if math.isfinite(point[1])])
+    tendency = "diverged" if diverged else trend(fids, real_fid)
+    title = trend_text(tendency, is_over=standing != "running", has_sound=diverged < scored)
+    told = ""
+    if fids and not diverged:
+        way = " → ".join(map(figure_text, [fids[0], *fids[1:][-1:]]))
+        told = f"FID {way}" + (f"; real images score {figure_text(real_fid)}" if real_fid else "")
+    return Learning(trend=tendency, title=title, told=told)
+
+
+def diverged_of(summary: RunSummary) -> tuple[int, int]:
+    """How many nodes have diverged, and how many have scores."""
+    fids = [node.fid for node in summary.nodes if node.is_scored]
+    return sum(fid is None or not math.isfinite(fid) for fid in fids), len(fids)
 
 
 def state_of(node: NodeSummary, standing: RunStatus, *, has_log: bool) -> State:

@@ -194,3 +194,22 @@ def test_the_fid_against_all_test_images_has_a_tile(run: RunDirectory, write) ->
         run.events, [("a", Scores(round=1, iterations=20, fid=9.0, ms=2.0, samples=50, **shared))]
     )
     assert _tiles(run, {})["FID (all)"].value == "12.0"
+
+
+@pytest.mark.parametrize(
+    ("fids", "told"),
+    [
+        ([300, 200, 100], ["It kept learning. FID 300"]),
+        ([687, 599, 545, 562, 580, 590, 595], ["Level, far from real images."]),
+        ([300, None], ["It has diverged.", "all 2 nodes have diverged"]),
+    ],
+)
+def test_it_says_whether_the_run_learned(
+    fids: list[float | None], told: list[str], tmp_path: Path, write: Write
+) -> None:
+    lines: list[tuple[str, Body]] = [("", RunStarted(config={}, versions={}, real_fid=9.4))]
+    for i, fid in enumerate(fids, 1):
+        lines += [(n, Scores(round=i, iterations=10 * i, fid=fid, samples=5)) for n in "ab"]
+    write(tmp_path / "log", lines)
+    text = Page(report(tmp_path / "log", NOW, {})).text
+    assert [one for one in told if one not in text] == []
