@@ -14,6 +14,8 @@ from p2pgan.inspect.terminal.sentences import (
     weigh,
 )
 from p2pgan.record.schema import Record
+from p2pgan.text.escaping import printable
+from p2pgan.types import COORDINATOR
 
 UNTOLD: Final = (DETAILS - {"run_started"}) | {"round_finished"}
 """Frequent record kinds that are counted and drawn but make no line."""
@@ -62,6 +64,21 @@ class Chronicle:
             self.run.append(news := _news(told, number, at_s))
             if news.about not in ("", record.node):
                 self.stories.setdefault(news.about, []).append(news)
+
+    def tell_divergence(self, node: str, number: int, at_s: float) -> None:
+        """Warns that `node` has diverged, which record `number` is the first to show."""
+        news = NewsLine(
+            id=number,
+            at_s=at_s,
+            node=node,
+            kind="diverged",
+            weight="warning",
+            text=f"{'the' if node == COORDINATOR else 'node'} {printable(node)} diverged",
+            about=node,
+            predicate="diverged",
+        )
+        self.run.append(news)
+        self.stories.setdefault(node, []).append(news)
 
 
 def _news(record: Record, number: int, at_s: float) -> NewsLine:

@@ -354,6 +354,8 @@ class Timeline:
         if is_diverged != (node in self._diverged):
             self._diverged ^= {node}
             self.divergences.add((self.count, self._index[node], is_diverged))
+            if is_diverged and node not in self.hostile:
+                self.chronicle.tell_divergence(node, self.count, self.end_s)
 
     def _node_started(self, node: str, _: NodeStarted) -> None:
         self._note_restart(node)

@@ -5,6 +5,8 @@ import { stateOf, time } from "./words.js";
 
 const MARKS = { warning: "!", news: "•", progress: "·" };
 const NAMES_MAX = 3; // most nodes named in one line
+const WARNINGS_S = 0.1; // most time between the warnings of one line
+const OTHERS_S = 2; // and between its other news
 
 /**
  * One line for news of the same words. `seek(at_s)` goes to its moment, `choose(id)` to a node;
@@ -38,13 +40,14 @@ function names(group, choose) {
   return [noun, ...parts, left > 0 ? ` and ${left} more` : "", group[0].about ? " " : ": "];
 }
 
-/** Merge adjacent lines with the same text. */
+/** Merge adjacent lines with the same text and about the same time. */
 function grouped(news) {
   const groups = [];
   const said = ({ predicate, text }) => predicate || text;
   for (const one of news) {
     const last = groups.at(-1);
-    if (last && said(last[0]) === said(one)) last.push(one);
+    const near_s = one.weight === "warning" ? WARNINGS_S : OTHERS_S;
+    if (last && said(last[0]) === said(one) && last[0].at_s - one.at_s <= near_s) last.push(one);
     else groups.push([one]);
   }
   return groups;
