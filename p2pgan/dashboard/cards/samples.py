@@ -29,7 +29,7 @@ _GENERATING: Final = threading.Lock()
 
 async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
     """A node's pictures after `end` records, the earliest first; the coordinator's for a worker
-    that saved none."""
+    that saved none. A picture of a generator that was scored has its `fid`."""
     saved = _saved(run, node, end)
     if not saved and (saved := _saved(run, COORDINATOR, end)):
         node = COORDINATOR
@@ -40,6 +40,13 @@ async def film_of(run: WatchedRun, node: str, end: int) -> dict[str, Any]:
     made = None if frames else await _from_checkpoint(run, node, end)
     if made is not None:
         frames = [{"iterations": made.iterations, "count": made.count, "record": end}]
+    scores = run.timeline.scores.between(0, run.timeline.count)
+    own = scores[scores["node"] == run.timeline.index(node)]
+    fids = {scored: fid for scored, fid in own[["scored", "fid"]].tolist() if math.isfinite(fid)}
+    frames = [
+        one | {"fid": fids[one["iterations"]]} if one["iterations"] in fids else one
+        for one in frames
+    ]
     return {"node": node, "frames": frames, "is_from_checkpoint": made is not None}
 
 

@@ -224,8 +224,9 @@ class ChartPart(CardPart, frozen=True):
 class Sheet(msgspec.Struct, frozen=True):
     label: str
     image: bytes
-    address: str = ""
-    """The picture's URL, relative to the page."""
+    node: str = ""
+    iterations: int | None = None
+    fid: float | None = None
 
 
 class SamplesPart(CardPart, frozen=True):
@@ -234,7 +235,7 @@ class SamplesPart(CardPart, frozen=True):
     sheets: Annotated[list[Sheet], SOME]
 
     def data(self) -> CsvRows:
-        return ({"samples": sheet.label, "address": sheet.address} for sheet in self.sheets)
+        return ({"iteration": s.iterations, "node": s.node, "FID": s.fid} for s in self.sheets)
 
     def pngs(self) -> list[bytes]:
         return [sheet.image for sheet in self.sheets]

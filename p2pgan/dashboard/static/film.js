@@ -41,11 +41,13 @@ export class Film {
     const how = is_from_checkpoint ? "made from its checkpoint" : "from the same noise, by iteration";
     this.note.textContent = frames.length ? how : this.film ? noSamples(this.run) : this.isAsked ? "Loading…" : "";
     const shown = spread(frames, Math.max(2, Math.floor(this.frames.clientWidth / FRAME_PX)));
-    const figures = shown.map(({ iterations, record }) => {
+    const figures = shown.map(({ iterations, record, fid }) => {
       const src = sheetOf(run, node, { record, ...LAYOUT });
       const alt = `Samples after ${count(iterations)} iterations`;
       const there = [...this.frames.children].find((figure) => figure.firstChild.getAttribute("src") === src);
-      return there ?? element("figure", {}, element("img", { src, alt }), element("figcaption", {}, count(iterations)));
+      const figure = there ?? element("figure", {}, element("img", { src, alt }), element("figcaption", {}, count(iterations)));
+      figure.firstChild.about = { node, iterations, fid };
+      return figure;
     });
     this.frames.replaceChildren(...figures);
   }

@@ -106,10 +106,11 @@ export class NodePanel {
     slider.hidden = samples.length < 2;
     if (wasLast) this.sample = samples.length - 1;
     slider.value = this.sample = Math.min(this.sample, samples.length - 1);
-    const { record, iterations, count: images } = samples[this.sample];
+    const { record, iterations, fid, count: images } = samples[this.sample];
     const text = `${many(images, "image")} after ${count(iterations)} iterations`;
     const src = sheetOf(this.run, film.node, { record, columns: images > 16 ? 8 : 4 });
     if (image.getAttribute("src") !== src) image.src = src;
+    image.about = { node: film.node, iterations, fid };
     image.alt = `${text}, made by the generator of ${called(film.node)}`;
     slider.setAttribute("aria-valuetext", `after ${count(iterations)} iterations`);
     const whose = film.node === this.id ? "" : `, by ${called(film.node)}`;

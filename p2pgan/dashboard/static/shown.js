@@ -1,6 +1,7 @@
 /**
  * What a card shows, as the parts of `dashboard/cards/saving.py`.
  * Tables, lists and pictures are read from the page;
+ * a picture may have `about`: its node, iterations and FID;
  * any other element has a function `saved` that returns its part.
  */
 
@@ -60,7 +61,7 @@ const READERS = {
   p: (line) => line.matches(".warnings:not(:empty)") && { kind: "table", name: "Values", rows: [["Warning", text(line)]] },
   img: (image) => image.src && {
     kind: "samples",
-    sheets: [{ image, address: image.getAttribute("src"), label: text(image.closest("figure")?.querySelector("figcaption")) }],
+    sheets: [{ image, ...image.about, label: text(image.closest("figure")?.querySelector("figcaption")) }],
   },
 };
 

@@ -2,7 +2,11 @@
 
 import csv
 
+import numpy as np
 from playwright.sync_api import expect
+
+from p2pgan.data.sheets import png_sheet
+from p2pgan.record.schema import SamplesSaved
 
 
 def saved(page, form):
@@ -45,3 +49,15 @@ def test_cards_are_saved_with_the_moment_and_the_choices_shown(show, folder, sit
     button.press("Enter")
     page.get_by_role("button", name="PDF").press("Enter")
     expect(page.locator("#save-menu")).to_contain_text("Not saved: the server does not answer")
+
+
+def test_the_film_is_saved_with_iteration_node_and_fid(show, folder, site):
+    run = folder.add("one")
+    (run.directory.path / "s.png").write_bytes(png_sheet(np.zeros((8, 1, 8, 8), "f4"), 8))
+    for iterations in 10, 15, 20:
+        run.write("a", SamplesSaved(path="s.png", iterations=iterations, count=8, columns=8), 20)
+    page = show(f"{site}#one/a")
+    expect(page.get_by_test_id("film").locator("img")).to_have_count(3)
+    page.get_by_test_id("film").locator("button.save").press("Enter")
+    rows = ["iteration,node,FID", "10,a,300.0", "15,a,", "20,a,50.0"]
+    assert saved(page, "CSV").splitlines() == rows
