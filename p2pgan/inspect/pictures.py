@@ -97,12 +97,17 @@ def draw_curves(
 
 
 @styled()
-def scores_figure(curves: Curves, *, has_ms: bool = True, by_time: bool = False) -> "Figure":
-    """The curves of one run in a column, against iterations or virtual time."""
+def scores_figure(
+    curves: Curves, *, has_ms: bool = True, by_time: bool = False, real_fid: float | None = None
+) -> "Figure":
+    """The curves of one run in a column, against iterations or virtual time.
+
+    `real_fid`, that of real images, is a dotted line.
+    """
     names = _panels([curves], has_ms)
     figure = new_figure(CHART_INCHES * len(names) + 0.3, caption=_caption([curves]))
     for name, axes in zip(names, figure.subplots(len(names), squeeze=False).flat, strict=True):
-        _panel(axes, name, [curves], by_time=by_time)
+        _panel(axes, name, [curves], by_time=by_time, real_fid=real_fid)
     right = max(axes.get_xlim()[1] for axes in figure.axes)
     for axes in figure.axes:
         axes.set_xlim(0, right)
@@ -120,7 +125,14 @@ def _caption(curves: Iterable[Curves]) -> str:
     return f"Scores{on}; line: mean over nodes; band: from the lowest to the highest"
 
 
-def _panel(axes: "Axes", name: str, curves: Collection[Curves], *, by_time: bool) -> None:
+def _panel(
+    axes: "Axes",
+    name: str,
+    curves: Collection[Curves],
+    *,
+    by_time: bool,
+    real_fid: float | None = None,
+) -> None:
     def x(point: ScorePoint | ConsensusPoint) -> float | None:
         return point.time_s if by_time else point.iterations
 
@@ -137,21 +149,28 @@ def _panel(axes: "Axes", name: str, curves: Collection[Curves], *, by_time: bool
         "virtual time, s" if by_time else "iterations",
         "diverged" if is_diverged else NOTHING,
     )
+    keys = {}
+    if name == "FID" and axes.lines and real_fid is not None and 0 < real_fid < math.inf:
+        keys["real images"] = axes.axhline(real_fid, color=INK, linestyle=":", linewidth=0.9)
     finish(axes, "", x=unit, y=name, log=name == "FID", empty=empty)
     if name == "FID" and is_diverged and axes.lines and len(curves) == 1:
         first = next(p for curve in curves for p in curve.scores if math.isnan(p.fid.mean))
-        _mark_divergence(axes, x(first))
+        keys |= _mark_divergence(axes, x(first))
+    if keys:
+        key_above(axes, list(keys.values()), list(keys))
     if name != "FID":
         from_zero([axes])
     if name not in BETTER and axes.lines:
         key_above(axes, [stroke(INK), stroke(INK, "--")], ["generators", "discriminators"])
 
 
-def _mark_divergence(axes: "Axes", x: float | None) -> None:
-    """Marks the divergence; the curve alone would suggest a short, healthy run."""
-    if x is not None:
-        key_above(axes, [axes.axvline(x, color=INK, linestyle=":")], ["diverged"])
-        axes.set_xlim(right=max(HEADROOM * x, axes.get_xlim()[1]))
+def _mark_divergence(axes: "Axes", x: float | None) -> dict[str, "Line2D"]:
+    """Marks the divergence and gives its key; the curve alone would suggest a healthy run."""
+    if x is None:
+        return {}
+    line = axes.axvline(x, color=INK, linestyle="-.")
+    axes.set_xlim(right=max(HEADROOM * x, axes.get_xlim()[1]))
+    return {"diverged": line}
 
 
 @styled()

@@ -17,6 +17,7 @@ from p2pgan.inspect.pictures import (
     image_rows,
     sample_grid,
     score_curves,
+    scores_figure,
     smoothed_sheet,
     tiles,
 )
@@ -160,3 +161,12 @@ def test_a_place_that_takes_no_picture_is_named() -> None:
 def test_nothing_global_is_used() -> None:
     """pyplot keeps figures, and may look for a display."""
     assert "matplotlib.pyplot" not in sys.modules
+
+
+@pytest.mark.parametrize(("last", "more"), [(50.0, []), (None, ["diverged"])])
+def test_scores_have_the_line_of_real_images(last: float | None, more: list[str]) -> None:
+    axes = scores_figure(curves([300.0, 100.0, last]), real_fid=9.0).axes[0]
+    legend = axes.get_legend()
+    assert legend is not None
+    assert [text.get_text() for text in legend.get_texts()] == ["real images", *more]
+    assert axes.get_ylim()[0] < 9
