@@ -21,6 +21,7 @@ const onlyRun = () => (names?.length === 1 && !names[0].includes(":") ? names[0]
 /** Without a place in the address: the only comparison, the only run, or else all runs. */
 async function home() {
   if (onlyRun()) return { run: onlyRun() };
+  byId("no-view").hidden = shown !== null;
   const { comparisons: [only, other] = [] } = await ask("api/overview").catch(() => ({}));
   const isAll = only && !other && names.every((name) => name.startsWith(`${only}:`));
   return isAll ? { comparison: only } : { runs: "" };
@@ -32,6 +33,7 @@ async function route() {
   const place = here();
   const view = viewOf(place);
   if (!view) return;
+  byId("no-view").hidden = true;
   if (view !== shown) {
     shown?.close();
     const hasFocus = byId("main").contains(document.activeElement);

@@ -25,8 +25,9 @@ export class Player {
     });
   }
 
-  /** Seconds into the run; `undefined` for its latest moment. */
+  /** Seconds into the run; `undefined` for its latest moment. While it is read, the one asked for. */
   get moment() {
+    if (Number.isNaN(this.at_s)) return this.opened_s ?? undefined;
     const isLatest = this.mode === "live" || (!this.is_live && this.at_s >= this.end_s);
     return isLatest ? undefined : this.at_s;
   }
@@ -35,6 +36,7 @@ export class Player {
   async open(name, at_s = null) {
     this.close();
     this.name = name;
+    this.opened_s = at_s;
     if (await this.load(at_s)) this.settle(at_s === null);
   }
 
@@ -45,7 +47,7 @@ export class Player {
 
   close() {
     this.turn += 1;
-    this.name = this.wanted = this.is_live = null;
+    this.name = this.wanted = this.is_live = this.opened_s = null;
     this.at_s = NaN;
     this.mode = "paused";
     this.stop();

@@ -51,6 +51,7 @@ function show(answer = told) {
   byId("both").disabled = picked.length < 2;
   byId("both").textContent = ["Tick two runs to compare", "Tick one more", "Show side by side"][picked.length];
   byId("rest").hidden = found.length <= most;
+  byId("no-list").hidden = true;
   byId("no-run").hidden = runs.length > 0;
   byId("no-match").hidden = found.length > 0 || !runs.length;
   byId("comparisons").hidden = !comparisons.length;

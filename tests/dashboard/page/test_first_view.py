@@ -1,6 +1,7 @@
 """Strip, film, class mix and axes on the real server, while a log grows."""
 
 import numpy as np
+import pytest
 from playwright.sync_api import expect
 
 from p2pgan.data.sheets import png_sheet
@@ -46,3 +47,53 @@ def test_the_first_view_follows_a_run(show, run):
         expect(page.get_by_test_id("held")).to_contain_text("<b>cat7dog2")
         stop(run, "a", 3)
         expect(strip).to_contain_text("Node b died")
+
+
+def test_a_plateau_far_from_real_images_is_amber(show, run):
+    for round_, fid in enumerate([687, 599, 545, 562, 580, 590, 595], 1):
+        train(run, "a", round_, round_, fid)
+    run.directory.write_summary({"real": {"fid": 9.4}})
+    with dashboard(run.directory.path) as url:
+        cell = show(url).get_by_test_id("strip").locator("[data-tone=warn]").first
+        expect(cell).to_contain_text("Level, far from real images")
+
+
+def test_each_divergence_has_its_line_its_time_and_its_mark(show, run):
+    for node, round_, at_s in ("a", 1, 1), ("b", 1, 1), ("c", 1, 5), ("a", 2, 6):
+        train(run, node, round_, at_s, None)
+    run.finish()
+    with dashboard(run.directory.path) as url:
+        page = show(url)
+        lines = ["Warning: Node c diverged", "Warning: Nodes a, b diverged"]
+        expect(page.locator("#news .warning .text")).to_have_text(lines)
+        expect(page.locator("#marks i")).to_have_count(3)
+
+
+def test_the_strip_counts_the_coordinator_as_the_map_does(show, folder, site):
+    folder.add("one", algorithm="md-gan").write("coordinator", schema.NodeStarted(), 20)
+    strip = show(f"{site}#one").get_by_test_id("strip")
+    expect(strip).to_contain_text("of 2 nodes and the coordinator")
+
+
+def test_escape_while_a_run_is_read_keeps_the_moment_asked_for(show, folder, site):
+    folder.add("one")
+    page = show(f"{site}#one/a")
+    page.route("**/state*", lambda _: None)
+    with page.expect_request("**/state*"):
+        page.evaluate("location.hash = '#one/a?at=12'")
+    page.keyboard.press("Escape")
+    assert page.evaluate("location.hash") == "#one?at=12"
+
+
+@pytest.mark.parametrize("place", ["", "#?runs"])
+def test_the_list_says_that_it_is_being_read(show, folder, site, place):
+    folder.add("one")
+    folder.add("two")
+    page = show("about:blank", is_ready=False)
+    page.route("**/api/overview*", lambda _: None)
+    page.goto(site + place)
+    note = page.get_by_text("Reading the runs…").locator("visible=true")
+    expect(note).to_have_count(1)
+    page.unroute_all()
+    expect(page.get_by_test_id("list").locator("tbody tr")).to_have_count(2)
+    expect(note).to_have_count(0)
