@@ -1,6 +1,8 @@
 """The figures in a run's `pictures/`."""
 
 from collections.abc import Mapping
+from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +16,8 @@ from p2pgan.inspect.text import natural
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import overlay_figure
 from p2pgan.paper import publish
-from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.rundir import RunDirectory, skimmed
+from p2pgan.record.schema import RunStarted
 from p2pgan.types import COORDINATOR
 
 
@@ -37,9 +40,12 @@ def draw_run(
             for node in sorted(images, key=natural)
         }
         figures["samples"] = samples_figure(rows, "Generated images at the end")
-    figures["scores"] = scores_figure(summary.curves, has_ms=summary.has_ms)
+    starts = (record.body for record in islice(skimmed(directory), 1))
+    real_fid = next((body.real_fid for body in starts if isinstance(body, RunStarted)), None)
+    curves = partial(scores_figure, summary.curves, has_ms=summary.has_ms, real_fid=real_fid)
+    figures["scores"] = curves()
     if any(point.time_s is not None for point in summary.curves.scores):
-        figures["scores-time"] = scores_figure(summary.curves, has_ms=summary.has_ms, by_time=True)
+        figures["scores-time"] = curves(by_time=True)
     figures["overlay"] = overlay_figure(as_used(overlay, algorithm))
     if recognitions.last:
         figures["discriminators"] = recognition_figure(recognitions)

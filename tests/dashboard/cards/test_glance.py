@@ -150,5 +150,5 @@ def test_a_plateau_far_from_real_images_says_what_to_try(run, algorithm, classes
     for round_, fid in enumerate([687, 599, 545, 562, 580, 590, 595], 1):
         train(run, "a", round_, round_, fid)
     seen = look(run)
-    assert (seen.trend, seen.verdict) == ("far", "Level, far from real images")
+    assert (seen.trend, seen.verdict) == ("far", "Stalled, far from real images")
     assert any("--algorithm gossip-swap" in line for line in seen.warnings) == has_hint

@@ -55,7 +55,7 @@ def test_a_plateau_far_from_real_images_is_amber(show, run):
     run.directory.write_summary({"real": {"fid": 9.4}})
     with dashboard(run.directory.path) as url:
         cell = show(url).get_by_test_id("strip").locator("[data-tone=warn]").first
-        expect(cell).to_contain_text("Level, far from real images")
+        expect(cell).to_contain_text("Stalled, far from real images")
 
 
 def test_each_divergence_has_its_line_its_time_and_its_mark(show, run):

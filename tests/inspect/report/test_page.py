@@ -200,7 +200,7 @@ def test_the_fid_against_all_test_images_has_a_tile(run: RunDirectory, write) ->
     ("fids", "told"),
     [
         ([300, 200, 100], ["It kept learning. FID 300"]),
-        ([687, 599, 545, 562, 580, 590, 595], ["Level, far from real images."]),
+        ([687, 599, 545, 562, 580, 590, 595], ["Stalled, far from real images."]),
         ([300, None], ["It has diverged.", "all 2 nodes have diverged"]),
     ],
 )
