@@ -3,11 +3,13 @@
 Shape letters: N vectors, E values of a network as it is exchanged, B bytes of it, T trained values.
 """
 
+import builtins
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, Literal, NamedTuple
 
+import numpy as np
 import torch
 from torch import Tensor
 
@@ -132,6 +134,15 @@ class Codec:
                 read.append(part.format.decode(coded_NB[:, begin:end], values))
                 begin = end
         return torch.cat(read, 1)
+
+    def to_bytes(self, values_E: Tensor) -> builtins.bytes:
+        """`encode` of one network."""
+        return self.encode(values_E.detach()[None]).cpu().numpy().tobytes() if self.parts else b""
+
+    def from_bytes(self, data: builtins.bytes | memoryview) -> Tensor:
+        """`decode` of one network; `ValueError` for another length."""
+        coded_1B = np.frombuffer(data, np.uint8).reshape(1, self.bytes)
+        return self.decode(torch.from_numpy(coded_1B.copy()))[0] if self.parts else torch.zeros(0)
 
     def round_(self, values_NE: Tensor) -> None:
         """Replaces values by what a receiver would decode, piece by piece."""

@@ -41,7 +41,7 @@ class CoordinatorConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 
 class FederatedConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """FL-GAN's selection and averaging."""
+    """Selection and averaging of `fl-gan`, `asgd` and `adacomp`."""
 
     fraction: float = 1.0
     """C: share of the workers in a round; at least one."""
@@ -64,8 +64,22 @@ class FederatedConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     secure_limit: float = 256.0
     """Largest absolute masked value; larger ones are clipped and logged. The mean is exact to about
     2⁻³¹ of it."""
+    elastic: float = 0.0
+    """β: share of its own networks that a worker keeps when it takes the coordinator's (EASGD,
+    with `fl.step_size` as α); 0: FL-GAN."""
+    fairness: float = 0.0
+    """q of q-FFL: a worker's weight is multiplied by its loss (a GAN's FID on its shard) to this
+    power."""
+    staleness: Literal["auto", "none", "delay", "parameter"] = "auto"
+    """Divisor of a late update. `delay` (`asgd`): steps since the worker got its model;
+    `parameter` (`adacomp`): only those that changed each parameter."""
+    buffer: int = 1
+    """Updates whose mean is one step of `asgd` and `adacomp` (softsync)."""
 
     def __post_init__(self) -> None:
+        check(0 <= self.elastic < 1, "fl.elastic", "a share in [0, 1)", self.elastic)
+        check(0 <= self.fairness <= 100, "fl.fairness", "a number from 0 to 100", self.fairness)
+        check_least("fl.buffer", self.buffer, 1)
         limit = self.secure_limit
         check(0 < limit < math.inf, "fl.secure_limit", "a number above 0", limit)
         fraction, over = self.fraction, self.over_selection

@@ -1,6 +1,7 @@
 """The settings of exchanges: draws, swaps, compression, and checks on arrival."""
 
 import math
+from contextlib import suppress
 from typing import Literal
 
 import msgspec
@@ -37,8 +38,7 @@ class SwapConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class CodecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Compression of networks, equal on all nodes, for `gossip`, `gossip-ind`, `gossip-swap`,
-    `gossip-feedback` and `fl-gan`."""
+    """Compression of networks, equal on all nodes, for algorithms that average or swap them."""
 
     format: Literal["float32", "bfloat16", "int8"] = "float32"
     """For weights and travelling moments. `float32`: 4 bytes, exact. `bfloat16`: 2 bytes, within
@@ -47,8 +47,33 @@ class CodecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     factored: bool = False
     """Send only row and column means of Adam's second moments: almost no traffic."""
     feedback: bool = False
-    """Add the last rounding error to the next network sent, so that errors cancel. Not for swapped
-    discriminators."""
+    """Add what the last message left out to the next, so that errors cancel. Not for swapped
+    discriminators; sparse gossip has it by itself."""
+    sparse: str = "auto"
+    """Send changes instead of networks: `top:SHARE`, the largest of each tensor, `rank:R`, or
+    `none`. `auto`: `top:0.01` for `adacomp`, else `none`. Whole networks keep `codec.format`."""
+    bits: int = 5
+    """Bits of a sparse value, 2 to 8, before entropy coding."""
+    copies: int = 16
+    """Neighbors for which sparse gossip keeps a copy; others get whole networks."""
+
+    def __post_init__(self) -> None:
+        if self.sparse not in ("auto", "none"):
+            sparse_of(self.sparse)
+        check(2 <= self.bits <= 8, "codec.bits", "a whole number from 2 to 8", self.bits)
+        check_least("codec.copies", self.copies, 1)
+
+
+def sparse_of(text: str) -> tuple[float, int]:
+    """Share and rank of `top:SHARE` or `rank:R`; else a `ConfigError`."""
+    kind, _, number = text.partition(":")
+    share, rank = 0.0, 0
+    with suppress(ValueError):
+        share, rank = (float(number), 0) if kind == "top" else (1.0, int(number))
+    is_known = 0 < share <= 1 if kind == "top" else kind == "rank" and rank > 0
+    expected = "`none`, `top:SHARE` with a share in (0, 1], or `rank:R`, such as `top:0.25`"
+    check(is_known, "codec.sparse", expected, text)
+    return share, rank
 
 
 class GateConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -18,6 +18,7 @@ from p2pgan.daemon.health import Health, Observed, Reach, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
 from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.trainer import Trainer
+from p2pgan.node.differences import Differences
 from p2pgan.node.host import Ended, EventHandler, Forger, Host, Recorder, Surroundings
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
@@ -85,9 +86,10 @@ class NodeLoop:
         seal: Callable[[bytes], bytes],
         voice: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
+        differences: Differences | None = None,
     ) -> None:
         """As `Host.provide`."""
-        self._host.provide(snapshot, seal, voice, write)
+        self._host.provide(snapshot, seal, voice, write, differences)
 
     def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
         """As `Host.overhear`."""

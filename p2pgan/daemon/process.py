@@ -137,7 +137,7 @@ def _run_locked(
             chunk_bytes = plan.config.daemon.chunk_bytes
             loop = NodeLoop(parts.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
             loop.settle_by(log.settle)
-            loop.provide(parts.snapshot, parts.seal, parts.attacker, parts.write)
+            loop.provide(parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences)
             loop.overhear(tape.through)
             loop.lend(log_server)
             loop.count_lost(lambda: writer.lost)

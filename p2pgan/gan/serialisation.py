@@ -63,6 +63,8 @@ def _entry(saved: dict[str, Any], name: str, value: Any) -> Any:
     """An attribute's saved value, also from a snapshot that has it under a former name."""
     if name in saved:
         return saved[name]
+    if value is None:  # of a setting that the snapshot's version does not have
+        return None
     if name == "_round":
         return {"tracked": dict(zip(value.tracked, saved["_tracked"], strict=True))}
     return saved[{"_attackers": "_liars", "_lossy": "_telling"}[name]]

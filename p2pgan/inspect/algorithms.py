@@ -33,6 +33,10 @@ LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
     "gossip-feedback": LogTraits(groups=[("G",)]),
     "gossip-samples": LogTraits(unmixed="whose nodes send images"),
     "fl-gan": LogTraits(has_coordinator=True),
+    **dict.fromkeys(
+        ("asgd", "adacomp"),
+        LogTraits(unmixed="whose coordinator adds up changes", has_coordinator=True),
+    ),
     "md-gan": LogTraits(
         unmixed="whose discriminators move as they are",
         has_coordinator=True,

@@ -5,15 +5,16 @@ goes into the row's `own`, written like a user's `p2pgan.Algorithm`, and runs un
 """
 
 import math
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, Literal, NamedTuple
 
-from p2pgan.config.exchange import ExchangeConfig
+from p2pgan.config.exchange import ExchangeConfig, sparse_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import keys
 from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.mixing import own, partners
 from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.mixing.peer_selection import Arrivals, Draw, everyone, matching, permutation, push
 from p2pgan.mixing.weights import Averaging, Merging, SumWeights, weighting
@@ -44,6 +45,8 @@ _JUDGES: Final = ("judges.rule", "judges.relative", "judges.sharpness")
 HOSTILE: Final = ("attack.", "robust.")
 _NETWORKS: Final = (*_NODES, *PERIODS, *HOSTILE, *_VECTORS, "replay.share", "replay.images")
 _PUSH: Final = (*_NETWORKS, *_DRAW, "exchange.threshold")
+_OF_ROUNDS: Final = ("fl.fraction", "fl.weighting", "fl.momentum", "fl.elastic", "fl.fairness")
+_OF_PUSHES: Final = ("fl.staleness", "fl.buffer")
 
 OPTIONAL: Final = (*_PUSH, "exchange.", "fl.", "md.", "coordinator.", "swap.", "replay.", "judges.")
 """What some algorithms do not read."""
@@ -84,7 +87,7 @@ TRAITS: Final[Mapping[Family, Traits]] = {
     "push-sum": Traits(_PUSH, "mass", "mass", carries_weights=True),
     "pairwise": Traits((*_NETWORKS, *_PARTNERS), "pair"),
     "federated": Traits(
-        (*_NETWORKS, "fl.fraction", "fl.weighting", "fl.momentum", "fl.step_size"),
+        (*_NETWORKS, *_OF_ROUNDS, *_OF_PUSHES, "fl.step_size"),
         daemons_read=("fl.", "coordinator."),
         system="federated",
     ),
@@ -132,6 +135,10 @@ class Algorithm:
     is_split: bool = False
     """The coordinator has the only generator, and the nodes have discriminators (MD-GAN, thesis
     chapter 5)."""
+    staleness: Literal["", "delay", "parameter"] = ""
+    """The default rule of a coordinator that applies each update on arrival; empty: it waits."""
+    usual_sparse: str = "none"
+    """What `codec.sparse=auto` stands for."""
     own: OwnCode | None = None
     """The draw and the mixer of a user's algorithm, or of a row that brings its own. A last
     step uses neither."""
@@ -163,6 +170,7 @@ class Algorithm:
             "apart": len(self.groups) > 1,
             "own draw": self.has_own_draw,
             "own mixer": self.has_own_mixer,
+            "asynchronous": bool(self.staleness),
         }
         return frozenset({self.family, *(kind for kind, holds in special.items() if holds)})
 
@@ -192,6 +200,8 @@ class Algorithm:
             return self.may_count_samples
         if self.has_own_draw and key in _OF_BUILT_IN_DRAWS:
             return False
+        if key in (_OF_ROUNDS if self.staleness else _OF_PUSHES):
+            return False
         return key.startswith(self.traits.reads) or not key.startswith(OPTIONAL)
 
     def unread(self, config: RunConfig) -> set[str]:
@@ -201,11 +211,23 @@ class Algorithm:
         switched_off = {
             "judges.sharpness": config.judges.rule != "forgiving",
             "replay.images": not (config.replay.share or self.sends_images),
+            "codec.bits": self.sparse(config) is None,
+            "codec.copies": self.sparse(config) is None or self.has_coordinator,
             "attack.": config.attack.kind == "none",
         }
         idle = tuple(key for key, is_off in switched_off.items() if is_off)
         unread = {key for key in keys() if not (self.reads(key) or key.startswith(read))}
         return unread | ({key for key in keys() if key.startswith(idle)} - {"attack.kind"})
+
+    def sparse(self, config: RunConfig) -> tuple[float, int] | None:
+        """Share and rank of the changes that are sent; `None`: no sparse codec."""
+        text = self.usual_sparse if config.codec.sparse == "auto" else config.codec.sparse
+        return None if text == "none" or not self.mixed else sparse_of(text)
+
+    def sends_changes(self, config: RunConfig) -> bool:
+        """Whether workers send the updates of `p2pgan.run.updates`."""
+        is_needed = self.staleness or config.fl.fairness or self.sparse(config)
+        return self.is_federated and bool(is_needed)
 
     def moments(self, net: Net, config: RunConfig) -> str:
         """What becomes of Adam's moments of a network; they stay if it is not exchanged."""
@@ -259,7 +281,7 @@ class Algorithm:
 
     def mixes_linearly(self, config: RunConfig) -> bool:
         """Whether an exchange is a product `W X` with weights that follow from the draw."""
-        return config.robust.is_trusting and not self.has_own_mixer
+        return config.robust.is_trusting and not self.has_own_mixer and not self.sparse(config)
 
     @property
     def sends_images(self) -> bool:
@@ -312,6 +334,15 @@ class Algorithm:
         return permutation(fixed_points=config.fixed_points, taken=taken)
 
 
+def _drawn(name: str, draw: Callable[[own.Exchange], list[str]]) -> Algorithm:
+    """Joint gossip with another draw."""
+    return Algorithm(name=name, groups=(NETS,), own=OwnCode(own.Algorithm(draw), name))
+
+
+_ASGD: Final = Algorithm(
+    name="asgd", groups=(NETS,), has_coordinator=True, staleness="delay", usual_period=1
+)
+
 ALGORITHMS = {
     algorithm.name: algorithm
     for algorithm in (
@@ -325,7 +356,11 @@ ALGORITHMS = {
         Algorithm(name="gosgd", groups=(("G", "D"),), merging="sum-weights"),
         Algorithm(name="push-sum", groups=(("G", "D"),), merging="push-sum"),
         Algorithm(name="ad-psgd", groups=(("G", "D"),), merging="pairwise"),
+        _drawn("gossipgrad", partners.rotation),
+        _drawn("braintorrent", partners.gathering),
         Algorithm(name="fl-gan", groups=(("G", "D"),), has_coordinator=True),
+        _ASGD,
+        replace(_ASGD, name="adacomp", staleness="parameter", usual_sparse="top:0.01"),
         Algorithm(name="md-gan", has_coordinator=True, is_split=True),
     )
 }
@@ -340,12 +375,12 @@ def algorithm(name: str) -> Algorithm:
         ConfigError: if there is none, with the nearest match, or the user has not brought it.
     """
     if is_own(name):
-        own = OWN_ALGORITHMS[name]
+        code = OWN_ALGORITHMS[name]
         return Algorithm(
             name=name,
-            groups=ALGORITHMS["gossip-ind" if own.algorithm.apart else "gossip"].groups,
-            usual_period=own.algorithm.exchange_every,
-            own=own,
+            groups=ALGORITHMS["gossip-ind" if code.algorithm.apart else "gossip"].groups,
+            usual_period=code.algorithm.exchange_every,
+            own=code,
         )
     if name not in ALGORITHMS:
         raise unknown_name(ConfigError, "an algorithm", name, ALGORITHMS, "--algorithm")

@@ -62,6 +62,25 @@ def shares(samples: Sequence[int], weighting: str) -> np.ndarray:
     return weights_K
 
 
+def fair(weights: npt.ArrayLike, losses: npt.ArrayLike, q: float) -> np.ndarray:
+    """The weights `p F^q / Σ p F^q` of q-FFL's gradient (Li et al. 2020, equation 2), float64.
+
+    The step stays that of the mean, where q-FedAvg estimates one from a Lipschitz constant.
+    """
+    losses_K = np.nan_to_num(np.asarray(losses, dtype=np.float64)).clip(1e-30, 1e30)
+    weights_K: np.ndarray = np.asarray(weights) * (losses_K / losses_K.max()) ** q
+    return np.asarray(weights_K / weights_K.sum())
+
+
+def stretch(model_E: Tensor, own_E: Tensor, kept: float) -> None:
+    """A worker's elastic step `(1 - β) w + β w_i`, into `model_E` (EASGD; thesis, section 2.3).
+
+    A worker that has diverged takes the model whole.
+    """
+    if own_E.isfinite().all():
+        model_E.lerp_(own_E, kept)
+
+
 def mean(updates: Sequence[Tensor], weights_K: np.ndarray) -> Tensor:
     """The weighted mean `(P,)` of the workers' updates.
 

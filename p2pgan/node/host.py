@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, Protocol
 from msgspec.structs import replace
 
 from p2pgan.errors import P2PGanError
+from p2pgan.node.differences import Differences
 from p2pgan.node.jobs import Job, JobDone
 from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
@@ -144,6 +145,7 @@ class Host:
         self._seal: Callable[[bytes], bytes] = lambda state: state
         self._attacker: Forger | None = None
         self._encode: Callable[[Net, bytes], bytes] = lambda net, data: data
+        self._differences: Differences | None = None
         self._events: deque[ev.Event] = deque()
         self._snapshot: Mapping[Net, bytes] = {}
         self._joined: dict[Nets, bytes] = {}
@@ -172,9 +174,11 @@ class Host:
         seal: Callable[[bytes], bytes],
         voice: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
+        differences: Differences | None = None,
     ) -> None:
         """Takes the fields of `NodeParts` that sending and saving need; `voice` is its attacker."""
         self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, voice, write
+        self._differences = differences
         self._joined.clear()
 
     def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
@@ -187,7 +191,10 @@ class Host:
         return self._snapshot
 
     def complete(self, mix: do.Mix) -> do.Mix:
-        """Adds to a `Mix` the sent vectors that it refers to."""
+        """Adds to a `Mix` the sent vectors that it refers to, and makes differences whole."""
+        return self._with_kept(mix if self._differences is None else self._differences.whole(mix))
+
+    def _with_kept(self, mix: do.Mix) -> do.Mix:
         return mix.with_kept({exchange: vector.data for exchange, vector in self._kept.items()})
 
     def take(self, done: JobDone) -> None:
@@ -195,6 +202,8 @@ class Host:
         if done.snapshot:
             self._snapshot = done.snapshot
             self._joined.clear()
+            if self._differences is not None:
+                self._differences.snapshot = done.snapshot
         self._images = done.images or self._images
         self._error = done.error
         self._beside = done.beside or self._beside
@@ -209,9 +218,13 @@ class Host:
                 self._redial()
                 continue
             carry(event, self._around.network)
+            if self._differences is not None:
+                self._differences.see(event)
             for instruction in self._machine.handle(event, self._around.clock()):
                 if isinstance(instruction, LEAVING):
                     self._settle()
+                if self._differences is not None:
+                    instruction = self._differences.translated(instruction)
                 self._obey(instruction)
             if isinstance(event, ev.ScoringDone):  # there may have been no scores
                 self._write_beside()
@@ -241,7 +254,7 @@ class Host:
             case do.Mix():
                 if self._attacker is not None:
                     self._attacker.hear(instruction.came)
-                around.worker.give(self.complete(instruction))
+                around.worker.give(self._with_kept(instruction))
             case do.Save():
                 # Sealed now: by the time that it is saved, more may have been drawn.
                 around.worker.give(do.Save(state=self._seal(instruction.state)))

@@ -21,6 +21,7 @@ from p2pgan.mixing.last_step import Schedule, Voter, judges_of
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.peer_selection import push_targets, stops
 from p2pgan.mixing.secure_sum import least_of, most_bytes
+from p2pgan.node.differences import Differences
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.members import (
     KnownMembers,
@@ -40,7 +41,13 @@ from p2pgan.node.vectors import (
     of_networks,
     of_updates,
 )
-from p2pgan.node.work.fl_gan import MaskedModelWork, MaskedUpdateWork, ModelWork, UpdateWork
+from p2pgan.node.work.fl_gan import (
+    AsyncModelWork,
+    MaskedModelWork,
+    MaskedUpdateWork,
+    ModelWork,
+    UpdateWork,
+)
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
 from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay.graph import Overlay
@@ -71,6 +78,7 @@ from p2pgan.run.compatibility import refuse
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.updates import most_update_bytes
 from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, NETS, Net
@@ -97,6 +105,8 @@ class NodeParts:
     """Forges the vectors of a hostile peer."""
     restored: Resumption | None = None
     """The checkpoint that the node resumes from."""
+    differences: Differences | None = None
+    """The copies of sparse gossip."""
 
 
 class MachineInputs(NamedTuple):
@@ -127,6 +137,10 @@ def assemble(
     """
     settings, seal = machine_inputs(experiment, overlay, seat, company)
     make_work, snapshot = _work_of(experiment, seat, row)
+    differences = None
+    if isinstance(settings, PeerSettings) and settings.encoded_max:
+        differences = Differences(experiment, settings.inspect)
+        settings = replace(settings, encode=differences.encode, inspect=differences.inspect)
     return NodeParts(
         machine=machine_of(listen(settings)),
         neighbors=settings.neighbors,
@@ -136,6 +150,7 @@ def assemble(
         write=VectorEncoder(experiment),
         attacker=attacker_of(experiment, seat.node),
         restored=seat.resumption,
+        differences=differences,
     )
 
 
@@ -303,6 +318,7 @@ def peer_settings(
         drain_s=config.daemon.drain_s,
         is_plain=design.is_plain,
         inspect=of_networks(design, seat),
+        encoded_max=design.copies(design.algorithm.mixed).most_bytes if design.sparse else 0,
     )
 
 
@@ -386,6 +402,12 @@ class _FlGan:
 
     def sizes(self) -> FlGan:
         model_bytes = sum(codec.bytes for codec in self.experiment.codecs.values())
+        if self.experiment.sends_changes:
+            return FlGan(
+                model_bytes=model_bytes,
+                update_max=most_update_bytes(self.experiment),
+                is_asynchronous=bool(self.experiment.algorithm.staleness),
+            )
         if not self._config.secure:
             return FlGan(model_bytes=model_bytes)
         workers = self.experiment.round_nodes
@@ -412,7 +434,8 @@ class _FlGan:
 
     def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
         """Built at once, because workers get the model before the first job."""
-        work = (MaskedModelWork if self._config.secure else ModelWork)(self.experiment, self.place)
+        plain = AsyncModelWork if self.experiment.algorithm.staleness else ModelWork
+        work = (MaskedModelWork if self._config.secure else plain)(self.experiment, self.place)
         return work.in_this_thread, work.snapshot()
 
     def worker_work(self) -> NodeWork:

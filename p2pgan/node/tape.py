@@ -32,7 +32,7 @@ from p2pgan.protocol import instructions as do
 from p2pgan.protocol.coordinator.settings import CoordinatorSettings, JoinSettings
 from p2pgan.protocol.frames import Arrival, Digest
 from p2pgan.protocol.messages import MAX_VECTOR_BYTES, Member
-from p2pgan.protocol.settings import Masks, NodeSettings
+from p2pgan.protocol.settings import Masks, NodeSettings, PeerSettings
 from p2pgan.protocol.structs import Value
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.start import versions
@@ -248,6 +248,9 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
     heard = replace(
         settings, inspect=inspect, new_digest=lambda: _Digest(settings.new_digest(), ask)
     )
+    if isinstance(heard, PeerSettings) and heard.encoded_max:
+        encode = heard.encode
+        heard = replace(heard, encode=lambda *to: _sized(ask, "encode", lambda: encode(*to)))
     if heard.common is not None:
         masks = _Masks(heard.common.masks, ask)
         heard = replace(heard, common=replace(heard.common, masks=masks))
@@ -269,6 +272,18 @@ def listening(settings: NodeSettings, ask: Ask) -> NodeSettings:
 
     around = replace(settings.around, membership=replace(membership, knows=knows))
     return replace(heard, around=around)
+
+
+def _sized(ask: Ask, name: str, make: Callable[[], bytes]) -> bytes:
+    """Bytes of which only the size goes through `ask`; a replay gets zeros."""
+    made: list[bytes] = []
+
+    def size() -> int:
+        made.append(make())
+        return len(made[0])
+
+    found: int = ask(name, size)
+    return made[0] if made else bytes(found)
 
 
 class _Digest:
@@ -305,14 +320,7 @@ class _Masks:
         return found
 
     def mask(self, words: bytes, roster: Mapping[str, bytes]) -> bytes:
-        made: list[bytes] = []
-
-        def size() -> int:
-            made.append(self._masks.mask(words, roster))
-            return len(made[0])
-
-        found: int = self._ask("mask", size)
-        return made[0] if made else bytes(found)
+        return _sized(self._ask, "mask", lambda: self._masks.mask(words, roster))
 
     def total(self, masked: Sequence[tuple[bytes, bytes]]) -> bytes:
         found: bytes = self._ask("total", lambda: self._masks.total(masked))

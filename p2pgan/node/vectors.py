@@ -22,6 +22,7 @@ from p2pgan.protocol.settings import Inspection
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import WORD_BYTES, Parties, Payloads
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.updates import read_update
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 
@@ -52,6 +53,10 @@ def read(codec: Codec, data: bytes | memoryview) -> Tensor:
 
 def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
     """Decodes one network of an arrival, with moments if they travel, `(E,)`."""
+    if design.sparse:  # `Differences` has made float32 vectors of those that are mixed
+        sizes = [design.codecs[other].values for other in arrival.nets]
+        if len(arrival.data) == WORD_BYTES * sum(sizes):
+            return torch.split(_row(arrival.data, "<f4")[0], sizes)[arrival.nets.index(net)]
     codecs = design.codecs
     begin = sum(codecs[other].bytes for other in arrival.nets[: arrival.nets.index(net)])
     return read(codecs[net], memoryview(arrival.data)[begin : begin + codecs[net].bytes])
@@ -70,6 +75,7 @@ def _row(data: bytes | memoryview, kind: str) -> Tensor:
 
 NORM = "norm"
 NOT_FINITE = "not_finite"
+MALFORMED = "malformed"
 """Reasons for refusing a vector."""
 
 MOMENTS_NORM: Final = 1.0
@@ -99,7 +105,10 @@ def inspection(
     def inspect(arrival: Arrival, round: int) -> str:
         if arrival.purpose in OPAQUE:
             return ""
-        values, begin = np.frombuffer(arrival.data, "<f4") if read is None else read(arrival), 0
+        try:
+            values, begin = np.frombuffer(arrival.data, "<f4") if read is None else read(arrival), 0
+        except ValueError:
+            return MALFORMED
         if read is not None and not np.isfinite(values).all():
             return NOT_FINITE
         age = min(max(arrival.round, round), age_max)
@@ -154,10 +163,28 @@ def of_networks(design: RunPlan, seat: NodePlace) -> Inspection:
 
 def of_updates(experiment: Experiment, seat: NodePlace) -> Inspection:
     """The check of FL-GAN's coordinator. Deltas have no usual norm before the first arrive."""
+    if experiment.sends_changes:
+        return _of_changes(experiment)
     if experiment.config.fl.send == "weights":
         return of_networks(experiment, seat)
     pieces = [(net, _change_parts(experiment, net)) for net in NETS]
     return _of_written(experiment, lambda arrival: pieces)
+
+
+def _of_changes(plan: RunPlan) -> Inspection:
+    """The check of `p2pgan.run.updates`. The loss is behind the pieces, and need only be finite."""
+    pieces = []
+    for net, network in plan.model.networks.items():
+        stride, size = _stride(plan, net), network.parameters
+        parts = network_parts(network, plan.first_vectors[net], network.size, stride)
+        changes = Segment(size, varies=True, trained=stride * math.sqrt(size))
+        pieces.append((net, [changes, *parts[network.trained :]]))
+
+    def values(arrival: Arrival) -> np.ndarray:
+        update = read_update(plan, arrival.data)
+        return torch.cat([*update.changes.values(), torch.tensor([update.loss])]).numpy()
+
+    return _gate(plan, lambda arrival: pieces, values)
 
 
 def _change_parts(plan: RunPlan, net: Net) -> list[Segment]:

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from p2pgan.protocol.coordinator.asgd import AsgdCoordinator
 from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker
 from p2pgan.protocol.coordinator.fl_gan_masked import MaskedCoordinator, MaskedWorker
 from p2pgan.protocol.coordinator.md_gan import MdGanCoordinator
@@ -36,6 +37,8 @@ def _kind_of(settings: NodeSettings) -> type[Machine]:
 def _coordinator(settings: CoordinatorSettings) -> type[Machine]:
     if not isinstance(settings.system, FlGan):
         return MdGanCoordinator
+    if settings.system.is_asynchronous:
+        return AsgdCoordinator
     return MaskedCoordinator if settings.system.masks_bytes > 0 else FlGanCoordinator
 
 

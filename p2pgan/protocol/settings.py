@@ -353,6 +353,10 @@ class PeerSettings(NodeSettings):
     """Scores in a row without a new lowest FID that end the training; 0: none do."""
     last_step: LastStepSettings | None = None
     """What is done after the training, with the same draw; `None`: nothing."""
+    encode: Callable[[str, Nets], bytes] = lambda peer, nets: b""
+    """What one peer gets of our networks to mix; empty: all get them whole."""
+    encoded_max: int = 0
+    """The most bytes that `encode` makes."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
@@ -393,6 +397,8 @@ class PeerSettings(NodeSettings):
         purpose, common = chunk.purpose, self.common
         groups = self.groups_for(purpose)
         size = self.bytes_of(chunk.nets) if chunk.nets in groups else 0
+        if self.encoded_max and purpose == "mix":
+            size = min(chunk.total_bytes, self.encoded_max)
         expected = Expected(
             purpose,
             groups,

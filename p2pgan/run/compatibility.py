@@ -25,8 +25,8 @@ from p2pgan.mixing.attacks import AIMED
 #     fl.secure or fl.momentum      either holds
 #     fl.secure & codec.format      both hold; `or` binds closer
 
-AlgorithmKind = Family | Literal["apart", "own draw", "own mixer"]
-"""A family, or those of `average` that have something special."""
+AlgorithmKind = Family | Literal["apart", "own draw", "own mixer", "asynchronous"]
+"""A family, or those of one that have something special."""
 
 OPTIONS: Final = {
     key: f"--{key}".replace("_", "-") for key in ("algorithm", "final", "exchange_epochs")
@@ -112,6 +112,8 @@ _ALWAYS: Final = "algorithm=*"
 _RULE: Final = " or ".join(RULE_KEYS)
 _WARY: Final = f"{_RULE} or robust.score_gate"
 _ROUNDED: Final = "codec.format or codec.factored"
+_SPARSE: Final = "codec.sparse!=auto|none"
+_CHANGES: Final = f"{_SPARSE} or fl.fairness"
 _PRIVATE: Final = "privacy.noise or privacy.epsilon"
 _TRAVEL: Final = "exchange.moments=travel"
 _FORGED: Final = f"attack.kind!=none|{'|'.join(sorted(DATA_KINDS))}"
@@ -225,7 +227,8 @@ WEIGHTING: Final = (
 )
 
 CODEC: Final = (
-    Refusal(ALL, "codec.feedback & codec.format=float32 & codec.factored=false",
+    Refusal(ALL, "codec.feedback & codec.format=float32 & codec.factored=false & "
+            "codec.sparse=auto|none & algorithm!=adacomp",
             "`false` with `codec.format=float32`, which leaves nothing out",
             "add `codec.format=int8`, or `bfloat16`"),
     Refusal({"images"}, _ROUNDED, "`{default}` with `{name}`, which sends images and no networks",
@@ -241,6 +244,28 @@ CODEC: Final = (
             "`false` where Adam's moments are not sent", f"add `{_TRAVEL}`"),
     Refusal({"swap"}, "codec.factored & exchange.moments!=travel & swap.moments!=travel",
             "`false` where Adam's moments are not sent", "add `swap.moments=travel`"),
+)
+
+_BEHIND: Final = f"{_TRAVEL} or train.tracking"
+CHANGES: Final = (
+    Refusal({"images", "split", *_SUMS}, _SPARSE, "`none` with `{name}`",
+            "`gossip`, `gossip-swap`, `fl-gan` and `adacomp` send changes"),
+    Refusal(_HEARING, f"{_BEHIND} & {_SPARSE}",
+            "`{default}` with `codec.sparse`, which sends networks alone", _EITHER),
+    Refusal(_HEARING - _COORDINATED, f"{_FORGED} & {_SPARSE}",
+            "`none` with `codec.sparse`, where forged differences are not modelled", _EITHER),
+    Refusal({"federated"}, f"fl.secure or fl.send & {_CHANGES}",
+            "`{default}` with `codec.sparse` or `fl.fairness`, which have updates of their own",
+            _EITHER),
+    Refusal({"federated"}, f"fl.fairness & {_BEHIND} or {_RULE} or {_PRIVATE}",
+            "0 with travelling moments, tracking, robust rules or `privacy`: it rests on the loss "
+            "that each worker tells", _EITHER),
+    Refusal({"federated"}, "train.tracking & fl.elastic",
+            "false unless workers take the coordinator's networks whole", _EITHER),
+    Refusal({"asynchronous"},
+            f"fl.fraction or fl.momentum or fl.elastic or fl.fairness or fl.secure or fl.send or "
+            f"{_BEHIND} or {_RULE} or final",
+            "`{default}` with `{name}`, which applies each update on its own", "take `fl-gan`"),
 )
 
 ATTACKS: Final = (
@@ -332,6 +357,9 @@ OWN_PACE: Final = (
     Refusal({"average"}, "train.tracking",
             "false: nodes that push at their own pace do not keep sums",
             "`ad-psgd` and `fl-gan` have it here, and `p2pgan simulate` has it for gossip"),
+    Refusal({"asynchronous"}, _PRIVATE,
+            "no privacy with `{name}`: a fast worker would spend more than was planned",
+            "take `fl-gan`"),
     *PERMUTATION,
 )
 
@@ -359,6 +387,7 @@ STAND_IN: Final = (
             "`{default}`: nothing is optimised"),
     Refusal(ALL, "codec.format", "`float32`: what is mixed is checked to the last digits",
             "`--train networks` rounds them"),
+    Refusal(ALL, _SPARSE, "`none`: there are no layers", "`--train networks` has them"),
     Refusal(ALL, "replay.share", "0: there are no images to learn from"),
     Refusal(ALL, "score.final_samples", "0: there are no images whose quality could be measured"),
     *PERMUTATION,
@@ -376,6 +405,8 @@ RANKS: Final = (
             "start it without `torchrun`, or leave out `attack` and `robust`"),
     Refusal({"images"}, _ALWAYS, "one process, where nodes send each other images",
             "start `{name}` without `torchrun`"),
+    Refusal(_HEARING, f"{_CHANGES} or algorithm=asgd|adacomp",
+            "one process, where changes are sent one by one", "start it without `torchrun`"),
     Refusal({"own mixer"}, _ALWAYS, "one process, where a mixer needs whole vectors",
             "start `{name}` without `torchrun`"),
 )
@@ -390,7 +421,7 @@ WITHOUT_IMAGES: Final = (
 
 TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
     "in every clock": (*SECURE, *PARTIES, *TRAINING, *TOGETHER, *RULES, *WEIGHTING, *ATTACKS,
-                       *CODEC, *IMAGES,
+                       *CODEC, *CHANGES, *IMAGES,
                        *VOTES, *GATE, *TRACKING, *PRIVACY),
     "in daemons and in virtual time": OWN_PACE,
     "in virtual time": (*LINKS, *PATIENCE),

@@ -71,6 +71,7 @@ class Experiment(RunPlan):
         )
         if images := self.algorithm.images_sent(config):
             agreed += (images,)
+        agreed += tuple(self.sparse.values())
         if config.train.projection:
             agreed += ("projection",)
         if config.train.tracking:

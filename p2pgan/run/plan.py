@@ -14,6 +14,8 @@ import torch
 from torch import Tensor
 
 from p2pgan.compression.codec import Codec, Sender
+from p2pgan.compression.copies import Copies
+from p2pgan.compression.sparse import SparseCodec
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
@@ -255,10 +257,30 @@ class RunPlan(ABC):
             for net, network in self.model.networks.items()
         }
 
+    @cached_property
+    def sparse(self) -> Mapping[Net, SparseCodec]:
+        """How the changes of each network are written; empty without a sparse codec."""
+        found, bits = self.algorithm.sparse(self.config), self.config.codec.bits
+        return {
+            net: SparseCodec(tuple(one.matrices), one.size - one.parameters, bits, *found)
+            for net, one in self.model.networks.items()
+            if found is not None
+        }
+
+    def copies(self, nets: Iterable[Net]) -> Copies:
+        """A peer's new memory for sparse gossip of one group of networks."""
+        codecs = [(self.codecs[net], self.sparse[net]) for net in nets]
+        return Copies(codecs, self.config.codec.copies)
+
+    @cached_property
+    def sends_changes(self) -> bool:
+        return self.algorithm.sends_changes(self.config)
+
     @property
     def is_plain(self) -> bool:
         """Whether networks travel as complete float32 vectors."""
-        return all(codec.is_plain for codec in self.codecs.values())
+        is_whole = not self.sparse and not self.sends_changes
+        return is_whole and all(codec.is_plain for codec in self.codecs.values())
 
     def sender(self, net: Net) -> Sender:
         """A new encoder of a network, with error feedback if that is configured."""

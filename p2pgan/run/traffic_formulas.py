@@ -108,12 +108,13 @@ class _Formulas(NamedTuple):
 
 
 def _formulas(config: RunConfig) -> _Formulas:
-    """There are none for a user's algorithm, nor for networks whose sizes are not known here."""
+    """There are none for other draws, for changes, or for networks whose sizes are not known."""
     if is_own(config.algorithm):
         return _Formulas()
     chosen, name = algorithm(config.algorithm), config.model
     is_known = name is not None and (not is_own(name) or name in OWN_MODELS)
-    return _FORMULAS[chosen.family] if is_known and not chosen.has_own_draw else _Formulas()
+    varies = chosen.has_own_draw or chosen.sparse(config) or chosen.sends_changes(config)
+    return _FORMULAS[chosen.family] if is_known and not varies else _Formulas()
 
 
 def _each_split(config: RunConfig, rounds: int) -> Communication:

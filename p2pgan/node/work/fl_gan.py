@@ -12,10 +12,11 @@ import numpy as np
 import torch
 from msgspec.structs import replace
 
+from p2pgan.compression.sparse import changed
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
-from p2pgan.mixing.fl_gan import Server, mean, robust_mean, shares
+from p2pgan.mixing.fl_gan import Server, fair, mean, robust_mean, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
 from p2pgan.mixing.secure_sum import Identity, Masker, SumTerms, Unmasker, least_of
@@ -28,6 +29,7 @@ from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import words
+from p2pgan.run.updates import UpdateWriter, parameter_servers, read_update
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
@@ -41,23 +43,32 @@ class UpdateWork(CohortWork):
         self._adopted: dict[Net, torch.Tensor] = {}
         self._liar = experiment.liar(seat.node)
         self._write = VectorEncoder(experiment)
+        self._write_changes = UpdateWriter(experiment) if experiment.sends_changes else None
 
     def snapshot(self) -> Mapping[Net, bytes]:
         """Empty, since updates are sent by `pack`."""
         return {}
 
     def adopt(self, arrival: Arrival) -> None:
-        """Begins a round with the coordinator's model."""
+        """Begins a round with the coordinator's model, or an elastic step towards it."""
+        kept = self._experiment.config.fl.elastic if self._iterations else 0.0
+        own = {net: self._own(net).clone() for net in NETS} if kept else {}
         super().adopt(arrival)
         self._round_from = self._iterations
-        if self._sends_deltas:
+        if self._sends_deltas or self._write_changes:
             self._adopted = {net: self._own(net).clone() for net in NETS}
+        for net, own_E in own.items():
+            stretch(self._own(net), own_E, kept)
 
     def pack(self) -> tuple[bytes, int]:
         """The networks or their deltas, and the size of the shard."""
         own = {net: self._own(net) for net in NETS}
         if self._liar is not None:
             own = {net: self._liar.sent(net, vector) for net, vector in own.items()}
+        if self._write_changes is not None:
+            plan, base = self._experiment, self._adopted
+            loss = plan.judge(base["G"], self._node) if plan.config.fl.fairness else 0.0
+            return self._write_changes(own, base, loss), self._shard
         if self._sends_deltas:
             own = {net: vector - self._adopted[net] for net, vector in own.items()}
         return b"".join(self._write(net, words(own[net])) for net in NETS), self._shard
@@ -109,8 +120,14 @@ class ModelWork(CoordinatorWork):
         config, size_of = self._experiment.config.fl, self._experiment.size_of
         sizes = [size_of(update.peer) or max(1, update.number) for update in updates]
         weights_K = shares(sizes, config.weighting)
+        changes = []
+        if self._experiment.sends_changes:
+            changes = [read_update(self._experiment, update.data) for update in updates]
+            weights_K = fair(weights_K, [one.loss for one in changes], config.fairness)
         for net, server in self._servers.items():
-            vectors = [part(self._experiment, update, net) for update in updates]
+            model_P, trained = server.model_P.cpu(), self._networks[net].parameters
+            vectors = [changed(model_P, one.changes[net], trained) for one in changes]
+            vectors = vectors or [part(self._experiment, update, net) for update in updates]
             mean_E = self._merged(net, vectors, weights_K).to(server.model_P)
             server.step(mean_E, deltas=config.send == "deltas")
             without_negative_moments(server.model_P, self._networks[net])
@@ -132,19 +149,22 @@ class ModelWork(CoordinatorWork):
 
     def save(self, state: bytes) -> Path:
         """Writes the model, its moments and the server's velocity."""
-        kept = {}
-        for net, server in self._servers.items():
-            kept[f"{net}.moments"] = server.model_P[self._networks[net].size :]
-            kept[f"{net}.velocity"] = server.velocity_T
         checkpoint = Checkpoint(
             vectors={net: self._vector(net) for net in NETS},
             run=self._place.run,
             node=COORDINATOR,
             iterations=self._iterations,
-            kept=kept,
+            kept=self._kept(),
             state=WorkState(sealed=state, rounds=self._rounds).encode(),
         )
         return self._place.save(checkpoint, self._experiment.model)
+
+    def _kept(self) -> dict[str, torch.Tensor]:
+        kept = {}
+        for net, server in self._servers.items():
+            kept[f"{net}.moments"] = server.model_P[self._networks[net].size :]
+            kept[f"{net}.velocity"] = server.velocity_T
+        return kept
 
     @property
     def _iterations(self) -> int:
@@ -155,6 +175,40 @@ class ModelWork(CoordinatorWork):
     def _vector(self, net: Net) -> torch.Tensor:
         """The network itself, `(P,)`."""
         return self._servers[net].model_P[: self._networks[net].size]
+
+
+class AsyncModelWork(ModelWork):
+    """The coordinator of `asgd` and `adacomp`."""
+
+    def __init__(self, experiment: Experiment, seat: NodePlace) -> None:
+        super().__init__(experiment, seat)
+        self._parameters = parameter_servers(experiment, {net: self._vector(net) for net in NETS})
+        if seat.resumption is not None:
+            kept = seat.resumption.checkpoint.kept
+            for net, server in self._parameters.items():
+                server.sum_T.copy_(kept[f"{net}.sum"])
+                server.pushes = int(kept[f"{net}.pushes"].view(torch.int64))
+
+    def average(self, updates: Sequence[Arrival]) -> Mapping[str, float]:
+        """Applies the updates in order; their workers then get the result."""
+        given = {}
+        for update in updates:
+            changes = read_update(self._experiment, update.data).changes
+            for net, server in self._parameters.items():
+                change_P = changes[net].to(server.model_P)
+                given[update.exchange] = server.push(update.peer, change_P, update.slot)
+        for server in self._parameters.values():
+            self._rounds = server.pushes // len(self._experiment.nodes)
+            for update in updates:
+                server.pull(update.peer)
+        return given
+
+    def _kept(self) -> dict[str, torch.Tensor]:
+        kept = super()._kept()
+        for net, server in self._parameters.items():
+            kept[f"{net}.sum"] = server.sum_T
+            kept[f"{net}.pushes"] = torch.tensor([server.pushes]).view(torch.uint8)
+        return kept
 
 
 # -- secure aggregation (`fl.secure`) --------------------------------------------------------------

@@ -60,7 +60,7 @@ class FlGanCoordinator(CoordinatorMachine):
 
     def admit(self, link: Link, chunk: Chunk) -> int:
         """Admits updates that were requested."""
-        size = self._system.model_bytes
+        size = self._system.update_bytes(chunk.total_bytes)
         expected = Expected("update", [MODEL_NETS], size, questions=self._questions_to(link))
         return check_header(link.peer, chunk, expected)
 
@@ -157,7 +157,8 @@ class FlGanCoordinator(CoordinatorMachine):
             case _:
                 raise self._impossible(event)
 
-    def _averaging_done(self, event: ev.AveragingDone) -> None:
+    def _log_averaged(self, event: ev.AveragingDone) -> int:
+        """Accounts for the updates of a finished job, and returns their number."""
         weights = dict(event.weights)
         if weights.keys() != {arrival.exchange for arrival in self._averaging}:
             raise self._impossible(event)
@@ -165,9 +166,14 @@ class FlGanCoordinator(CoordinatorMachine):
             weight = weights[arrival.exchange]
             self._exchanges.mixed(arrival, weight=weight, round=self._round + 1)
         self._averaging = ()
-        settings = self._settings
-        self._iterations = min((self._round + 1) * settings.exchange_every, settings.iterations)
-        self._updates = self._iterations
+        return len(weights)
+
+    def _iterations_after(self, rounds: int) -> int:
+        return min(rounds * self._settings.exchange_every, self._settings.iterations)
+
+    def _averaging_done(self, event: ev.AveragingDone) -> None:
+        self._log_averaged(event)
+        self._updates = self._iterations = self._iterations_after(self._round + 1)
         self._finish_round()
         self._after_round(Cause.AVERAGED)
 
@@ -203,7 +209,7 @@ class FlGanWorker(WorkerMachine):
 
     TRANSITIONS = FEDERATED_WORKER
 
-    __slots__ = ("_adopting", "_asked", "_is_cut", "_is_void", "_playing", "_system")
+    __slots__ = ("_adopting", "_asked", "_is_cut", "_is_void", "_playing", "_system", "_version")
 
     def __init__(self, settings: WorkerSettings) -> None:
         assert isinstance(settings.system, FlGan)
@@ -212,6 +218,8 @@ class FlGanWorker(WorkerMachine):
         self._adopting: Arrival | None = None
         self._playing = 0
         """The round of the current model."""
+        self._version = 0
+        """Its slot, which the update repeats."""
         self._asked = 0
         self._is_cut = False
         """Whether the training was told to end early."""
@@ -271,7 +279,7 @@ class FlGanWorker(WorkerMachine):
         assert model is not None
         self._adopting = None
         self._exchanges.mixed(model, weight=1.0, round=model.round)
-        self._playing = model.round
+        self._playing, self._version = model.round, model.slot
         if self._reason:
             self._save(Cause.HALTED)
         elif self._exchanges.inbox:
@@ -325,9 +333,10 @@ class FlGanWorker(WorkerMachine):
 
     def _parcel(self, event: ev.Packed) -> tuple[Nets, Parcel]:
         """The answer to the coordinator."""
-        if len(event.data) != self._system.model_bytes:
+        if len(event.data) != self._system.update_bytes(len(event.data)):
             raise self._impossible(event)
-        return MODEL_NETS, Parcel(purpose="update", number=event.number, data=event.data)
+        parcel = Parcel(purpose="update", slot=self._version, number=event.number, data=event.data)
+        return MODEL_NETS, parcel
 
     def _halt(self) -> None:
         super()._halt()

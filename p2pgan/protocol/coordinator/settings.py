@@ -36,6 +36,14 @@ class FlGan:
     """The largest message about masks; 0: updates are not masked."""
     least: int = 1
     """Fewest workers that make a round."""
+    update_max: int = 0
+    """The most bytes of an update that has changes; 0: updates are as large as models."""
+    is_asynchronous: bool = False
+    """Whether each update is applied as it comes."""
+
+    def update_bytes(self, announced: int) -> int:
+        """The size that an update must have."""
+        return min(announced, self.update_max) if self.update_max else self.model_bytes
 
     def __post_init__(self) -> None:
         for size in (self.model_bytes, *((self.masks_bytes,) if self.masks_bytes else ())):

@@ -150,7 +150,8 @@ class Push(Strategy):
             peers = self.targets(ready, round, nets, taken=peers)
             weight = rule.give(len(peers)) if rule is not None and peers else 0.0
             for peer in peers:
-                self.exchanges.send(peer, nets, round=round, parcel=Parcel(weight=weight))
+                parcel = Parcel(weight=weight, data=self.settings.encode(peer, nets))
+                self.exchanges.send(peer, nets, round=round, parcel=parcel)
 
     def targets(
         self, ready: Sequence[str], round: int, nets: Nets, taken: Sequence[str] = ()

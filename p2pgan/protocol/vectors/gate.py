@@ -157,6 +157,7 @@ FAULTS: Final[Mapping[str, str]] = {
     "digest": "its bytes are not those that were announced",
     "not_finite": "it has a NaN or an infinity",
     "norm": "a part of it is many times as large as usual",
+    "malformed": "its bytes are no change of these networks",
     "positions": "feedback names places that an image does not have",
 }
 """Reasons that count against the sender. An honest peer causes only `size` to `not_finite`, through
@@ -180,6 +181,7 @@ ACCIDENTS: Final[Mapping[str, str]] = {
     "peer_lost": "the connection broke before its receiver had decided",
     "unacknowledged": "its receiver has decided nothing for too long",
     "restarted": "its receiver was started anew before it had decided",
+    "no_copy": "it is the difference from a copy that its receiver does not have",
     "no_sum": "its round has no sum that can be used, and is played again",
     "unanswerable": "a question about masks that must not be answered",
 }
@@ -194,6 +196,7 @@ UNASKED: Final = "unasked"
 WRONG_SLOT: Final = "slot"
 INCOMPLETE: Final = "incomplete"
 DETACHED: Final = "detached"
+NO_COPY: Final = "no_copy"
 
 LASTING: Final[frozenset[Purpose]] = frozenset({"mass", "swap"})
 """Vectors that are sent again, also over a new connection, until the receiver has decided. A
@@ -261,7 +264,7 @@ def check_neighbor(link: Link, chunk: Chunk, now: float) -> None:
 
 
 def check_size(peer: str, chunk: Chunk, expected_bytes: int) -> None:
-    """The announced size is exactly that of our own layout."""
+    """The announced size is that of our own layout; `admit` has bounded one that may vary."""
     if chunk.total_bytes != expected_bytes:
         raise _refusal("size", peer, chunk, (f"{expected_bytes} bytes", chunk.total_bytes))
 

@@ -16,6 +16,7 @@ import torch
 from scipy.sparse import csr_array
 from torch import Tensor
 
+from p2pgan.compression.copies import Copies
 from p2pgan.mixing.attacks import AIMED, Crowd, forged
 from p2pgan.mixing.averaging import Incoming, Rows
 from p2pgan.mixing.mixers import mixer
@@ -84,7 +85,7 @@ class Attackers:
 class NodewiseExchange:
     """Mixes node by node, for rules whose weights depend on the vectors that arrive."""
 
-    STATE = ("_attackers", "_senders", "_mixers", "_memories")
+    STATE = ("_attackers", "_senders", "_mixers", "_memories", "_copies")
 
     def __init__(self, experiment: Experiment, exchanged: Mapping[Net, Tensor]) -> None:
         """`exchanged` are the cohort's matrices before any training; `mix` changes them in
@@ -102,6 +103,24 @@ class NodewiseExchange:
         }
         self._memories: dict[tuple[Net, int], dict[str, Tensor]] = {}
         """The state of a user's mixer, by network and node."""
+        self._copies: dict[tuple[Sequence[Net], int], Copies] | None = None
+        if experiment.sparse:
+            groups, nodes = experiment.algorithm.groups, range(len(experiment.nodes))
+            self._copies = {(nets, i): experiment.copies(nets) for nets in groups for i in nodes}
+        self.sizes: dict[Sequence[Net], dict[tuple[str, str], int]] = {}
+        """Bytes of the last sparse messages, by group, sender and receiver."""
+
+    def _sparse(self, nets: Sequence[Net], sender: int, receiver: int) -> Mapping[Net, Tensor]:
+        """Sends one difference, and returns the vectors that the receiver mixes."""
+        assert self._copies is not None
+        source, target = self._copies[nets, sender], self._copies[nets, receiver]
+        ids = self._experiment.nodes
+        data = source.encode(ids[receiver], [self._exchanged[net][sender] for net in nets])
+        self.sizes[nets][ids[sender], ids[receiver]] = len(data)
+        message = target.decode(ids[sender], data)
+        source.answered(ids[receiver], message.id, is_kept=target.keep(ids[sender], message))
+        nearest = message.nearest([self._exchanged[net][receiver] for net in nets])
+        return {net: one.to(self._exchanged[net]) for net, one in zip(nets, nearest, strict=True)}
 
     def _own_mix(
         self, net: Net, node: int, round_: int, incoming: Mapping[int, Incoming]
@@ -132,6 +151,13 @@ class NodewiseExchange:
         heard = [_row(rows, node) for node in range(len(rows.row_of_N))]
         given = [np.ones(len(sources)) for sources, _, _ in heard]
         senders = {source for sources, _, _ in heard for source in sources.tolist()}
+        self.sizes[nets] = {}
+        sparse = {
+            (source, node): self._sparse(nets, source, node)
+            for node, (sources, _, _) in enumerate(heard)
+            for source in sources.tolist()
+            if self._copies is not None and round_ is not None
+        }
         for net in nets:
             sent_NE = self._exchanged[net].clone()
             self._senders[net].round_(sent_NE, senders)
@@ -142,7 +168,10 @@ class NodewiseExchange:
                 own_E = self._exchanged[net][node]
                 incoming = {
                     j: Incoming(
-                        self._attackers.sent(net, j, sent_NE[node], sent_NE[j], crowd), weight
+                        sparse[j, node][net]
+                        if sparse
+                        else self._attackers.sent(net, j, sent_NE[node], sent_NE[j], crowd),
+                        weight,
                     )
                     for j, weight in zip(sources.tolist(), weights.tolist(), strict=True)
                 }

@@ -42,7 +42,9 @@ class ExchangeLog:
         self._round = round_
         self._nets, self._purpose = list(nets), purpose
         self.bytes = size
-        self.messages = 0
+        self.sizes: Mapping[tuple[str, str], int] = {}
+        """By sender and receiver, the bytes of messages that have another size."""
+        self.messages = self.total_bytes = 0
 
     def between_nodes(self, arrivals: Arrivals, rows: Rows | None = None) -> Iterator[Entry]:
         """Each node's arrivals: sent, received and mixed.
@@ -123,12 +125,14 @@ class ExchangeLog:
         self, sender: str, receiver: str, purpose: str | None = None
     ) -> Generator[Entry, None, dict[str, Any]]:
         """Sent and received; returns the fields that all records of the vector share."""
+        size = self.sizes.get((sender, receiver), self.bytes)
         self.messages += 1
+        self.total_bytes += size
         fields: dict[str, Any] = {
             "round": self._round,
             "nets": self._nets,
             "exchange": f"{self._round}.{''.join(self._nets)}.{sender}>{receiver}",
-            "bytes": self.bytes,
+            "bytes": size,
             "purpose": purpose or self._purpose,
         }
         yield sender, schema.VectorSent(peer=receiver, **fields)

@@ -15,7 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.mixing.fl_gan import Server, mean_rows, robust_mean, select, shares
+from p2pgan.mixing.fl_gan import Server, mean_rows, robust_mean, select, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import rounded
 from p2pgan.run.experiment import Experiment
@@ -30,13 +30,13 @@ Weights = Mapping[int, float]
 class Federation:
     """The coordinator, of which every rank has a copy."""
 
-    STATE = ("_workers", "_coordinator", "_rng", "_servers")
+    STATE: tuple[str, ...] = ("_workers", "_coordinator", "_rng", "_servers", "_elastic")
 
     def __init__(
         self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
     ) -> None:
         """`exchanged` are the cohort's matrices; the coordinator starts from their first row."""
-        settings = experiment.config.fl
+        settings, has_changes = experiment.config.fl, experiment.sends_changes
         self._rank, self._exchanged = nodes, exchanged
         self._workers = {net: experiment.sender(net) for net in NETS}
         self._coordinator = {net: experiment.sender(net) for net in NETS}
@@ -54,14 +54,38 @@ class Federation:
                 step_size=settings.step_size,
             )
             for net, matrix_OP in exchanged.items()
-            if settings.momentum or settings.step_size != 1 or self._rules[net]
+            if settings.momentum or settings.step_size != 1 or self._rules[net] or has_changes
         }
+        self._kept = settings.elastic
+        self._elastic: dict[tuple[Net, int], Tensor] | None = {} if self._kept else None
+        """The networks of each worker of this rank after its last training, by row."""
+        self.sizes: dict[tuple[str, str], int] = {}
+        """Bytes by sender and receiver, of the last messages that were no whole networks."""
 
     def select(self) -> Weights:
         """Selects the next round's workers; one call per round gives the same at every rank."""
         chosen = select(range(len(self._samples)), self._number, self._rng)
         weights_K = shares([self._samples[index] for index in chosen], self._weighting)
         return dict(zip(chosen, weights_K.tolist(), strict=True))
+
+    def begin(self, weights: Weights) -> None:
+        """Gives the selected workers the networks that they train from."""
+        for (net, place), own_E in (self._elastic or {}).items():
+            if place + self._rank.own.start in weights:
+                stretch(self._exchanged[net][place], own_E, self._kept)
+
+    def aggregate(self, weights: Weights) -> Weights:
+        """Ends a round; returns the weights that the updates got."""
+        self._remember(weights)
+        for net in NETS:
+            self.average(net, weights)
+        return weights
+
+    def _remember(self, weights: Weights) -> None:
+        if self._elastic is not None:
+            places = [place for place, index in enumerate(self._rank.own) if index in weights]
+            for net, matrix_OE in self._exchanged.items():
+                self._elastic |= {(net, place): matrix_OE[place].clone() for place in places}
 
     def average(self, net: Net, weights: Weights) -> None:
         """Aggregates the selected workers' networks and gives the result to every node."""

@@ -37,6 +37,7 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.sim.lockstep.changes import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
 from p2pgan.sim.lockstep.fl_gan import Federation, Weights
@@ -106,7 +107,10 @@ class Lockstep(Simulation):
         self._federation: Federation | None = None
         self._one_by_one: NodewiseExchange | None = None
         if experiment.algorithm.is_federated:
-            self._federation = Federation(experiment, self.rank, self.cohort.exchanged)
+            kind = AsyncFederation if experiment.algorithm.staleness else ChangeFederation
+            self._federation = (kind if experiment.sends_changes else Federation)(
+                experiment, self.rank, self.cohort.exchanged
+            )
         elif self._attackers or not experiment.algorithm.mixes_linearly(experiment.config):
             self._one_by_one = NodewiseExchange(experiment, self.cohort.exchanged)
 
@@ -314,6 +318,8 @@ class Lockstep(Simulation):
         weights = self._federation.select() if self._federation else None
         trained = list(range(self.rank.nodes) if weights is None else weights)
         with self._timed("train_s"):
+            if self._federation and weights is not None:
+                self._federation.begin(weights)
             self._round.start(self.round, self._places(i for i in trained if self._iterations_N[i]))
             losses = self._train(trained)
         self.round += 1
@@ -359,8 +365,7 @@ class Lockstep(Simulation):
         if self._federation and weights is not None:
             for net in nets:
                 self._attackers.poison(net, self.cohort.exchanged[net])
-                self._federation.average(net, weights)
-            return weights
+            return self._federation.aggregate(weights)
         heard = self._heard(self._arrivals(nets))
         if not nets:
             self._send_images(heard.arrivals)
@@ -444,7 +449,12 @@ class Lockstep(Simulation):
         purpose: str | None = self.experiment.algorithm.traits.purpose
         if self.last_rounds:
             purpose = "average" if self.experiment.config.final == "average" else None
-        return ExchangeLog(self.experiment.nodes, self._log_round, nets, size, purpose)
+        log = ExchangeLog(self.experiment.nodes, self._log_round, nets, size, purpose)
+        if self._federation and not self.last_rounds:
+            log.sizes = self._federation.sizes
+        elif self._one_by_one is not None and not self.last_rounds:
+            log.sizes = self._one_by_one.sizes.get(nets, {})
+        return log
 
     def _record_entries(self, log: ExchangeLog, entries: Iterable[Entry]) -> None:
         if self.records is None:
@@ -454,7 +464,7 @@ class Lockstep(Simulation):
             if isinstance(body, schema.VectorSent):
                 count_vector(self.kinds, node, body)
         self.messages += log.messages
-        self.bytes_total += log.messages * log.bytes
+        self.bytes_total += log.total_bytes
 
     def _record_askings(self) -> None:
         """Logs the traffic of `gossip-feedback`, as totals."""

@@ -22,6 +22,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import LocalProtocolError
+from p2pgan.node.differences import Differences
 from p2pgan.node.host import Ended, Forger, Host, Surroundings
 from p2pgan.node.jobs import JobDone, NodeWork
 from p2pgan.node.roles import NodeParts
@@ -58,6 +59,7 @@ class Role:
     voice: Forger | None = None
     write: Callable[[Net, bytes], bytes] = lambda net, data: data
     restored: Resumption | None = None
+    differences: Differences | None = None
 
     @classmethod
     def of(cls, parts: NodeParts) -> Self:
@@ -69,6 +71,7 @@ class Role:
             voice=parts.attacker,
             write=parts.write,
             restored=parts.restored,
+            differences=parts.differences,
         )
 
 
@@ -314,7 +317,7 @@ class World:
             chunk_bytes=self._physics.chunk_bytes,
         )
         member.host = Host(ObservedMachine(role.machine, member, self._observers), around)
-        member.host.provide(role.snapshot, role.seal, role.voice, role.write)
+        member.host.provide(role.snapshot, role.seal, role.voice, role.write, role.differences)
         if member.paused:
             member.worker.hold()
         member.timers.is_held = member.suspended > 0

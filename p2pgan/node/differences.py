@@ -1,0 +1,101 @@
+"""A peer's side of sparse gossip, between its machine and `p2pgan.compression.copies`.
+
+The machine sees messages as bytes. Here they are made for each neighbor, checked, and turned into
+whole vectors for the mixer. An acknowledgment's `reason` tells the sender which copy is kept.
+"""
+
+from collections.abc import Mapping
+
+import numpy as np
+import torch
+from msgspec.structs import replace
+from torch import Tensor
+
+from p2pgan.compression.copies import Decoded
+from p2pgan.node.vectors import MALFORMED
+from p2pgan.protocol import events as ev
+from p2pgan.protocol import instructions as do
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.messages import Nets, VectorAck
+from p2pgan.protocol.settings import Inspection
+from p2pgan.protocol.vectors.gate import NO_COPY
+from p2pgan.run.md_gan import words
+from p2pgan.run.plan import RunPlan
+from p2pgan.types import Net
+
+
+class Differences:
+    """The copies of one node, for all its groups of networks."""
+
+    def __init__(self, plan: RunPlan, check: Inspection) -> None:
+        """`check` inspects whole vectors."""
+        self._check = check
+        self._copies = {nets: plan.copies(nets) for nets in plan.algorithm.groups}
+        self._waiting: dict[tuple[str, Nets], Decoded] = {}
+        """The latest message of each sender, until it is mixed."""
+        self._receipt = "", ""
+        """The exchange that was accepted last, and what to tell its sender."""
+        self.snapshot: Mapping[Net, bytes] = {}
+        """Our networks; the host keeps it current."""
+
+    def encode(self, peer: str, nets: Nets) -> bytes:
+        return self._copies[nets].encode(peer, self._own(nets))
+
+    def inspect(self, arrival: Arrival, round: int) -> str:
+        """The `Inspection` of the node. A copy is kept only once it has passed."""
+        if arrival.purpose != "mix":
+            return self._check(arrival, round)
+        copies = self._copies[arrival.nets]
+        try:
+            message = copies.decode(arrival.peer, arrival.data)
+        except KeyError:
+            return NO_COPY
+        except ValueError:
+            return MALFORMED
+        if reason := self._check(
+            replace(arrival, data=words(torch.cat([*message.vectors]))), round
+        ):
+            return reason
+        self._waiting[arrival.peer, arrival.nets] = message
+        sign = "+" if copies.keep(arrival.peer, message) else "-"
+        self._receipt = arrival.exchange, sign + message.id
+        return ""
+
+    def translated(self, order: do.Instruction) -> do.Instruction:
+        """An instruction of the machine as the host is to obey it."""
+        exchange, receipt = self._receipt
+        match order:
+            case do.Reply(message=VectorAck(accepted=True) as ack) if ack.exchange == exchange:
+                return replace(order, message=replace(ack, reason=receipt))
+            case do.HangUp():
+                self.see(ev.LinkDown(peer=order.peer))
+            case do.Mix():
+                order = self.whole(order)
+                for arrival in order.arrivals:
+                    if arrival.purpose == "mix":
+                        del self._waiting[arrival.peer, arrival.nets]
+        return order
+
+    def see(self, event: ev.Event) -> None:
+        """Follows receipts, refusals and broken links."""
+        for copies in self._copies.values():
+            match event:
+                case ev.Answered(message=VectorAck(accepted=True, reason=receipt)):
+                    copies.answered(event.peer, receipt[1:], is_kept=receipt[:1] == "+")
+                case ev.Answered(message=VectorAck(reason=reason)) if reason == NO_COPY:
+                    copies.begin_anew(event.peer)
+                case ev.LinkDown():
+                    copies.forget(event.peer)
+
+    def whole(self, mix: do.Mix) -> do.Mix:
+        """The mix with float32 vectors in the place of messages."""
+
+        def vector(arrival: Arrival) -> Arrival:
+            message = self._waiting[arrival.peer, arrival.nets]
+            return replace(arrival, data=words(torch.cat(message.nearest(self._own(arrival.nets)))))
+
+        arrivals = (vector(one) if one.purpose == "mix" else one for one in mix.arrivals)
+        return replace(mix, arrivals=tuple(arrivals))
+
+    def _own(self, nets: Nets) -> list[Tensor]:
+        return [torch.from_numpy(np.frombuffer(self.snapshot[net], "<f4").copy()) for net in nets]

@@ -1,0 +1,87 @@
+"""What a worker sends where it sends changes: with a sparse codec, asynchronously, or for fairness.
+
+An update is the change of each network, then the worker's loss. Daemons and lockstep share it.
+
+Shape letters: P values of a network, T the trained ones among them.
+"""
+
+import struct
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+import torch
+from torch import Tensor
+
+from p2pgan.compression.formats import WORD_BYTES
+from p2pgan.compression.sparse import change_of, joined, parted
+from p2pgan.mixing.parameter_server import ParameterServer
+from p2pgan.run.plan import RunPlan
+from p2pgan.types import NETS, Net
+
+LOSS: Final = struct.Struct("<f")
+
+Vectors = Mapping[Net, Tensor]
+
+
+class Update(NamedTuple):
+    """A decoded update."""
+
+    changes: Vectors
+    loss: float
+    """Of the coordinator's model on the worker's shard; 0 without `fl.fairness`."""
+
+
+class UpdateWriter:
+    """Encodes one worker's updates, with error feedback if that is configured."""
+
+    STATE = ("_left",)
+
+    def __init__(self, plan: RunPlan) -> None:
+        self._plan = plan
+        self._left: dict[Net, Tensor] = {}
+        """What the last update has left out, `(T,)` each."""
+
+    def __call__(self, own: Vectors, base: Vectors, loss: float = 0.0) -> bytes:
+        """The update that leads from the coordinator's model `base` to `own`."""
+        plan, parts = self._plan, []
+        for net in NETS:
+            trained = plan.model.networks[net].parameters
+            change_P = change_of(own[net], base[net], trained)
+            change_P[:trained] += self._left.get(net, 0.0)
+            encode = plan.sparse[net].encode if plan.sparse else plan.codecs[net].to_bytes
+            parts.append(encode(change_P))
+            if plan.config.codec.feedback:
+                sent_P = _decoded(plan, net, parts[-1]).to(change_P)
+                self._left[net] = (change_P - sent_P)[:trained].nan_to_num_(0.0, 0.0, 0.0)
+        return joined([*parts, LOSS.pack(torch.tensor(loss).item())])
+
+
+def read_update(plan: RunPlan, data: bytes) -> Update:
+    """Raises `ValueError` for malformed bytes."""
+    *parts, loss = parted(data, len(NETS) + 1)
+    if len(loss) != LOSS.size:
+        raise ValueError("no loss")
+    changes = {net: _decoded(plan, net, part) for net, part in zip(NETS, parts, strict=True)}
+    return Update(changes, *LOSS.unpack(loss))
+
+
+def _decoded(plan: RunPlan, net: Net, data: bytes) -> Tensor:
+    if plan.sparse:
+        return plan.sparse[net].decode(data).values_P
+    return plan.codecs[net].from_bytes(data)
+
+
+def most_update_bytes(plan: RunPlan) -> int:
+    """No update is longer."""
+    sizes = [plan.sparse[net].most_bytes if plan.sparse else plan.codecs[net].bytes for net in NETS]
+    return sum(WORD_BYTES + size for size in (*sizes, LOSS.size))
+
+
+def parameter_servers(plan: RunPlan, models: Vectors) -> dict[Net, ParameterServer]:
+    """The servers of an asynchronous run, which change `models` in place."""
+    fl, networks = plan.config.fl, plan.model.networks
+    rule = plan.algorithm.staleness if fl.staleness == "auto" else fl.staleness
+    return {
+        net: ParameterServer(models[net], networks[net].parameters, rule, fl.buffer, fl.step_size)
+        for net in NETS
+    }

@@ -1,0 +1,103 @@
+"""Coordinators in lockstep whose workers send changes (`p2pgan.run.updates`).
+
+Between rounds every node holds the coordinator's model, as in `fl_gan`, so that it is scored.
+"""
+
+from collections.abc import Mapping
+
+import torch
+from torch import Tensor
+
+from p2pgan.compression.sparse import changed
+from p2pgan.mixing.fl_gan import fair, mean, robust_mean
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.updates import Update, UpdateWriter, Vectors, parameter_servers, read_update
+from p2pgan.sim.lockstep.fl_gan import Federation, Weights
+from p2pgan.sim.parallel.collectives import RankNodes
+from p2pgan.types import COORDINATOR, NETS, Net
+
+
+class ChangeFederation(Federation):
+    """FL-GAN with a sparse codec, or with weights for fairness."""
+
+    STATE = (*Federation.STATE, "_writers")
+
+    def __init__(
+        self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
+    ) -> None:
+        super().__init__(experiment, nodes, exchanged)
+        self._experiment = experiment
+        self._writers = [UpdateWriter(experiment) for _ in experiment.nodes]
+        self._base: Vectors = {}
+
+    def begin(self, weights: Weights) -> None:
+        self._base = {net: matrix_NP[0].clone() for net, matrix_NP in self._exchanged.items()}
+        super().begin(weights)
+
+    def aggregate(self, weights: Weights) -> Weights:
+        self._remember(weights)
+        updates = [self._update(worker, self._base) for worker in weights]
+        losses = [update.loss for update in updates]
+        weights_K = fair([*weights.values()], losses, self._experiment.config.fl.fairness)
+        for net, server in self._servers.items():
+            model_P, network, rule = server.model_P, self._networks[net], self._rules[net]
+            vectors = [
+                changed(model_P, update.changes[net].to(model_P), network.parameters)
+                for update in updates
+            ]
+            if rule is None:
+                server.step(mean(vectors, weights_K))
+            else:
+                server.step(robust_mean(rule, vectors, weights_K, model_P, network.size))
+            self._exchanged[net][:] = self._sent(net)
+        return dict(zip(weights, weights_K.tolist(), strict=True))
+
+    def _update(self, worker: int, base: Vectors) -> Update:
+        """A worker's update as the coordinator reads it."""
+        experiment, node = self._experiment, self._experiment.nodes[worker]
+        own = {net: matrix_NP[worker] for net, matrix_NP in self._exchanged.items()}
+        loss = experiment.judge(base["G"], node) if experiment.config.fl.fairness else 0.0
+        data = self._writers[worker](own, base, loss)
+        self.sizes[node, COORDINATOR] = len(data)
+        return read_update(experiment, data)
+
+    def _sent(self, net: Net) -> Tensor:
+        """The coordinator's network as a worker receives it."""
+        model_1P = self._servers[net].model_P[None].clone()
+        self._coordinator[net].round_(model_1P)
+        return model_1P[0]
+
+
+class AsyncFederation(ChangeFederation):
+    """`asgd` and `adacomp`. In a round every worker pushes once, in random order, and pulls at
+    once. So delays average `n - 1` pushes, and reach `2n - 2`."""
+
+    STATE = (*ChangeFederation.STATE, "_parameters", "_pulled", "_versions")
+
+    def __init__(
+        self, experiment: Experiment, nodes: RankNodes, exchanged: Mapping[Net, Tensor]
+    ) -> None:
+        super().__init__(experiment, nodes, exchanged)
+        models = {net: server.model_P for net, server in self._servers.items()}
+        self._parameters = parameter_servers(experiment, models)
+        self._pulled = {net: matrix_NP.clone() for net, matrix_NP in exchanged.items()}
+        self._versions = [0] * len(experiment.nodes)
+
+    def begin(self, weights: Weights) -> None:
+        del weights
+        for net, matrix_NP in self._exchanged.items():
+            matrix_NP.copy_(self._pulled[net])
+
+    @torch.no_grad()
+    def aggregate(self, weights: Weights) -> Weights:
+        given = {}
+        for worker in self._rng.permutation(len(weights)).tolist():
+            update = self._update(worker, {net: self._pulled[net][worker] for net in NETS})
+            node, version = self._experiment.nodes[worker], self._versions[worker]
+            for net, server in self._parameters.items():
+                given[worker] = server.push(node, update.changes[net].to(server.model_P), version)
+                server.pull(node)
+                self._pulled[net][worker], self._versions[worker] = self._sent(net), server.pushes
+        for net, server in self._parameters.items():
+            self._exchanged[net][:] = server.model_P
+        return given
