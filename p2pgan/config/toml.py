@@ -208,7 +208,10 @@ def _explained(error: msgspec.ValidationError, tables: Mapping[str, Any], at: st
         key = f"{place}.{unknown[1]}".removeprefix(".")
         return unknown_key(key, at)
     kind, value = _field_type(place), _value_at(tables, place)
-    return ConfigError(expected=_KINDS.get(kind, kind), got=f"`{value}`", at=f"{at}: {place}")
+    is_sparse = place == "codec.format" and str(value).startswith(("top:", "rank:"))
+    hint = f"write `codec.sparse={value}`" if is_sparse else ""
+    expected = _KINDS.get(kind, kind)
+    return ConfigError(expected=expected, got=f"`{value}`", at=f"{at}: {place}", hint=hint)
 
 
 _KINDS = {"int": "a whole number", "float": "a number", "str": "text", "bool": "`true` or `false`"}

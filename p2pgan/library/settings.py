@@ -100,8 +100,7 @@ class SwapSettings(TypedDict, total=False):
 
 
 class CodecSettings(TypedDict, total=False):
-    """Compression of networks, equal on all nodes, for `gossip`, `gossip-ind`, `gossip-swap`,
-    `gossip-feedback` and `fl-gan`."""
+    """Compression of networks, equal on all nodes, for algorithms that average or swap them."""
 
     format: Literal["float32", "bfloat16", "int8"]
     """For weights and travelling moments. `float32`: 4 bytes, exact. `bfloat16`: 2 bytes, within
@@ -110,8 +109,15 @@ class CodecSettings(TypedDict, total=False):
     factored: bool
     """Send only row and column means of Adam's second moments: almost no traffic."""
     feedback: bool
-    """Add the last rounding error to the next network sent, so that errors cancel. Not for swapped
-    discriminators."""
+    """Add what the last message left out to the next, so that errors cancel. Not for swapped
+    discriminators; sparse gossip has it by itself."""
+    sparse: str
+    """Send changes instead of networks: `top:SHARE`, the largest of each tensor, `rank:R`, or
+    `none`. `auto`: `top:0.01` for `adacomp`, else `none`. Whole networks keep `codec.format`."""
+    bits: int
+    """Bits of a sparse value, 2 to 8, before entropy coding."""
+    copies: int
+    """Neighbors for which sparse gossip keeps a copy; others get whole networks."""
 
 
 class ReplaySettings(TypedDict, total=False):
@@ -224,7 +230,7 @@ class CoordinatorSettings(TypedDict, total=False):
 
 
 class FederatedSettings(TypedDict, total=False):
-    """FL-GAN's selection and averaging."""
+    """Selection and averaging of `fl-gan`, `asgd` and `adacomp`."""
 
     fraction: float
     """C: share of the workers in a round; at least one."""
@@ -247,6 +253,17 @@ class FederatedSettings(TypedDict, total=False):
     secure_limit: float
     """Largest absolute masked value; larger ones are clipped and logged. The mean is exact to about
     2⁻³¹ of it."""
+    elastic: float
+    """β: share of its own networks that a worker keeps when it takes the coordinator's (EASGD,
+    with `fl.step_size` as α); 0: FL-GAN."""
+    fairness: float
+    """q of q-FFL: a worker's weight is multiplied by its loss (a GAN's FID on its shard) to this
+    power."""
+    staleness: Literal["auto", "none", "delay", "parameter"]
+    """Divisor of a late update. `delay` (`asgd`): steps since the worker got its model;
+    `parameter` (`adacomp`): only those that changed each parameter."""
+    buffer: int
+    """Updates whose mean is one step of `asgd` and `adacomp` (softsync)."""
 
 
 class SplitSettings(TypedDict, total=False):

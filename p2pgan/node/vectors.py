@@ -177,7 +177,7 @@ def _of_changes(plan: RunPlan) -> Inspection:
     for net, network in plan.model.networks.items():
         stride, size = _stride(plan, net), network.parameters
         parts = network_parts(network, plan.first_vectors[net], network.size, stride)
-        changes = Segment(size, varies=True, trained=stride * math.sqrt(size))
+        changes = Segment(size, stride * math.sqrt(size), varies=True)
         pieces.append((net, [changes, *parts[network.trained :]]))
 
     def values(arrival: Arrival) -> np.ndarray:

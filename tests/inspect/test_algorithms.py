@@ -13,9 +13,9 @@ from p2pgan.record.rundir import RunDirectory
 def test_traits_are_those_of_the_algorithm(name):
     algorithm, traits = ALGORITHMS[name], traits_of(name)
     assert traits.has_coordinator == algorithm.has_coordinator
-    assert traits.is_federated == (algorithm.family == "federated")
+    assert traits.is_federated == (algorithm.is_federated and not algorithm.staleness)
     assert traits.workers_generate == (algorithm.family != "split")
-    assert bool(traits.unmixed) == (algorithm.family in ("split", "images"))
+    assert bool(traits.unmixed) == bool(algorithm.kinds & {"split", "images", "asynchronous"})
     if algorithm.mixed and name in LOG_TRAITS:
         assert tuple(traits.groups) == algorithm.groups
 

@@ -51,7 +51,8 @@ def exchange(
 def test_names() -> None:
     gossip = {"gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd"}
     gossip |= {"gossip-swap", "gossip-samples", "gossip-feedback"}
-    assert set(ALGORITHMS) == {"standalone", "centralised", *gossip, "fl-gan", "md-gan"}
+    others = {"gossipgrad", "braintorrent", "fl-gan", "asgd", "adacomp", "md-gan"}
+    assert set(ALGORITHMS) == {"standalone", "centralised", *gossip, *others}
     assert all(algorithm(name).name == name for name in ALGORITHMS)
     with pytest.raises(ConfigError, match="did you mean `gossip-ind`"):
         algorithm("gosip-ind")
@@ -147,7 +148,8 @@ def test_daemons_cannot_agree_on_a_permutation() -> None:
 
 
 def test_who_makes_a_mean_of_whole_networks() -> None:
-    assert [name for name, value in ALGORITHMS.items() if value.is_federated] == ["fl-gan"]
+    federated = [name for name, value in ALGORITHMS.items() if value.is_federated]
+    assert federated == ["fl-gan", "asgd", "adacomp"]
 
 
 @pytest.mark.parametrize("name", ["gosgd", "push-sum", "ad-psgd"])

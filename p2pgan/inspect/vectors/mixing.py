@@ -373,6 +373,10 @@ class MixingAnalysis:
             yield "hostile members sent other networks than theirs: columns say who was heard"
         if self._course.is_federated and config.get("fl", {}).get("momentum"):
             yield "the coordinator's momentum is left out"
+        if self._course.is_federated and config.get("fl", {}).get("elastic"):
+            yield "what workers keep of their own networks (`fl.elastic`) is left out"
+        if ":" in config.get("codec", {}).get("sparse", ""):
+            yield "weights hold for the values that were sent (`codec.sparse`); others mix less"
         if unknown := self.lineage.remix.unknown:
             yield (
                 f"the log does not say all of {count_text(unknown, 'vector')} that came in: who "

@@ -1,0 +1,87 @@
+"""Sparse gossip between hosts: receipts, refusals, and whole runs over bad links."""
+
+from pathlib import Path
+
+import pytest
+import torch
+
+from p2pgan.library.sources import Sources
+from p2pgan.node.differences import Differences
+from p2pgan.node.vectors import of_networks
+from p2pgan.protocol import events as ev
+from p2pgan.protocol import instructions as do
+from p2pgan.protocol.frames import Arrival
+from p2pgan.protocol.messages import VectorAck
+from p2pgan.record.reader import read
+from p2pgan.record.schema import VectorDropped, VectorMixed
+from p2pgan.run.md_gan import words
+from p2pgan.run.prepare import prepare
+from p2pgan.sim.virtual.run import simulate
+from p2pgan.types import NETS
+from tests.node.seats import seat_of
+
+WHOLE = 200_000
+"""Bytes of the digits' networks, at least."""
+
+
+def config_of(settings=""):
+    usual = "nodes=3 codec.sparse=top:0.1 score.every=0 score.samples=20 score.final_samples=0"
+    return Sources({}, assignments=f"{usual} {settings}".split()).config()
+
+
+@pytest.fixture(scope="module")
+def plan():
+    return prepare(config_of(), Path())
+
+
+def peer(plan, times=1.0):
+    made = Differences(plan, of_networks(plan, seat_of("0", Path())))
+    made.snapshot = {net: words(times * vector) for net, vector in plan.first_vectors.items()}
+    return made
+
+
+def send(a, b, damage=lambda data: data):
+    """The size of a message, and the reason of its refusal."""
+    data = damage(a.encode("b", NETS))
+    reason = b.inspect(Arrival(peer="a", exchange="a.1", nets=NETS, round=1, data=data), 1)
+    ack = VectorAck(clock=1, exchange="a.1", accepted=not reason, reason=reason)
+    a.see(ev.Answered(peer="b", message=b.translated(do.Reply(route=b"", message=ack)).message))
+    return len(data) > WHOLE, reason
+
+
+def test_a_receiver_without_the_copy_gets_the_whole_next(plan):
+    a, b = peer(plan), peer(plan)
+    assert [send(a, b), send(a, b)] == [(True, ""), (False, "")]
+    b = peer(plan)
+    assert [send(a, b), send(a, b), send(a, b)] == [(False, "no_copy"), (True, ""), (False, "")]
+    a.see(ev.LinkDown(peer="b"))
+    assert send(a, b) == (True, "")
+
+
+@pytest.mark.parametrize(("times", "reason"), [(1e4, "norm"), (torch.nan, "not_finite")])
+def test_a_refused_difference_spoils_no_copy(plan, times, reason):
+    a, b = peer(plan), peer(plan)
+    send(a, b)
+    honest, a.snapshot = a.snapshot, peer(plan, times).snapshot
+    assert send(a, b) == (False, reason)
+    a.snapshot = honest
+    assert send(a, b, lambda data: data[:-4]) == (False, "malformed")
+    assert send(a, b) == (False, "")
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        "virtual.loss=0.1 virtual.duplication=0.1 virtual.reordering=0.1 final=average",
+        "algorithm=gossip-ind codec.format=int8 codec.copies=1",
+        "algorithm=gossip-swap codec.sparse=rank:2",
+    ],
+)
+def test_runs_keep_their_invariants_and_their_copies(settings, tmp_path):
+    config = config_of(f"iterations=16 exchange_every=1 {settings}")
+    done = simulate(config, Path(), tmp_path / "run", lambda *_: None)
+    bodies = [record.body for record in read(done.directory.events)]
+    sizes = [body.bytes for body in bodies if isinstance(body, VectorMixed) and not body.purpose]
+    assert sum(size < 10_000 for size in sizes) >= 10
+    reasons = {body.reason for body in bodies if isinstance(body, VectorDropped)}
+    assert not reasons & {"no_copy", "malformed", "norm"}

@@ -1,0 +1,53 @@
+"""Updates that are changes: their feedback, and what the coordinator's gate makes of them."""
+
+from pathlib import Path
+
+import pytest
+import torch
+
+from p2pgan.library.sources import Sources
+from p2pgan.node.vectors import of_updates
+from p2pgan.protocol.frames import Arrival
+from p2pgan.run.prepare import prepare
+from p2pgan.run.updates import UpdateWriter, most_update_bytes, read_update
+from p2pgan.types import NETS
+from tests.node.seats import seat_of
+
+
+def plan_of(settings):
+    return prepare(Sources({}, assignments=f"nodes=2 {settings}".split()).config(), Path())
+
+
+def moved(plan, by):
+    generator = torch.Generator().manual_seed(0)
+    first = plan.first_vectors
+    return {net: v + by * torch.randn(v.shape, generator=generator) for net, v in first.items()}
+
+
+@pytest.mark.parametrize("codec", ["sparse=top:0.2", "sparse=rank:16", "format=int8"])
+def test_feedback_sends_later_what_was_left_out(codec):
+    errors = {}
+    for feedback in ("true", "false"):
+        plan = plan_of(f"algorithm=asgd codec.{codec} codec.feedback={feedback}")
+        write, base, own = UpdateWriter(plan), plan.first_vectors, moved(plan, 1e-3)
+        sent = [write(own, base) for _ in range(30)]
+        assert max(map(len, sent)) <= most_update_bytes(plan)
+        mean = sum(read_update(plan, data).changes["G"] for data in sent) / 30
+        errors[feedback] = (mean - (own["G"] - base["G"])).norm()
+    assert errors["true"] < 0.3 * errors["false"]
+
+
+@pytest.mark.parametrize("algorithm", ["asgd", "adacomp"])
+def test_the_gate_refuses_what_is_no_honest_update(algorithm):
+    plan = plan_of(f"algorithm={algorithm}")
+    inspect, write = of_updates(plan, seat_of("coordinator", Path())), UpdateWriter(plan)
+
+    def reason(data):
+        return inspect(Arrival(peer="0", exchange="0.1", nets=NETS, round=1, data=data), 0)
+
+    honest = write(moved(plan, 1e-3), plan.first_vectors)
+    assert reason(honest) == ""
+    assert reason(honest[:-4]) == reason(honest + bytes(4)) == reason(bytes(12)) == "malformed"
+    assert reason(write(moved(plan, 100), plan.first_vectors)) == "norm"
+    assert reason(write(moved(plan, torch.nan), plan.first_vectors)) == "not_finite"
+    assert reason(write(moved(plan, 1e-3), plan.first_vectors, torch.nan)) == "not_finite"
