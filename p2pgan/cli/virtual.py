@@ -57,9 +57,17 @@ def replay_virtual(
     second = run_virtual(
         config, out, as_json=as_json, with_pictures=False, name=name, tracking=tracking
     )
-    count = replay.check_same(RunDirectory(first), second)
+    count = replay.check_same(RunDirectory(first), second, _warn_of_drift)
     Console(stderr=True, emoji=False).print(
         f"the same as {first}: {count_text(count, 'record')}", highlight=False, markup=False
+    )
+
+
+def _warn_of_drift(record: int) -> None:
+    typer.echo(
+        f"warning: losses and scores drift from record {record} on, as another processor or "
+        "library rounds; all else is compared",
+        err=True,
     )
 
 
@@ -84,4 +92,4 @@ def check_replay(first: Path, node: str | None) -> int:
     ):
         out = Path(folder) / name
         second = virtual.simulate(config, data_dir(), out, on_progress, stop, name).directory
-        return replay.check_same(RunDirectory(first), second)
+        return replay.check_same(RunDirectory(first), second, _warn_of_drift)

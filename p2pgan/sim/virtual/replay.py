@@ -1,5 +1,6 @@
 """Plays a run in virtual time again, to resume it or to compare the two logs."""
 
+import math
 import shutil
 from collections.abc import Callable, Iterator
 from itertools import zip_longest
@@ -69,6 +70,12 @@ OWN_TO_A_PLAY: Final = ("wall",)
 OWN_TO_A_VERSION: Final = ("versions", "commit", "shards", "class_names", "real_fid")
 """Fields of the first record that differ from one version to the next, or that some lack."""
 
+COMPUTED: Final = dict.fromkeys(("loss_d", "loss_g", "fid", "fid_all", "ms", "g", "d", "distances"))
+"""Fields that follow from the networks' values."""
+
+ROUNDING: Final = 1e-5
+"""The relative difference that rounding explains, before training has amplified it."""
+
 _decoder: Final = msgspec.json.Decoder(dict[str, Any])
 
 SHOWN_CHARACTERS: Final = 160
@@ -105,14 +112,26 @@ def first_play(path: Path) -> tuple[RunConfig, str]:
     return msgspec.structs.replace(config, engine=engine), str(about.get("name", path.name))
 
 
-def check_same(first: RunDirectory, second: RunDirectory) -> int:
+def check_same(
+    first: RunDirectory, second: RunDirectory, on_drift: Callable[[int], None] | None = None
+) -> int:
     """Compares two logs record by record; returns the number of records.
 
+    Args:
+        on_drift: allows for another processor's rounding, which training amplifies. If the first
+            difference is within `ROUNDING`, it gets that record's number, and from there on the
+            `COMPUTED` fields are not compared.
     Raises:
         RecordError: at the first record that differs.
     """
-    count = 0
+    count, drifts = 0, False
     for count, (one, other) in enumerate(zip_longest(_lines(first), _lines(second)), 1):
+        if one != other and on_drift is not None and _has_same_course(one, other):
+            if not drifts and _is_near(one, other):
+                drifts = True
+                on_drift(count)
+            if drifts:
+                continue
         if one != other:
             raise RecordError(
                 expected=_short(one),
@@ -122,6 +141,18 @@ def check_same(first: RunDirectory, second: RunDirectory) -> int:
                 f"{first.run_toml}",
             )
     return count
+
+
+def _has_same_course(one: dict[str, Any] | None, other: dict[str, Any] | None) -> bool:
+    return bool(one and other and one | COMPUTED == other | COMPUTED)
+
+
+def _is_near(one: Any, other: Any) -> bool:
+    if isinstance(one, dict) and isinstance(other, dict):
+        return one.keys() == other.keys() and all(_is_near(one[key], other[key]) for key in one)
+    if isinstance(one, float) and isinstance(other, float):
+        return math.isclose(one, other, rel_tol=ROUNDING)
+    return bool(one == other)
 
 
 def _lines(directory: RunDirectory) -> Iterator[dict[str, Any]]:

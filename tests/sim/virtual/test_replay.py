@@ -141,3 +141,29 @@ def test_the_threads_of_the_first_play_are_those_of_the_second(virtual: Virtual)
     config, name = first_play(finished.directory.path)
     assert config.engine.threads == finished.directory.read_run_toml()["run"]["threads"]
     assert name == "run"
+
+
+@pytest.mark.parametrize(
+    ("losses", "rounds", "drift"),
+    [
+        ((1.0, 2.0000001, 3.5), (1, 2, 3), [2]),
+        ((1.0, 2.01, 3.0), (1, 2, 3), None),
+        ((1.0, 2.0000001, 3.5), (1, 2, 4), None),
+    ],
+)
+def test_only_a_difference_that_begins_as_rounding_is_drift(tmp_path, losses, rounds, drift):
+    def written(name, losses, rounds):
+        directory = RunDirectory(tmp_path / name)
+        directory.path.mkdir()
+        records = [{"round": r, "loss_g": loss} for r, loss in zip(rounds, losses, strict=True)]
+        directory.events.write_text("".join(json.dumps(record) + "\n" for record in records))
+        return directory
+
+    logs, told = (written("a", (1.0, 2.0, 3.0), (1, 2, 3)), written("b", losses, rounds)), []
+    with pytest.raises(RecordError, match="record 2"):
+        check_same(*logs)
+    if drift is None:
+        with pytest.raises(RecordError):
+            check_same(*logs, told.append)
+    else:
+        assert (check_same(*logs, told.append), told) == (3, drift)
