@@ -59,8 +59,7 @@ def up(
 ) -> None:
     """Train with real daemons on this machine, over ZeroMQ.
 
-    Ctrl-C or SIGTERM saves and stops all, a second Ctrl-C aborts. fl-gan and md-gan add one daemon,
-    the coordinator.
+    Ctrl-C or SIGTERM saves and stops all, a second Ctrl-C aborts. A coordinator is one more daemon.
 
     Example: p2pgan up -n 5 --algorithm gossip --iterations 1000
     """

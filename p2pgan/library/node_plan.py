@@ -79,7 +79,7 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     overlay = roles.whole_overlay(experiment)
     if options.role is Role.coordinator and COORDINATOR not in experiment.system.hubs:
         raise ConfigError(
-            expected="an algorithm with a coordinator, `fl-gan` or `md-gan`",
+            expected="an algorithm with a coordinator, such as `fl-gan` or `md-gan`",
             got=f"`{experiment.algorithm.name}`",
             at="--algorithm, --role",
         )
