@@ -27,6 +27,10 @@ from p2pgan.user_code import is_own
 AXES = {"algorithm": "--algorithms", "nodes": "--nodes", "seed": "--seeds"}
 """Keys that are axes of every grid, and the option of each."""
 
+TOTAL_BATCH = "total_batch_size"
+"""A key of variants alone: the batches of all nodes together, so that each gets a smaller one where
+there are more. It keeps the load of MD-GAN's coordinator constant (thesis, figure 5.4)."""
+
 VALUE_CHARACTERS_MAX = 60
 """Length of a value in a cell's name; file systems allow a name 255 bytes."""
 
@@ -42,7 +46,7 @@ class Grid(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     """Values of each further key, as TOML or text has them."""
     variants: Mapping[str, Mapping[str, Any]] = {}
     """What is other than in the base, by the name of a variant: tables as in a file, `algorithm`
-    among them."""
+    among them, and `TOTAL_BATCH` if it is wanted."""
 
 
 class Method(NamedTuple):
@@ -116,8 +120,13 @@ def method_of(grid: Grid, name: str) -> Method:
     if name in ALGORITHMS or "," in name or not name.strip():
         expected = "a name without commas that no algorithm has"
         raise ConfigError(expected=expected, got=f"`{name}`", at="variants")
-    config_from(tables, at=at)
+    config_from({key: value for key, value in tables.items() if key != TOTAL_BATCH}, at=at)
     settings = flat(tables)
+    if TOTAL_BATCH in tables and "batch_size" in {*settings, *grid.vary}:
+        raise ConfigError(expected=f"`{TOTAL_BATCH}` or `batch_size`", got="both", at=at)
+    if type(total := tables.get(TOTAL_BATCH, 1)) is not int or total < 1:
+        expected = "a whole number of at least 1"
+        raise ConfigError(expected=expected, got=f"`{total}`", at=f"{at}: {TOTAL_BATCH}")
     if "algorithm" not in settings:
         raise ConfigError(expected="its `algorithm`", got="none", at=at)
     if twice := {"nodes", "seed", *grid.vary} & settings.keys():
@@ -209,6 +218,15 @@ def _planned(
     nodes, seed = size
     chosen = method.algorithm
     own = {**method.settings, "algorithm": chosen.name, "nodes": nodes, "seed": seed}
+    if total := own.pop(TOTAL_BATCH, 0):
+        own["batch_size"], left = divmod(total, nodes)
+        if left:
+            raise ConfigError(
+                expected=f"a number of nodes that divides `{TOTAL_BATCH}`, {total}",
+                got=str(nodes),
+                at=f"variant `{method.name}`",
+                hint="take other `--nodes`, or another total in a copy of the recipe",
+            )
     config = varied(base, {**own, **values})
     spared = irrelevant(chosen, config) & values.keys()
     kept = {key: value for key, value in values.items() if key not in spared}

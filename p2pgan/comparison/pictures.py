@@ -32,6 +32,7 @@ from p2pgan.comparison.panels import (
     DIVERGED,
     FEW,
     HOLLOW,
+    KEY_INCHES,
     LAST_STEP,
     FigureInputs,
     band,
@@ -223,7 +224,7 @@ def draw(comparison: GridResults, curves: Curves, folder: Path) -> list[Path]:
     drawn = FigureInputs(comparison, curves, folder)
     paths: list[Path | None] = []
     for combination in comparison.combinations():
-        for figure in (_scores, _nodes, _traffic, frontier, _consensus, _forgotten):
+        for figure in (_scores, _nodes, _scaling, _traffic, frontier, _consensus, _forgotten):
             paths.append(figure(drawn, combination))
     if len(comparison.values("partition")) > 1:
         paths += [p for rest in comparison.combinations("partition") for p in _splits(drawn, rest)]
@@ -270,6 +271,30 @@ def _nodes(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path:
     told = "a dot: a node; box: quartiles; all seeds"
     title = f"Nodes at the end{on_samples(drawn, at_end=True)}; {told}"
     return finish_figure(drawn, figure, "nodes", title, combination, has_key=False)
+
+
+def _scaling(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
+    """Final FID against three or more numbers of nodes, as figure 5.4 of the thesis; a run of one
+    node is a level line."""
+    sizes = drawn.sizes
+    groups = [group for group in drawn.comparison.of(combination) if drawn.of(group)]
+    if len({group.nodes for group in groups} - {1}) < 3:
+        return None
+    width, height = PANEL_INCHES if len(drawn.colors) <= FEW else (PAGE_INCHES, 4.4)
+    figure = new_figure(height - KEY_INCHES, width)
+    axes = figure.subplots()
+    for name, color in drawn.colors.items():
+        own = [group for group in groups if group.name == name]
+        points = [point for group in own for point in ends(drawn, group, group.nodes)]
+        if points and points[0].x == 1:
+            level(axes, color, points[0])
+        else:
+            _bars(axes, points, color, are_joined=True)
+    finish_panel(axes, "FID", 0, groups, x="nodes", log=True)
+    log_x(axes, sizes)
+    axes.set_xticks(sizes)
+    title = f"FID at the end by number of nodes{on_samples(drawn, at_end=True)}"
+    return finish_figure(drawn, figure, "scaling", title + band(drawn, "bars"), combination)
 
 
 def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:

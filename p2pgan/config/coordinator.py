@@ -102,7 +102,8 @@ class SplitConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Share of feedback values sent, largest magnitudes first. Positions go along, so only below
     0.5 saves traffic."""
     images: Literal["float32", "bytes"] = "float32"
-    """Generated batches travel as `float32`, or as `bytes`, which halves the traffic."""
+    """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
+    between coordinator and workers."""
 
     def __post_init__(self) -> None:
         if self.discriminators is not None:

@@ -486,6 +486,7 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
     config = experiment.config
     neighbors = neighbors_of(experiment, experiment.overlay, place.node)
     since = known.since if known is not None else 0
+    has_bytes = isinstance(system, _MdGan) and config.md.images == "bytes"
     settings = WorkerSettings(
         identity=_identity(experiment, place),
         neighbors=(COORDINATOR,) if since else neighbors,  # which tells a newcomer of the others
@@ -500,7 +501,7 @@ def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
         drain_s=config.daemon.drain_s,
         alone_s=config.coordinator.wait_s,
         common=_common(experiment, place, ways=1),
-        is_plain=experiment.is_plain,
+        is_plain=experiment.is_plain and not has_bytes,
         inspect=system.worker_gate(),
     )
     return MachineInputs(settings)

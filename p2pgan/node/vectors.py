@@ -199,7 +199,11 @@ def of_feedback(parties: Parties) -> Inspection:
 
 
 def of_discriminators(parties: Parties) -> Inspection:
-    """The check of MD-GAN's workers: discriminators, and generated images in [-1, 1]."""
+    """The check of MD-GAN's workers: discriminators, and generated images in [-1, 1] with their
+    labels. Where images are bytes, it alone checks that any of them is finite."""
+    payloads = Payloads.of(parties)
+    largest = math.sqrt(2 * (payloads.values + payloads.labels * payloads.classes**2))
+    batches = [Segment(2 * (payloads.values + payloads.labels), largest)]
 
     @cache
     def discriminator(slot: int, values: int) -> Sequence[Segment]:
@@ -209,12 +213,16 @@ def of_discriminators(parties: Parties) -> Inspection:
         )
 
     def pieces_of(arrival: Arrival) -> Sequence[Piece]:
-        values = len(arrival.data) // WORD_BYTES
         if arrival.purpose == "move":
-            return [(arrival.slot, discriminator(arrival.slot, values))]
-        return [("images", [Segment(values, math.sqrt(values))])]
+            return [(arrival.slot, discriminator(arrival.slot, len(arrival.data) // WORD_BYTES))]
+        return [("images", batches)]
 
-    return _gate(parties.experiment, pieces_of)
+    def read(arrival: Arrival) -> np.ndarray:
+        if arrival.purpose == "move":
+            return np.frombuffer(arrival.data, "<f4")
+        return payloads.batch_values(arrival.data).numpy()
+
+    return _gate(parties.experiment, pieces_of, read if payloads.has_bytes else None)
 
 
 COUNT_MAX: Final = 2**24

@@ -22,6 +22,7 @@ from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Critics, Game
 from p2pgan.mixing.md_gan import batch_count, batches_of, first_places
 from p2pgan.mixing.robust import aggregate, rule_for
+from p2pgan.pixels import scaled
 from p2pgan.run.batches import RealBatches
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import for_classes
@@ -178,6 +179,9 @@ class Parties:
 # are kept and then their positions, as numbers, which float32 holds exactly below 2^24.
 # Discriminators that judge together put `B` logits before it.
 #
+# With `md.images=bytes` a batch's images are its scale, then a byte for each value, filled up with
+# zeros to whole words. Labels stay numbers, so that there may be any number of classes.
+#
 # Shape letters: B batch, C H W image.
 
 
@@ -193,12 +197,14 @@ class Payloads:
     """The fraction of a feedback's values that is sent."""
     logits: bool = False
     """Whether logits are sent."""
+    has_bytes: bool = False
+    """Whether generated images travel as a byte per value."""
 
     @classmethod
     def of(cls, parties: Parties) -> "Payloads":
         classes = parties.experiment.model.classes if parties.config.train.conditional else 0
-        share = parties.config.md.share
-        return cls(parties.batch_shape, classes, share, logits=parties.judge_together)
+        md, logits = parties.config.md, parties.judge_together
+        return cls(parties.batch_shape, classes, md.share, logits, md.images == "bytes")
 
     @property
     def values(self) -> int:
@@ -208,8 +214,16 @@ class Payloads:
     @property
     def batches_bytes(self) -> int:
         """Size of the two batches that a discriminator receives."""
-        labels = self.shape[0] if self.classes else 0
-        return 2 * WORD_BYTES * (self.values + labels)
+        return 2 * WORD_BYTES * (self._image_words + self.labels)
+
+    @property
+    def labels(self) -> int:
+        """Labels in a batch."""
+        return self.shape[0] if self.classes else 0
+
+    @property
+    def _image_words(self) -> int:
+        return 1 + math.ceil(self.values / WORD_BYTES) if self.has_bytes else self.values
 
     @property
     def feedback_bytes(self) -> int:
@@ -224,12 +238,30 @@ class Payloads:
 
     def batch(self, images: Tensor, labels_B: Tensor) -> bytes:
         """One batch `(B, C, H, W)`."""
-        return words(images) + (words(labels_B) if self.classes else b"")
+        labels = words(labels_B) if self.classes else b""
+        if not self.has_bytes:
+            return words(images) + labels
+        scale, pixels = _rounded(images)
+        padding = bytes(-self.values % WORD_BYTES)
+        return words(scale) + pixels.cpu().numpy().tobytes() + padding + labels
+
+    def as_received(self, images: Tensor) -> Tensor:
+        """What workers decode of batches `(..., B, C, H, W)`."""
+        return _restored(*_rounded(images)) if self.has_bytes else images
+
+    def batch_values(self, data: bytes, device: torch.device | str = "cpu") -> Tensor:
+        """Two batches as numbers: the image values and then the labels of each."""
+        values = numbers(data, device)
+        if not self.has_bytes:
+            return values
+        batches = values.view(2, -1)
+        scales, pixels, labels = batches.tensor_split([1, self._image_words], 1)
+        images = _restored(scales, pixels.view(torch.uint8)[:, : self.values])
+        return torch.cat([images, labels], 1).flatten()
 
     def batches(self, data: bytes, device: torch.device) -> tuple[Fakes, Fakes]:
         """The batches to learn from and to judge, `(1, B, C, H, W)` each."""
-        values = numbers(data, device)
-        learnt, judged = values.chunk(2)
+        learnt, judged = self.batch_values(data, device).chunk(2)
         return self._fakes(learnt), self._fakes(judged)
 
     def feedback(self, opinion: Opinion) -> bytes:
@@ -268,6 +300,22 @@ class Payloads:
         # An unknown class would end the worker: an index out of range.
         labels = values[self.values :].long().clamp_(0, self.classes - 1)
         return Fakes(images, labels[None])
+
+
+def _rounded(images: Tensor) -> tuple[Tensor, Tensor]:
+    """The scale of each batch `(..., B, C, H, W)`, and its values as the nearest of 256 levels.
+
+    The scale is 1 for images in [-1, 1], whose levels are then those of real images. It is the
+    largest magnitude otherwise: nothing is clipped, and a diverged batch stays not finite.
+    """
+    scales = images.abs().amax((-4, -3, -2, -1), keepdim=True).clamp_(min=1.0)
+    levels = (images / scales).add_(1.0).mul_(127.5).round_().nan_to_num_(0.0)
+    return scales, levels.to(torch.uint8)
+
+
+def _restored(scales: Tensor, pixels: Tensor) -> Tensor:
+    images: Tensor = scaled(pixels.float())
+    return images.mul_(scales)
 
 
 def words(values: Tensor) -> bytes:

@@ -292,9 +292,13 @@ def _periods(made: RunExtent, every: int) -> int:
 
 
 def _batches_bytes(config: RunConfig) -> int:
-    """`2bd`: two batches of images, each with its label if there are any."""
-    values = math.prod(model_of(config).image_shape) + config.train.conditional
-    return BYTES_PER_VALUE * 2 * (config.batch_size or 0) * values
+    """`2bd`: two batches of images, each with its label if there are any. As bytes, a batch's
+    images are a scale and whole words of four values."""
+    batch = config.batch_size or 0
+    words = batch * math.prod(model_of(config).image_shape)
+    if config.md.images == "bytes":
+        words = 1 + math.ceil(words / BYTES_PER_VALUE)
+    return BYTES_PER_VALUE * 2 * (words + batch * config.train.conditional)
 
 
 def _feedback_bytes(config: RunConfig) -> int:

@@ -323,3 +323,26 @@ def test_images_matter_to_those_who_learn_from_them() -> None:
 )
 def test_what_is_set_for_nothing_is_told(name: str, given: dict[str, Any], told: list[str]) -> None:
     assert unread(varied(BASE, {"algorithm": name, **given}), given) == told
+
+
+def shared(total: Any = 80, nodes: tuple[int, ...] = (5, 40), **more: Any) -> Grid:
+    variant = {"algorithm": "md-gan", "total_batch_size": total, **more}
+    return Grid(algorithms=("shared",), nodes=nodes, variants={"shared": variant})
+
+
+def test_a_total_batch_size_is_shared_among_the_nodes() -> None:
+    assert [one.config.batch_size for one in plan(RunConfig(batch_size=3), shared())] == [16, 2]
+
+
+@pytest.mark.parametrize(
+    ("grid", "told"),
+    [
+        (shared(nodes=(3,)), "divides"),
+        (shared(nodes=(160,)), "divides"),
+        (shared(batch_size=4), "got both"),
+        *((shared(total), "whole number") for total in (0, -80, 80.0, "80", True, {"a": 1})),
+    ],
+)
+def test_a_total_batch_size_that_cannot_be_shared_is_refused(grid: Grid, told: str) -> None:
+    with pytest.raises(ConfigError, match=told):
+        plan(BASE, grid)

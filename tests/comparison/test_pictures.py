@@ -300,3 +300,15 @@ def test_a_diverged_run_is_called_so_in_every_figure(
         told = [axes.get_title(loc="left") + " ".join(words(axes)) for axes in figure.axes]
         assert all("diverged" in text for text in told), name
         assert "nothing recorded" not in str(told) or name.startswith("consensus")
+
+
+def test_three_numbers_of_nodes_are_drawn_against_each_other(
+    comparison: ComparisonDirectory, add: Add, figures: dict[str, Figure]
+) -> None:
+    add("centralised", 1, summary=summary(30.0))
+    for nodes in (2, 3, 4):
+        add("gossip", nodes, summary=summary(20.0 * nodes))
+    drawn(comparison)
+    (axes,) = figures["scaling"].axes
+    assert axes.containers[0][0].get_xydata().tolist() == [[2, 40], [3, 60], [4, 80]]
+    assert list(axes.lines[0].get_ydata()) == [30, 30]

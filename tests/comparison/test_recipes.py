@@ -16,6 +16,7 @@ PROMISED = {
     *("chapter4-digits", "chapter4-small-digits", "chapter4-by-class-digits"),
     *("chapter5", "chapter5-small", "chapter5-digits", "chapter5-colour"),
     *("chapter5-moves", "chapter5-places", "chapter5-faults", "chapter5-late"),
+    *("chapter5-load", "chapter5-celeba", "chapter5-cifar10", "chapter5-cifar10-small"),
     "attacks",
     *("non-iid-digits", "non-iid-mnist", "non-iid-colour", "non-iid-shapes"),
 }
@@ -100,3 +101,14 @@ def test_a_file_that_is_no_recipe_is_refused(tmp_path: Path, text: str) -> None:
     path.write_text(text)
     with pytest.raises(ConfigError, match=r"mine.toml: recipe"):
         Recipe(path)
+
+
+def test_on_celeba_each_competitor_has_its_own_settings() -> None:
+    """Those of the thesis's figure 5.7."""
+    found = recipe("chapter5-celeba")
+    told = {
+        c.algorithm: (c.batch_size, t.learning_rate_g, t.learning_rate_d, t.beta1, t.beta2)
+        for c, t in ((one.config, one.config.train) for one in plan(found.config, found.grid))
+    }
+    usual = (200, 0.003, 0.002, 0.5, 0.999)
+    assert told == {"centralised": usual, "fl-gan": usual, "md-gan": (40, 0.001, 0.004, 0.0, 0.9)}

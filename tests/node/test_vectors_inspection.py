@@ -18,6 +18,7 @@ from p2pgan.gan.models import model
 from p2pgan.mixing.norms import norms
 from p2pgan.node.vectors import (
     NORM,
+    NOT_FINITE,
     network_parts,
     of_discriminators,
     of_feedback,
@@ -187,6 +188,31 @@ def test_discriminators_and_generated_images_pass_the_gate() -> None:
     images = words(torch.ones(Payloads.of(parties).batches_bytes // 4))
     batches, bright = (arrival(data, (), "batches") for data in (images, scaled(images, 100.0)))
     assert refused(inspect, batches, bright)
+
+
+@pytest.mark.parametrize("images", ["float32", "bytes"])
+def test_batches_of_many_classes_pass_the_gate(images: Any, monkeypatch) -> None:
+    """White images, whose bytes would be NaN as float32."""
+    parties = Parties(experiment_of(algorithm="md-gan", md=SplitConfig(images=images)))
+    payloads = replace(Payloads.of(parties), classes=5000)
+    monkeypatch.setattr(Payloads, "of", lambda parties: payloads)
+    white, labels_B = torch.ones(payloads.shape), torch.full(payloads.shape[:1], 4999)
+    usual, large = (
+        arrival(2 * payloads.batch(factor * white, labels_B), (), "batches") for factor in (1, 1e6)
+    )
+    assert refused(of_discriminators(parties), usual, large)
+
+
+@pytest.mark.parametrize("norm", [0.0, 10.0])
+def test_with_bytes_the_inspection_finds_what_is_not_finite(norm: float) -> None:
+    md, gate = SplitConfig(images="bytes"), GateConfig(norm=norm)
+    parties = Parties(experiment_of(algorithm="md-gan", md=md, gate=gate))
+    inspect, payloads = of_discriminators(parties), Payloads.of(parties)
+    diverged = payloads.batch(torch.full(payloads.shape, math.nan), torch.empty(0))
+    assert inspect(arrival(2 * diverged, (), "batches"), 1) == NOT_FINITE
+    row = words(parties.discriminator_row(1))
+    assert inspect(arrival(row, ("D",), "move", slot=1), 1) == ""
+    assert inspect(arrival(scaled(row, math.nan, 0, 1), ("D",), "move", slot=1), 1) == NOT_FINITE
 
 
 @pytest.mark.parametrize("share", [1.0, 0.1])

@@ -17,7 +17,7 @@ from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.models import MODELS, Model, model
 from p2pgan.gan.networks import Network
 from p2pgan.mixing.md_gan import first_places
-from p2pgan.run.md_gan import Parties
+from p2pgan.run.md_gan import Parties, Payloads
 from p2pgan.run.prepare import prepare
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR
@@ -154,3 +154,33 @@ def test_places_are_drawn_from_the_coordinators_stream() -> None:
     prepared = parties(nodes=9, md=SplitConfig(discriminators=3), seed=2)
     places = [first_places(prepared.experiment.nodes, 3, prepared.draws()) for _ in range(2)]
     assert places[0] == places[1]
+
+
+@pytest.mark.parametrize("largest", [0.5, 1.0, 7.0])
+@pytest.mark.parametrize("classes", [0, 1000])
+def test_bytes_are_the_nearest_level_and_labels_exact(largest: float, classes: int) -> None:
+    """27 values, which do not fill whole words."""
+    layout = Payloads((3, 1, 3, 3), classes, 1.0, has_bytes=True)
+    images = torch.rand(2, *layout.shape, generator=torch.Generator().manual_seed(0)) * 2 - 1
+    images = images * largest
+    labels_KB = torch.tensor([[0, 256, 999], [255, 1, 300]]) * bool(classes)
+    data = b"".join(map(layout.batch, images, labels_KB))
+    assert len(data) == layout.batches_bytes == 2 * (4 + 28 + 12 * bool(classes))
+    got = layout.batches(data, torch.device("cpu"))
+    assert torch.equal(torch.cat([fakes.labels_NB for fakes in got]), labels_KB)
+    assert torch.equal(torch.cat([fakes.images for fakes in got]), layout.as_received(images))
+    for batch, fakes in zip(images, got, strict=True):
+        values = batch.flatten().tolist()
+        scale = max(1.0, *map(abs, values))
+        levels = [scale * (level / 127.5 - 1) for level in range(256)]
+        wanted = [levels[np.abs(np.array(levels) - value).argmin()] for value in values]
+        assert fakes.images.flatten().tolist() == pytest.approx(wanted, abs=1e-6 * scale)
+
+
+@pytest.mark.parametrize("value", [np.nan, np.inf, -np.inf])
+def test_bytes_do_not_hide_a_diverged_batch(value: float) -> None:
+    images = torch.zeros(2, 3, 1, 3, 3)
+    images[1, 0, 0, 0, 0] = value
+    got = Payloads((3, 1, 3, 3), 0, 1.0, has_bytes=True).as_received(images)
+    assert got[0].isfinite().all()
+    assert not got[1].isfinite().any()

@@ -229,6 +229,7 @@ def test_the_communications_of_fl_gan_and_gossip() -> None:
         ("gossip-ind", {"train": TrainConfig(tracking=True)}),
         ("gossip-swap", {"swap": SwapConfig(every=2, average_every=5)}),
         ("gossip-feedback", {"judges": JudgesConfig(rule="odds")}),
+        ("md-gan", {"md": SplitConfig(images="bytes")}),
     ],
 )
 def test_a_simulated_run_sends_what_is_predicted(
@@ -272,3 +273,8 @@ def test_images_cost_a_byte_for_every_value_once_they_are_sent() -> None:
 def test_a_moving_discriminator_counts_with_its_class_outputs():
     settings = config(classes=tuple("0123456789"), train=TrainConfig(conditional=True))
     assert communication(settings).between_workers == 4 * 3 * (D + 10 * 129)
+
+
+def test_a_batch_of_bytes_has_a_scale_and_labels_of_a_word_each() -> None:
+    settings = config(md=SplitConfig(images="bytes"), train=TrainConfig(conditional=True))
+    assert communication(settings).worker_receives == 2 * (4 + 16 * 64 + 4 * 16)

@@ -77,3 +77,13 @@ def test_the_step_size_of_the_coordinator_is_the_same_in_both_clocks(play):
     moved = [float((r.checkpoint(r.saved_nodes[0]).generator - first).norm()) for r in (one, other)]
     assert 0 < moved[0] == pytest.approx(moved[1], rel=0.01)
     assert moved[0] < 0.01
+
+
+def test_batches_as_bytes_are_the_same_in_both_clocks(play):
+    settings = {"algorithm": "md-gan", "nodes": 2, "iterations": 4, "md": {"images": "bytes"}}
+    settings |= {"classes": list("0123456789"), "train": {"conditional": True}}
+    runs = [play(clock, **settings) for clock in ("lockstep", "virtual")]
+    one, other = (Run.open(run.path).checkpoint("coordinator").generator for run in runs)
+    assert float((one - other).abs().mean()) < 1e-7
+    sent = [run.read_summary()["traffic"]["kinds"]["batches"]["payload_bytes"] for run in runs]
+    assert sent == [4 * 2 * 2 * (4 + 16 * 64 + 4 * 16)] * 2

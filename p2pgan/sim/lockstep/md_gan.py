@@ -225,6 +225,7 @@ class MdGanLockstep(Simulation):
         super().__init__(*args, **kwargs)
         experiment, seed = self.experiment, self.experiment.config.seed
         self.parties = parties = Parties(experiment)
+        self._payloads = Payloads.of(parties)
         self.workers = list(experiment.nodes)
         """The living workers, in the run's order."""
         self._draws = parties.draws()
@@ -406,7 +407,8 @@ class MdGanLockstep(Simulation):
         """The batches that a panel's discriminators learn from (`d`) or judge (`g`)."""
         chosen = [(batches[slot], self._index(slot, part)) for slot in panel.slots]
         images = torch.stack([made.images[index] for made, index in chosen])
-        return Fakes(images, torch.stack([made.labels_KB[index] for made, index in chosen]))
+        labels_NB = torch.stack([made.labels_KB[index] for made, index in chosen])
+        return Fakes(self._payloads.as_received(images), labels_NB)
 
     def _index(self, slot: int, part: str) -> int:
         """The index of that batch. Of its own batches a slot judges the first and learns from the
@@ -522,7 +524,7 @@ class MdGanLockstep(Simulation):
 
     def _count_iterations(self, count: int) -> None:
         """Counts the messages that daemons would have sent in these iterations."""
-        layout = Payloads.of(self.parties)
+        layout = self._payloads
         for worker in self.places.values():
             self._sent("batches", COORDINATOR, worker, count, layout.batches_bytes)
             self._sent("feedback", worker, COORDINATOR, count, layout.feedback_bytes)

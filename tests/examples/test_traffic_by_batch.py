@@ -1,0 +1,22 @@
+"""The example that draws figure 5.2, against the sizes of the networks."""
+
+import math
+import runpy
+from pathlib import Path
+
+EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples" / "traffic_by_batch.py"))
+G, D = 716_560, 670_219
+"""Values of `mlp-mnist`."""
+
+
+def test_the_crossings_are_those_of_the_formulas() -> None:
+    """A worker gets `2b(d + 1) + θ` values against `θ + λ`; the server `bd` from each."""
+    assert EXAMPLE["crossing"]("mlp-mnist", "md-gan", "worker") == math.ceil(G / (2 * 785))
+    assert EXAMPLE["crossing"]("mlp-mnist", "md-gan", "server") == math.ceil((G + D) / 784)
+    assert EXAMPLE["inbound"]("mlp-mnist", "fl-gan", "server", 7) == 10 * 4 * (G + D)
+
+
+def test_it_draws_and_tells_the_crossings(tmp_path: Path, capsys) -> None:
+    EXAMPLE["main"](tmp_path / "figure.png")
+    assert (tmp_path / "figure.png").read_bytes().startswith(b"\x89PNG")
+    assert "MNIST: worker 457 " in capsys.readouterr().out
