@@ -24,3 +24,8 @@ def to_uint8(images: Floats) -> ImagesU8:
     """Inverse of `to_float`: [-1, 1] to the nearest of `0 … 255`, what lies outside clipped."""
     pixels: ImagesU8 = np.clip(np.rint((images + 1.0) * 127.5), 0, 255).astype(np.uint8)
     return pixels
+
+
+def as_inputs(values: Any) -> Any:
+    """A tensor as networks take it: bytes are pixels, and floats stay as they are."""
+    return values if values.is_floating_point() else scaled(values.float())

@@ -19,7 +19,13 @@ RANDOM: Final = "random"
 RESNET: Final = "resnet18"
 """A small network trained on photographs: for the same images, by an optional extra."""
 
-WITHOUT_CLASSES: Final = (RANDOM, RESNET)
+LOSS: Final = "loss"
+ACCURACY: Final = "loss and accuracy"
+
+OF_SINGLE: Final = (LOSS, ACCURACY)
+"""What a single network is scored by. In memory its loss is `fid`, and its accuracy `ms`."""
+
+WITHOUT_CLASSES: Final = (RANDOM, RESNET, LOSS)
 """Scorers that sort images into no classes: MS is always 1, and says nothing."""
 
 SCORERS: Final = (*TRAINED, INCEPTION, RANDOM, RESNET)
@@ -42,3 +48,23 @@ def scorer_of(settings: Mapping[str, Any]) -> str:
     if isinstance(named, str):
         return named
     return usual_scorer(dataset) if isinstance(dataset, str) else ""
+
+
+def titles_of(scorer: str) -> dict[str, str]:
+    """What people read for `fid` and `ms`."""
+    return {"fid": "loss", "ms": "accuracy"} if scorer in OF_SINGLE else {"fid": "FID", "ms": "MS"}
+
+
+def worded(document: Any, scorer: str | None = None, *, back: bool = False) -> Any:
+    """A document with a single network's `fid` and `ms` under their real names, or `back`.
+
+    By default the document names its `scorer`; one of a GAN stays as it is.
+    """
+    if scorer is None:
+        scorer = document.get("scorer", "") if isinstance(document, dict) else ""
+    if scorer not in OF_SINGLE or not isinstance(document, dict | list):
+        return document
+    if isinstance(document, list):
+        return [worded(part, scorer, back=back) for part in document]
+    names = {title: key for key, title in titles_of(LOSS).items()} if back else titles_of(LOSS)
+    return {names.get(key, key): worded(part, scorer, back=back) for key, part in document.items()}

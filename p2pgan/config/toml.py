@@ -100,6 +100,7 @@ ADDED: Final = (
     "train.augment",
     "train.projection",
     "train.optimizer",
+    "train.learning_rate",
     "md.images",
 )
 """Keys that 0.1.0 does not have. They count where they are set, so that names and handshakes

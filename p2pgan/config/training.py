@@ -169,10 +169,12 @@ class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     and R2 penalties); with `--set` also your own, `FILE.py:NAME`."""
     discriminator_steps: int = 1
     """L: discriminator steps per generator step."""
+    learning_rate: float | None = None
+    """The step size of a single network, or of both of a GAN; `None`: by the model."""
     learning_rate_g: float | None = None
-    """The generator's Adam step size; `None`: by the model."""
+    """The generator's step size; `None`: `train.learning_rate`."""
     learning_rate_d: float | None = None
-    """The discriminator's Adam step size; `None`: by the model."""
+    """The discriminator's step size; `None`: `train.learning_rate`."""
     optimizer: Literal["adam", "sgd"] = "adam"
     """`adam`, or `sgd`: plain steps along the gradient, without moments."""
     beta1: float = 0.5
@@ -203,7 +205,7 @@ class TrainConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     def __post_init__(self) -> None:
         check_least("train.discriminator_steps", self.discriminator_steps, 1)
-        for name in ("learning_rate_g", "learning_rate_d"):
+        for name in ("learning_rate", "learning_rate_g", "learning_rate_d"):
             rate = getattr(self, name)
             if rate is not None:
                 check(0 < rate < math.inf, f"train.{name}", "a learning rate above 0", rate)
@@ -223,7 +225,8 @@ class ScoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     times: int = 10
     """Approximate number of scores per run."""
     samples: int = 500
-    """Generated images per score (thesis: 500). Compare FIDs of equal sizes only."""
+    """Generated images per score (thesis: 500). Compare FIDs of equal sizes only. Of a single
+    network, the most test examples; a new run takes 10,000."""
     scorer: str | None = None
     """The feature network. `None`: the data set's classifier, or for own images `random`, which is
     untrained and shows only large differences. `resnet18` sees more (ImageNet-1k,

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -63,6 +64,18 @@ class Dataset:
     """A caveat for the results, such as missing files."""
     class_names: tuple[str, ...] = ()
     """A folder's class names, by label."""
+    targets: npt.NDArray[Any] | None = None
+    """What a single network learns where that is no labels, `[M, ...]`. Its `images` may be float32
+    inputs of any shape."""
+    test_targets: npt.NDArray[Any] | None = None
+
+    @property
+    def training_targets(self) -> npt.NDArray[Any]:
+        return self.labels if self.targets is None else self.targets
+
+    @property
+    def held_out_targets(self) -> npt.NDArray[Any]:
+        return self.test_labels if self.test_targets is None else self.test_targets
 
     @property
     def image_shape(self) -> tuple[int, int, int]:
@@ -83,7 +96,9 @@ class Dataset:
                 at="images",
             )
         chosen = np.sort(rng.permutation(len(self.images))[:count])
-        return replace(self, images=self.images[chosen], labels=self.labels[chosen])
+        targets = None if self.targets is None else self.targets[chosen]
+        images, labels = self.images[chosen], self.labels[chosen]
+        return replace(self, images=images, labels=labels, targets=targets)
 
 
 def load(

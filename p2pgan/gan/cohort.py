@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 import msgspec
 import numpy as np
@@ -27,7 +27,7 @@ from p2pgan.gan.judges import Asking, AskingBlock
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
 from p2pgan.gan.models import Model
-from p2pgan.gan.players import Adam, Player, StepCounts
+from p2pgan.gan.players import Adam, Player, Sgd, StepCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
 from p2pgan.gan.training_step import Batch, Block, DiscriminatorStep, Feed, Game, Logits
@@ -121,10 +121,15 @@ def game_of(config: TrainConfig, generated_share: float = 0.0) -> Game:
     )
 
 
+USUAL_RATES: Final = {"adam": 1e-3, "sgd": 0.05}
+"""Of a single network that names none."""
+
+
 def adam_of(config: TrainConfig, model: Model, net: Net) -> Adam:
     """The optimiser of one network of a pair."""
     rate = config.learning_rate_g if net == "G" else config.learning_rate_d
-    return Adam(rate or model.learning_rate, config.beta1, config.beta2)
+    rate = rate or config.learning_rate or model.learning_rate or USUAL_RATES[config.optimizer]
+    return (Sgd if config.optimizer == "sgd" else Adam)(rate, config.beta1, config.beta2)
 
 
 class Trainees(Protocol):
@@ -196,7 +201,7 @@ class Cohort:
         self.judged = self.scored  # alias
         self._threads = threads_of_calls(model, inputs.batch, machine)
         keep_freed_memory(model)
-        self._rows = rows
+        self._rows, self._model = rows, model
         self._precision = machine.precision
         self._inputs = inputs
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)
@@ -356,7 +361,16 @@ class Cohort:
     def _train_block(
         self, block: Block, nodes: range, places: Sequence[int], iterations: int
     ) -> Losses:
-        feed = self._feed([nodes[place] for place in places], iterations)
+        chosen, model = [nodes[place] for place in places], self._model
+        if model.objective is not None:
+            shape = (len(chosen), self._inputs.batch, *model.image_shape)
+            with block.loaded(places):
+                losses = [
+                    block.learn(model.objective, batch.images.view(shape), batch.labels_NB)
+                    for batch in self._inputs.batches(chosen, iterations)
+                ]
+            return Losses(Losses.missing(len(chosen)).d, torch.stack(losses).mean(0).cpu().numpy())
+        feed = self._feed(chosen, iterations)
         with block.loaded(places):
             steps = [block.iterate(feed) for _ in range(iterations)]
         return mean_losses(

@@ -71,7 +71,8 @@ def keep_freed_memory(model: Model) -> None:
     glibc hands their activations back to the kernel after every step, and the next step pays a
     page fault for each 4 KiB of them.
     """
-    has_kernels = any(len(slot.shape) == 4 for slot in model.discriminator.slots)
+    network = model.generator if model.objective else model.discriminator
+    has_kernels = any(len(slot.shape) == 4 for slot in network.slots)
     if has_kernels and platform.libc_ver()[0] == "glibc":
         libc = ctypes.CDLL(None)
         libc.mallopt(M_MMAP_THRESHOLD, 32 << 20)

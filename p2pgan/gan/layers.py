@@ -294,6 +294,14 @@ class Reshape(Layer):
 
 
 @dataclass(frozen=True)
+class MaxPool(Layer):
+    """The largest value of every 2 x 2 pixels."""
+
+    def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
+        return functional.max_pool2d(x.flatten(0, 1), 2).unflatten(0, x.shape[:2])
+
+
+@dataclass(frozen=True)
 class Activation(Layer):
     """An elementwise function whose derivative follows from its value; `name` stands for it."""
 

@@ -8,7 +8,7 @@ import itertools
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan.convolutions import Conv, Deconv
@@ -16,6 +16,7 @@ from p2pgan.gan.layers import (
     BatchNorm,
     Layer,
     Linear,
+    MaxPool,
     MinibatchDiscrimination,
     Reshape,
     Residual,
@@ -24,6 +25,7 @@ from p2pgan.gan.layers import (
     tanh,
 )
 from p2pgan.gan.networks import Network
+from p2pgan.gan.objective import Objective
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, is_own
 
@@ -57,6 +59,8 @@ class Model:
     """A hash of what their name leaves out: initial weights, and steps in training mode."""
     place: str = "--model"
     """Where the user has made or chosen it, for errors."""
+    objective: Objective | None = None
+    """The loss of a single network; `None`: they are a GAN. See `single`."""
 
     @property
     def networks(self) -> dict[Net, Network]:
@@ -352,6 +356,43 @@ def _residual(name: str, channels: int, side: int, widths: tuple[int, ...]) -> M
     )
 
 
+def single(network: Network, inputs: Any, objective: Objective, **more: Any) -> Model:
+    """A single network in the generator's place, beside two values that are never trained.
+
+    So it is exchanged, scored and saved as a generator is. `image_shape` is that of its `inputs`,
+    with any number of axes; a `learning_rate` of 0 stands for the optimiser's usual one.
+    """
+    return Model(
+        latent=1,
+        image_shape=inputs,
+        classes=0,
+        generator=network,
+        discriminator=Network((Linear(1, 1),)),
+        objective=objective,
+        **{"batch_size": 10, "learning_rate": 0.0, **more},
+    )
+
+
+def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0) -> Model:
+    """Thesis chapter 3: fully connected layers with ReLU, after two pooled convolutions if there
+    are `filters`."""
+    layers: list[Layer] = []
+    for channels in (1, filters) if filters else ():
+        layers += [Conv(channels, filters, 3, 1, 1), relu(), MaxPool()]
+    layers.append(Reshape(widths[:1]))
+    for inputs, outputs in itertools.pairwise(widths):
+        layers += [Linear(inputs, outputs), relu()]
+    objective = Objective(outputs=widths[-1:])
+    return single(Network(tuple(layers[:-1])), (1, side, side), objective, name=name)
+
+
+CLASSIFIERS: Final = {
+    "classifier-digits": (8, (64, 64, 32, 10), 0),
+    "classifier-mnist": (28, (784, 128, 64, 10), 0),
+    "classifier-mnist-cnn": (28, (1568, 128, 10), 32),
+}
+"""Side, widths and filters."""
+
 RESIDUAL: Final = {
     "res-28-gray": (1, 28, (64, 32)),
     "res-32-gray": (1, 32, (128, 64, 32)),
@@ -374,6 +415,7 @@ MODELS: dict[str, Callable[[], Model]] = {
     "cnn-cifar10-small": cnn_cifar10_small,
     "cnn-celeba": cnn_celeba,
     **{name: partial(_residual, name, *sizes) for name, sizes in RESIDUAL.items()},
+    **{name: partial(_classifier, name, *sizes) for name, sizes in CLASSIFIERS.items()},
 }
 
 OWN_MODELS = Registry[Model]("the networks", "--model FILE.py:FUNCTION")
@@ -409,3 +451,9 @@ def model(name: str) -> Model:
     if name not in MODELS:
         raise unknown_name(ConfigError, "a model", name, MODELS, "--model")
     return MODELS[name]()
+
+
+def is_single(name: str | None) -> bool:
+    """Whether a name is that of a single network which this process knows."""
+    is_known = name is not None and (name in CLASSIFIERS or name in OWN_MODELS)
+    return is_known and model(name or "").objective is not None

@@ -75,6 +75,19 @@ class Adam:
         )
 
 
+class Sgd(Adam):
+    """Plain steps along the gradient; the moments stay 0."""
+
+    def step(
+        self,
+        parameters: list[Tensor],
+        gradients: list[Tensor],
+        moments: tuple[list[Tensor], list[Tensor]],
+        counts: Sequence[Tensor],
+    ) -> None:
+        torch._foreach_add_(parameters, gradients, alpha=-self.learning_rate)
+
+
 # --------------------------------------------------------------------------------------------------
 # How much a late gradient counts: the learning rate divided by a delay, or by one per parameter.
 #

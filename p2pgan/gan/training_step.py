@@ -18,6 +18,7 @@ from torch.nn import functional
 from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.latents import Latents
 from p2pgan.gan.losses import Curve, Loss, zero_centred_penalty
+from p2pgan.gan.objective import Objective
 from p2pgan.gan.players import Player, Tape
 from p2pgan.gan.privacy import PrivacyTerms
 from p2pgan.gan.zero_centred import Trace, is_piecewise_linear
@@ -303,6 +304,15 @@ class Block:
                 real = Batch(distortion(real.images), real.labels_NB)
             steps.append(self._discriminator_step(feed, real))
         return steps, self._generator_step(feed, real.images)
+
+    def learn(self, objective: Objective, inputs: Tensor, targets: Tensor) -> Tensor:
+        """One step of a single network, which has the generator's place; its loss `(N,)`."""
+        outputs, tape = self.generator(inputs)
+        loss_N, gradient = objective.gradient(outputs, targets)
+        self.generator.descend([(tape, gradient)])
+        self.generator.correct()
+        self.generator.follow()
+        return loss_N
 
     def _discriminator_step(self, feed: Feed, real: Batch) -> DiscriminatorStep:
         latents = next(feed.latents)

@@ -19,6 +19,7 @@ from p2pgan.data.datasets import Dataset, scaled
 from p2pgan.gan.latents import GPU_AT_ONCE, to_device
 from p2pgan.gan.privacy import PrivacyTerms, Spending, epsilon, noise_for
 from p2pgan.gan.training_step import Batch
+from p2pgan.pixels import as_inputs
 from p2pgan.run.systems import system_of
 from p2pgan.seeds import stream
 
@@ -151,7 +152,7 @@ class ShardBatches:
         self, dataset: Dataset, samplers: Sequence[BatchSampler], device: torch.device
     ) -> None:
         self._images = torch.from_numpy(dataset.images).to(device)
-        self._labels = torch.from_numpy(dataset.labels).to(device)
+        self._labels = torch.from_numpy(dataset.training_targets).to(device)
         self.samplers = samplers
         self._pixels_at_once = PIXELS_AT_ONCE * (GPU_AT_ONCE if self._images.is_cuda else 1)
 
@@ -167,8 +168,8 @@ class ShardBatches:
 
     def _gather(self, index_KNB: Tensor) -> Iterator[Batch]:
         chosen = index_KNB.flatten()
-        images: Tensor = scaled(self._images.index_select(0, chosen).float())
-        labels_KNB = self._labels.index_select(0, chosen).view_as(index_KNB)
+        images: Tensor = as_inputs(self._images.index_select(0, chosen))
+        labels_KNB = self._labels.index_select(0, chosen).unflatten(0, index_KNB.shape)
         images = images.view(*index_KNB.shape, *images.shape[1:])
         yield from map(Batch, images.unbind(), labels_KNB.unbind())
 

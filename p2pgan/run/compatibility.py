@@ -388,10 +388,30 @@ WITHOUT_IMAGES: Final = (
             "leave out `md.moves=false`, or give the coordinator the data set"),
 )
 
+SGD: Final = (
+    Refusal(ALL, "exchange.moments or swap.moments or codec.factored or train.beta1 or train.beta2 "
+            "& train.optimizer=sgd", "`{default}`: SGD has no moments", _EITHER,
+            "train.optimizer=sgd"),
+)
+
+SINGLE: Final = (
+    Refusal({"swap", "feedback", "images", "split"}, _ALWAYS,
+            "an algorithm that needs no GAN, for a single network", "take `gossip` or `fl-gan`"),
+    Refusal(ALL, "train.learning_rate_g or train.learning_rate_d", "nothing, for a single network",
+            "set `train.learning_rate`"),
+    Refusal(ALL, "train.loss", "nothing, for a single network",
+            "give it its loss: `p2pgan.Learner(module, loss=...)`"),
+    Refusal(ALL, "train.conditional or train.projection or train.augment or train.gradient_penalty "
+            "or train.discriminator_steps or replay.share or score.final_samples or "
+            f"score.discriminators or attack.kind={'|'.join(sorted(DATA_KINDS))} or {_PRIVATE}",
+            "`{default}`, for a single network: this setting needs a GAN"),
+)
+
 TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
     "in every clock": (*SECURE, *PARTIES, *TRAINING, *TOGETHER, *RULES, *WEIGHTING, *ATTACKS,
                        *CODEC, *IMAGES,
-                       *VOTES, *GATE, *TRACKING, *PRIVACY),
+                       *VOTES, *GATE, *TRACKING, *PRIVACY, *SGD),
+    "with a single network": SINGLE,
     "in daemons and in virtual time": OWN_PACE,
     "in virtual time": (*LINKS, *PATIENCE),
     "in virtual time without networks (`--train`)": STAND_IN,

@@ -26,7 +26,7 @@ from p2pgan.data.folder import class_names
 from p2pgan.data.images.sources import usual_shape
 from p2pgan.data.own import site_places
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.gan.models import MODELS, RESIDUAL, fitting_model, model
+from p2pgan.gan.models import MODELS, RESIDUAL, fitting_model, is_single, model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.images import held_images
@@ -64,9 +64,12 @@ OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
 }
 """A loss, and the rates and moments that go with it; other models keep the thesis's."""
 
+SINGLE: Final = {"train.beta1": 0.9, "score.samples": 10_000}
+"""For a single network."""
+
 KEYS: Final = (
     *("model", "classes", "train.conditional", "train.ema", "train.gradient_penalty"),
-    "train.projection",
+    *("train.projection", "score.samples"),
     *OPTIMISERS["mlp-digits"],
 )
 """The keys that this module may set."""
@@ -81,7 +84,13 @@ def best_settings(
         P2PGanError: for a model, an algorithm or images that are not there.
     """
     given = {*given, *(key for key in KEYS if value_of(config, key) != value_of(RunConfig(), key))}
+    if config.train.optimizer == "sgd":
+        given |= {"train.beta1", "train.beta2"}
+    if config.train.learning_rate is not None:
+        given |= {"train.learning_rate_g", "train.learning_rate_d"}
     start = {key: value for key, value in _of_start(config).items() if key not in given}
+    if is_single(start.get("model") or config.model) and config.defaults == "best":
+        return start | {key: value for key, value in SINGLE.items() if key not in given}
     if not _is_searched(config, shell):
         return start
     if not algorithm(config.algorithm).traits.is_tuned:

@@ -35,6 +35,7 @@ from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.scoring import Scoring
+from p2pgan.run.single import LossScoring
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity, is_own
@@ -319,7 +320,7 @@ class Experiment(RunPlan):
     @cached_property
     def scoring(self) -> Scoring:
         """All measures of the run. The methods below are those that `RunPlan` asks for."""
-        return Scoring(
+        return (LossScoring if self.model.objective else Scoring)(
             plan=replace(self),  # a copy: a reference cycle would keep the images alive
             dataset=self.dataset,
             whole=self.whole,
@@ -331,7 +332,7 @@ class Experiment(RunPlan):
 
     @property
     def scorer_name(self) -> str:
-        return self.scoring.scorer.name
+        return self.config.scorer if self.model.objective else self.scoring.scorer.name
 
     def score(self, vector_P: Tensor, node: str, everybody: Reference | None = None) -> Scores:
         return self.scoring.score(vector_P, node, everybody)

@@ -9,9 +9,12 @@ import numpy as np
 import torch
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
+from p2pgan.config.values import check
 from p2pgan.data.datasets import OWN, MissingDataError, kind_of
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.errors import ConfigError
+from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
 from p2pgan.gan.scoring.sums import bytes_of, images_min, most_nodes
@@ -67,6 +70,8 @@ def prepare(
     loss(config.train.loss)
     config = with_model(config)
     pair = model(config.model or "")
+    if pair.objective is not None:
+        refuse(compatibility.SINGLE, config, chosen)
     batch_size = config.batch_size or pair.batch_size
     config = msgspec.structs.replace(config, batch_size=batch_size)
     gather = _from_own if has_own(config) else _from_shared
@@ -77,7 +82,12 @@ def prepare(
     shards = [training for training, _ in images.sites.values()]
     check_settings(config, chosen, pair, overlay, shards)
     train = config.train
-    if pair.outline:  # the name of a user's networks does not tell their rate
+    if pair.objective is not None:
+        rate = float(adam_of(train, pair, "G").learning_rate)
+        train = msgspec.structs.replace(train, learning_rate=rate)
+    elif (
+        pair.outline and train.learning_rate is None
+    ):  # the name of a user's networks does not tell their rate
         train = msgspec.structs.replace(
             train,
             learning_rate_g=train.learning_rate_g or float(pair.learning_rate),
@@ -108,7 +118,7 @@ def prepare(
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
     )
-    if experiment.scoring.can_score:
+    if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
     return experiment
@@ -142,6 +152,12 @@ def with_model(config: RunConfig) -> RunConfig:
     pair = model(
         config.model or (USUAL_MODEL[kind] if given is None else fitting_model(given.shapes))
     )
+    if pair.objective is not None:
+        named = config.score.scorer
+        check(named in (None, *OF_SINGLE), "score.scorer", "none, for a single network", named)
+        scorer = ACCURACY if pair.objective.classifies else LOSS
+        score = msgspec.structs.replace(config.score, scorer=scorer)
+        return msgspec.structs.replace(config, model=pair.name, score=score)
     if given is not None and pair.outline and (others := given.shapes - {pair.image_shape}):
         raise ConfigError(
             expected=f"a generator of images of {min(others)}, as in `data`",
@@ -167,7 +183,8 @@ def _with_classes(config: RunConfig) -> RunConfig:
 
 def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> None:
     """Explains why nodes share no statistics; `is_alone`: this process has one node's images."""
-    if not experiment.tests or not experiment.config.score.shared or len(experiment.nodes) < 2:
+    is_shared = experiment.config.score.shared and experiment.model.objective is None
+    if not experiment.tests or not is_shared or len(experiment.nodes) < 2:
         return
     features = experiment.scoring.scorer.features
     if not experiment.sums_bytes:

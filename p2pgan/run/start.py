@@ -143,6 +143,7 @@ def first_record(
     is_worker = node is not None and not plan.system.is_owner(node)
     is_scored = node is None or not (is_worker or plan.config.scorer in SLOW_SCORERS)
     is_scored = is_scored and not plan.config.privacy.is_on  # ε would not cover it
+    is_scored = is_scored and plan.model.objective is None
     scored = plan.system.peers(nodes) if time else nodes
     real_fid = _real_fid(plan, scored) if is_scored and plan.scoring.can_score else None
     return msgspec.structs.replace(record, shards=shards, class_names=names, real_fid=real_fid)

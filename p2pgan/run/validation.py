@@ -15,7 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
+from p2pgan.gan.models import CLASSIFIERS, MODELS, USUAL_MODEL, Model, model
 from p2pgan.gan.privacy import check_library
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
@@ -27,6 +27,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.run import compatibility
 from p2pgan.run.compatibility import refuse
 from p2pgan.run.plan import RunPlan, for_classes
+from p2pgan.run.single import check_examples
 from p2pgan.run.systems import system_of
 from p2pgan.types import NETS, Net
 
@@ -55,7 +56,7 @@ def check_settings(
         check_judges(config, overlay, shards)
     if chosen.reads("md.discriminators"):
         check_parties(config, pair, len(overlay.nodes), config.batch_size or 1)
-    refuse(compatibility.TRAINING, config, chosen)
+    refuse((*compatibility.TRAINING, *compatibility.SGD), config, chosen)
     check_together(config, chosen, pair)
     check_rules(config, chosen, len(overlay.nodes))
     check_weighting(config, chosen)
@@ -68,7 +69,9 @@ def check_settings(
 
 
 def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int) -> None:
-    if pair.image_shape != dataset.image_shape:
+    if pair.objective is not None:
+        check_examples(pair, dataset)
+    elif pair.image_shape != dataset.image_shape:
         raise ConfigError(
             expected=f"a model for images of {dataset.image_shape}",
             got=f"`{pair.name}`, for {pair.image_shape}",
@@ -214,8 +217,9 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
 def _other_models(config: RunConfig) -> list[Model]:
     """The models of `md.models`, which takes built-in names only."""
     for name in config.md.models:
-        if name not in MODELS:
-            raise unknown_name(ConfigError, "a model", name, MODELS, "md.models")
+        if name not in MODELS or name in CLASSIFIERS:
+            known = [gan for gan in MODELS if gan not in CLASSIFIERS]
+            raise unknown_name(ConfigError, "a model", name, known, "md.models")
     return [for_classes(model(name), config) for name in config.md.models]
 
 

@@ -14,6 +14,7 @@ import numpy as np
 from torch import nn
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.config.toml import config_from, read_settings, without_code
 from p2pgan.config.training import ScoreConfig
 from p2pgan.config.values import check
@@ -72,6 +73,8 @@ def _made(run_toml: Path, path: Path, digest: str) -> SampleStrip | None:
     try:
         config = config_from(read_settings(run_toml), at=str(run_toml))
         model = model_of(config)
+        if model.objective is not None:
+            return None
         saved = load(path, model)
         count, noise = (
             config.samples.images or RunConfig().samples.images,
@@ -173,6 +176,21 @@ class Run:
     def model(self) -> Model:
         return self.networks or model_of(self.config)
 
+    @property
+    def is_single(self) -> bool:
+        """Whether nodes have trained a single network, and no GAN."""
+        return self.config.scorer in OF_SINGLE
+
+    def check_generates(self) -> None:
+        """Raises a `ConfigError` for a run of a single network."""
+        if self.is_single:
+            raise ConfigError(
+                expected="a run with a generator",
+                got="one of a single network, which makes no images",
+                at=str(self.directory.path),
+                hint="`score`, `export` and `run.network()` take it",
+            )
+
     @cached_property
     def overlay(self) -> Overlay:
         return overlay_files.read(self._overlay_file)
@@ -250,6 +268,7 @@ class Run:
         Raises:
             ConfigError: for a truncation outside [0, 1]; or as `checkpoint`.
         """
+        self.check_generates()
         is_factor = type(truncation) in (int, float) and 0 <= truncation <= 1
         check(is_factor, "--truncation", "a number from 0 to 1", truncation)
         generators = {node: self.checkpoint(node).generator for node in nodes}
@@ -289,6 +308,7 @@ class Run:
         Raises:
             as `scores`.
         """
+        self.check_generates()
         score = self.config.score
         samples = samples or score.final_samples or QUALITY_SAMPLES
         score = msgspec.structs.replace(score, final_samples=samples)
@@ -342,7 +362,7 @@ class Run:
         from p2pgan.inspect.run_figures import draw_run
 
         _make_folder(self.directory.pictures)
-        shown = spread_out(self.saved_nodes, PICTURED_NODES)
+        shown = [] if self.is_single else spread_out(self.saved_nodes, PICTURED_NODES)
         images = {node: self.images(node, PICTURED_SAMPLES, self.config.seed) for node in shown}
         return draw_run(self.directory, self.overlay, self.config.algorithm, images)
 

@@ -50,12 +50,17 @@ def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -
     if not isinstance(plan, Experiment):
         return []
     hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
-    found = {
-        node: variety(
-            plan.scoring.part_of_all(load(path, plan.model).generator, node, VARIETY_IMAGES)
-        )
+    saved = (
+        (node, load(path, plan.model).generator)
         for node in hubs or plan.generators
         if node not in plan.attackers and (path := directory.checkpoint(node)).is_file()
+    )
+    if plan.model.objective is not None:
+        lost = names_text([node for node, vector_P in saved if not vector_P.isfinite().all()])
+        return [f"nodes that diverged: {lost}; lower `train.learning_rate`"] if lost else []
+    found = {
+        node: variety(plan.scoring.part_of_all(vector_P, node, VARIETY_IMAGES))
+        for node, vector_P in saved
     }
     least = COLLAPSED * variety(plan.scoring.real_images(VARIETY_IMAGES))
     if iterations < SHORT_ITERATIONS:
@@ -167,7 +172,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)
-    samples = config.score.samples
+    samples = real.samples if design.model.objective else config.score.samples
     after = outcome.standing.to_dict(samples)
     speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
     return {
@@ -230,7 +235,8 @@ class Ensemble:
         """The honest peers with checkpoints; `None` for fewer than two."""
         paths = {node: directory.checkpoint(node) for node in design.system.peers(design.honest)}
         saved = {node: path for node, path in paths.items() if path.is_file()}
-        return cls(design, saved) if isinstance(design, Experiment) and len(saved) > 1 else None
+        has_several = len(saved) > 1 and design.model.objective is None
+        return cls(design, saved) if isinstance(design, Experiment) and has_several else None
 
     def scores(self) -> dict[str, float]:
         """On `score.samples` images."""

@@ -1,0 +1,113 @@
+"""A run of a single network: the check of its data, and its scores."""
+
+import math
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+from typing import Final
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.data.datasets import Dataset
+from p2pgan.errors import DataError
+from p2pgan.gan.models import Model
+from p2pgan.gan.scoring.scores import Reference, Scores
+from p2pgan.pixels import as_inputs
+from p2pgan.run.scoring import JUDGED_IMAGES, Scoring
+from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import Net
+
+AT_ONCE: Final = 500
+"""Examples that are scored in one pass."""
+
+TRIED: Final = 7
+"""Examples on which a loss is tried."""
+
+
+def check_examples(model: Model, data: Dataset) -> None:
+    """Refuses inputs of another shape, and targets that the loss would misread."""
+    objective, shape, wanted = model.objective, data.images.shape[1:], model.image_shape
+    assert objective is not None
+    if not len(data.images):
+        return
+
+    def refuse(expected: str, got: str, hint: str = "") -> None:
+        raise DataError(expected=expected, got=got, at=f"data, with {model.place}", hint=hint)
+
+    if wanted not in (shape, (math.prod(shape),)):
+        hint = f"`p2pgan.Learner(module, input_shape={shape})`" if model.outline else ""
+        refuse(f"inputs of {wanted}, for `{model.name}`", f"{shape}", hint)
+    if data.targets is None and data.classes < 2 and not data.class_names:
+        refuse("labels or targets", "images without classes", "give each class a subfolder")
+    if objective.classifies and data.targets is not None:
+        hint = "other targets need a loss, such as `p2pgan.Learner(module, loss=nn.MSELoss())`"
+        refuse("a label for each example: a whole number from 0 on", "other targets", hint)
+    if objective.classifies and data.classes > objective.outputs[0]:
+        refuse(f"at most {objective.outputs[0]} classes, one per output", f"{data.classes}")
+    targets = torch.from_numpy(data.training_targets[np.arange(TRIED) % len(data.images)])
+    outputs = torch.full((TRIED, *objective.outputs), 0.5)
+    is_squeezed = outputs.shape != targets.shape and outputs.numel() == targets.numel()
+    if is_squeezed and not objective.classifies:
+        hint = "a loss would compare each output with all targets; reshape one of the two"
+        refuse(f"targets of {objective.outputs}, as outputs", f"{tuple(targets.shape[1:])}", hint)
+    objective.gradient(outputs[None], targets[None])
+
+
+class LossScoring(Scoring):
+    """The mean loss takes the place of FID, and the accuracy that of MS."""
+
+    def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
+        """On the node's test examples if it has any, else on the common ones."""
+        data = self.dataset
+        own = self.tests.get(node, np.arange(len(data.test_images)))
+        chosen = stream(self._seed, EVERYONE, "scores").permutation(own)[: self._samples]
+        return self._tested(vector_P, data.test_images[chosen], data.held_out_targets[chosen])
+
+    def vote(self, vector_P: Tensor, voter: str) -> float:
+        """The loss on the voter's shard; infinity if the network has diverged."""
+        chosen = stream(self._seed, voter, "judgement").permutation(self.shards[voter])
+        chosen, data = chosen[:JUDGED_IMAGES], self.dataset
+        loss = self._tested(vector_P, data.images[chosen], data.training_targets[chosen]).fid
+        return loss if math.isfinite(loss) else math.inf
+
+    def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
+        """One over the loss on the node's shard."""
+        if net == "D":
+            return 1.0
+        loss = self.vote(vector_P, node)
+        return 1 / loss if loss > 0 else math.inf
+
+    @cached_property
+    def real_scores(self) -> Scores:
+        """Nothing is known of a perfect network; the number of test examples."""
+        return Scores(math.nan, math.nan, min(self._samples, len(self.dataset.test_images)))
+
+    @property
+    def sums_bytes(self) -> int:
+        return 0
+
+    def gives_sums(self, node: str) -> bool:
+        return False
+
+    @cached_property
+    def sampled_nodes(self) -> Sequence[str]:
+        return ()
+
+    def _tested(self, vector_P: Tensor, inputs: np.ndarray, targets: np.ndarray) -> Scores:
+        model, count, loss, right = self.plan.model, len(inputs), 0.0, 0.0
+        assert model.objective is not None
+        views = model.generator.views(vector_P[None].to(self.device, copy=True))
+        for start in range(0, count, AT_ONCE):
+            x, wanted = (
+                torch.from_numpy(part[start : start + AT_ONCE]).to(self.device)
+                for part in (inputs, targets)
+            )
+            with torch.no_grad():
+                x = as_inputs(x).view(1, -1, *model.image_shape)
+                y = model.generator.apply(views, x, training=False)[0]
+                if not y.isfinite().all():
+                    return Scores(math.nan, math.nan, count)
+                loss += float(model.objective.value(y, wanted)) * len(y)
+            right += int((y.argmax(1) == wanted).sum()) if model.objective.classifies else math.nan
+        return Scores(loss / count if math.isfinite(loss) else math.nan, right / count, count)
