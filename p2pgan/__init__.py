@@ -1,8 +1,8 @@
 """p2pgan: one generative model of everybody's data, by gossip between peers.
 
 `simulate` trains an overlay of nodes on this machine, `compare` a grid of such runs, and `Node` is
-one daemon of a real overlay. Each leaves a `Run`, which `open` finds again. `Model`, `Algorithm`,
-`Rule` and `Loss` describe code of your own. PyTorch is imported at the first use of any of them.
+one daemon of a real overlay. Each leaves a `Run`, which `open` finds again. `Model`, `Learner`,
+`Algorithm`, `Rule` and `Loss` describe code of your own. PyTorch is imported at their first use.
 
 >>> import p2pgan
 >>> try:
@@ -32,10 +32,12 @@ from p2pgan.moved import install
 __version__ = "0.1.0"
 
 if TYPE_CHECKING:
+    from p2pgan.gan.modules.learner import Learner as Learner
     from p2pgan.gan.modules.model import Model as Model
     from p2pgan.gan.own_loss import Loss as Loss
     from p2pgan.library.comparison import Comparison as Comparison
     from p2pgan.library.comparison import compare as compare
+    from p2pgan.library.data import dataset as dataset
     from p2pgan.library.node import Node as Node
     from p2pgan.library.run import Run as Run
     from p2pgan.library.run import open as open
@@ -48,6 +50,8 @@ if TYPE_CHECKING:
 else:  # hidden from type checkers, to which `__getattr__` would make any name right
     _HOMES = {
         "Model": "gan.modules.model",
+        "Learner": "gan.modules.learner",
+        "dataset": "library.data",
         "Loss": "gan.own_loss",
         "Comparison": "library.comparison",
         "compare": "library.comparison",

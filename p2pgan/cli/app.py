@@ -58,6 +58,7 @@ app.command(rich_help_panel=RESULTS)(dashboard.dashboard)
 app.command(rich_help_panel=RESULTS)(results.sample)
 app.command(rich_help_panel=RESULTS)(results.score)
 app.command(rich_help_panel=RESULTS)(results.export)
+app.command(rich_help_panel=RESULTS)(results.personalise)
 app.add_typer(logs.app, name="logs", rich_help_panel=RESULTS)
 
 app.command(rich_help_panel=PREPARE)(recipes.recipes)

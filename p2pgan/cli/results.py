@@ -30,9 +30,9 @@ ModelOption = Annotated[
 CheckpointOption = Annotated[
     str,
     typer.Option(
-        metavar="last|best",
-        autocompletion=lambda: ["last", "best"],
-        help="Each node's latest networks, or those with its best score.",
+        metavar="last|best|personal",
+        autocompletion=lambda: ["last", "best", "personal"],
+        help="Each node's latest networks, those with its best score, or its personal ones.",
     ),
 ]
 NodeOption = Annotated[str | None, typer.Option(help="Whose generator.  [default: the best score]")]
@@ -328,3 +328,38 @@ def export(
     check_export(out, is_own=is_own(model or ""), force=force)
     opened = open_run(run, model, checkpoint)
     typer.echo(write_export(opened, node, out, data, opened.say), nl=False)
+
+
+def personalise(
+    run: RunArgument,
+    *,
+    iterations: Annotated[int, typer.Option(min=1, help="K: iterations of each node.")],
+    learning_rate: Annotated[
+        float | None, typer.Option(help="Step size.  [default: the run's]")
+    ] = None,
+    data: Annotated[
+        str | None,
+        typer.Option(metavar="PATH", help="The node's own images.  [default: as in the run]"),
+    ] = None,
+    model: ModelOption = None,
+    loss: Annotated[
+        str | None,
+        typer.Option(metavar="FILE.py:NAME", help="Your copy of the run's own `train.loss`."),
+    ] = None,
+    json: JsonOption = False,
+) -> None:
+    """Let each node train on by itself, and score it before and after.
+
+    The shared networks stay. `--checkpoint personal` of other commands takes the new ones, which
+    replace earlier personal ones.
+
+    Example: p2pgan personalise runs/demo --iterations 100
+    """
+    from p2pgan.cli.show import print_personal
+    from p2pgan.library.paths import data_dir
+    from p2pgan.run.results import personal
+
+    admit("train.loss", loss)
+    opened = open_run(run, model, "last")
+    document = personal.personalise(opened, data_dir(), iterations, learning_rate, data)
+    print_personal(document, as_json=json)

@@ -12,6 +12,7 @@ from typer.core import TyperCommand
 
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_columns, print_json, say
+from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.text.escaping import printable, shell_word
 
@@ -41,7 +42,8 @@ def runs(
     if as_json:
         print_json(rows)
     elif rows:
-        heads = ("run", "algorithm", "nodes", "iterations", "FID", "state", "written")
+        title = "FID or loss" if any(row.loss for row in rows) else "FID"
+        heads = ("run", "algorithm", "nodes", "iterations", title, "state", "written")
         print_columns([heads, *map(_cells, rows)])
     else:
         say(printable(f"no runs in {folder or 'runs'}; `p2pgan simulate` makes one"))
@@ -56,6 +58,7 @@ class _Row(msgspec.Struct):
     nodes: int | None = None
     iterations: int | None = None
     fid: float | None = None
+    loss: float | msgspec.UnsetType | None = msgspec.UNSET
 
 
 def _row(run: "RunDirectory") -> _Row:
@@ -66,7 +69,8 @@ def _row(run: "RunDirectory") -> _Row:
         if run.summary.is_file():
             facts = run.read_summary()
             facts["state"] = "interrupted" if facts["interrupted"] else "finished"
-            facts["fid"] = facts["scores"]["fid"]["mean"] if facts["scores"] else None
+            key = "loss" if facts.get("scorer") in OF_SINGLE else "fid"
+            facts[key] = facts["scores"]["fid"]["mean"] if facts["scores"] else None
         else:
             facts = run.read_run_toml() | {"state": "no summary", "iterations": None}
         return msgspec.convert(facts | {"path": path, "written": written}, _Row)
@@ -75,6 +79,7 @@ def _row(run: "RunDirectory") -> _Row:
 
 def _cells(row: _Row) -> tuple[object, ...]:
     fid, written = None if row.fid is None else f"{row.fid:.2f}", f"{row.written:%Y-%m-%d %H:%M}"
+    fid = f"loss {row.loss:#.3g}" if row.loss else fid
     return row.path, row.algorithm, row.nodes, row.iterations, fid, row.state, written
 
 

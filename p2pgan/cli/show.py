@@ -4,6 +4,7 @@ import math
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
+from statistics import fmean
 from typing import Any, Final
 
 import typer
@@ -11,7 +12,7 @@ from rich.console import Console
 from rich.table import Table
 
 from p2pgan.cli.terminal import print_json
-from p2pgan.config.scorers import RANDOM, RESNET, WITHOUT_CLASSES
+from p2pgan.config.scorers import OF_SINGLE, RANDOM, RESNET, WITHOUT_CLASSES, titles_of
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import least_share_text, quality_head
 from p2pgan.inspect.text import bytes_text, count_text, printable
@@ -129,8 +130,15 @@ def _scores_table(summary: Mapping[str, Any]) -> Table:
         titles = {"fid": own, "fid_all": pooled, "ms": titles["ms"]}
     if summary["scorer"] == DISTANCE:
         titles = {"fid": "distance from the mean of all optima"}
+    if is_single := summary["scorer"] in OF_SINGLE:
+        titles = {"fid": "test loss (lower is better)", "ms": "accuracy"}
     titles = {name: title for name, title in titles.items() if says(name, summary["scorer"])}
-    return _spread_table(titles, summary["scores"], summary["real"], "{:.2f}")
+    real = None if is_single else summary["real"]
+    return _spread_table(titles, summary["scores"], real, _form(summary["scorer"]))
+
+
+def _form(scorer: str) -> str:
+    return "{:#.4g}" if scorer in OF_SINGLE else "{:.2f}"
 
 
 def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str]:
@@ -150,7 +158,8 @@ def _best_lines(summary: Mapping[str, Any]) -> list[str]:
     if not (best := summary.get("best")):
         return []
     made = count_text(best["iterations"], "iteration")
-    return [f"best networks: FID {best['fid']:.2f} after {made}, in {best['path']}"]
+    score = f"{titles_of(summary['scorer'])['fid']} {_form(summary['scorer']).format(best['fid'])}"
+    return [f"best networks: {score} after {made}, in {best['path']}"]
 
 
 def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
@@ -179,7 +188,7 @@ def _hostile_lines(summary: Mapping[str, Any]) -> list[str]:
 def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
     """The scorer, with a caveat if it was not trained on these images."""
     name = summary["scorer"]
-    if name == DISTANCE:
+    if name in (DISTANCE, *OF_SINGLE):
         return []
     notes = {
         RANDOM: ", an untrained network: FID shows large differences only; "
@@ -190,15 +199,16 @@ def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
 
 
 def _spread_table(
-    titles: Mapping[str, str], spreads: Mapping[str, Any], real: Mapping[str, Any], form: str
+    titles: Mapping[str, str], spreads: Mapping[str, Any], real: Mapping[str, Any] | None, form: str
 ) -> Table:
     """A row for each of these figures: its spread over nodes, and that of real data."""
     table = Table(box=None, pad_edge=False)
-    for name in ("", "mean", "std", "min", "max", "real data"):
+    for name in ("", "mean", "std", "min", "max", *([] if real is None else ["real data"])):
         table.add_column(name, justify="right" if name else "left")
     for key, title in titles.items():
         row = spreads[key]
-        figures = [row["mean"], row["std"], row["min"], row["max"], real.get(key)]
+        figures = [row["mean"], row["std"], row["min"], row["max"]]
+        figures += [] if real is None else [real.get(key)]
         table.add_row(title, *(fixed_text(figure, form) for figure in figures))
     return table
 
@@ -224,8 +234,10 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
     if final is None:
         return []
     rounds = f"`{final['step']}` took {count_text(final['rounds'], 'round')}"
+    titles, form = titles_of(summary["scorer"]), _form(summary["scorer"])
     means = ", ".join(
-        f"{key.upper()} {fixed_text(row['mean'], '{:.2f}')}, std {fixed_text(row['std'], '{:.2f}')}"
+        f"{titles.get(key, key.upper())} {fixed_text(row['mean'], form)}, "
+        f"std {fixed_text(row['std'], form)}"
         for key, row in final["before"]["scores"].items()
         if says(key, summary["scorer"])
     )
@@ -241,10 +253,11 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
 
 def _cost_lines(summary: Mapping[str, Any]) -> list[str]:
     traffic, speed, consensus = (summary[key] for key in ("traffic", "speed", "consensus"))
+    is_single = summary["scorer"] in OF_SINGLE
     distances = ", ".join(
-        f"{net.upper()} {distance:.2f}"
+        f"{distance:.2f}" if is_single else f"{net.upper()} {distance:.2f}"
         for net, distance in consensus.items()
-        if distance is not None
+        if distance is not None and not (is_single and net == "d")
     )
     sent = (
         f"{count_text(traffic['messages'], 'vector')} sent, "
@@ -295,9 +308,33 @@ def _scores(document: Mapping[str, Any]) -> None:
     told = [name for name in ("fid", "ms") if says(name, scorer)]
     rows = [*nodes.items(), *_statistics(document["scores"], told)]
     _print(
-        ["node", *map(str.upper, told)],
-        ([title, *(f"{row[name]:.2f}" for name in told)] for title, row in rows),
-        f"{rows[0][1]['samples']} samples per generator, scored by `{scorer}`",
+        ["node", *(titles_of(scorer)[name] for name in told)],
+        ([title, *(_form(scorer).format(row[name]) for name in told)] for title, row in rows),
+        f"{rows[0][1]['samples']} test examples"
+        if scorer in OF_SINGLE
+        else f"{rows[0][1]['samples']} samples per generator, scored by `{scorer}`",
+    )
+
+
+def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
+    """Prints the scores before and after personalisation."""
+    if as_json:
+        print_json(document)
+        return
+    scorer, nodes = document["scorer"], document["nodes"]
+    names = ("fid", "ms") if scorer in OF_SINGLE and says("ms", scorer) else ("fid",)
+    columns = [(whose, name) for name in names for whose in next(iter(nodes.values()))]
+
+    def cell(rows: Sequence[Any], whose: str, name: str) -> str:
+        means = (fmean(row[whose][when][name] for row in rows) for when in ("before", "after"))
+        return " to ".join(fixed_text(mean, _form(scorer)) for mean in means)
+
+    rows = [*((printable(node), [row]) for node, row in nodes.items()), ("mean", [*nodes.values()])]
+    _print(
+        ["node", *(f"{titles_of(scorer)[name]}, {whose}" for whose, name in columns)],
+        ([title, *(cell(of, *column) for column in columns)] for title, of in rows),
+        f"on held-out data, before and after {count_text(document['iterations'], 'iteration')}; "
+        "`--checkpoint personal` takes these networks",
     )
 
 

@@ -34,8 +34,10 @@ def say(line: str) -> None:
 
 def print_json(document: Any) -> None:
     """Prints the one document of `--json`; in ASCII with escapes where UTF-8 is not possible."""
+    from p2pgan.config.scorers import worded
     from p2pgan.record.rundir import to_json
 
+    document = worded(document)
     try:
         text = to_json(document)
         is_utf8 = (sys.stdout.encoding or "utf-8").lower() == "utf-8"

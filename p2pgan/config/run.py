@@ -14,7 +14,7 @@ from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitC
 from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
 from p2pgan.config.exchange import CodecConfig, ExchangeConfig, GateConfig, SwapConfig
 from p2pgan.config.robust import AttackConfig, RobustConfig
-from p2pgan.config.scorers import usual_scorer
+from p2pgan.config.scorers import ACCURACY, usual_scorer
 from p2pgan.config.training import (
     EngineConfig,
     JudgesConfig,
@@ -135,3 +135,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     def scorer(self) -> str:
         """The scorer's name, resolved."""
         return self.score.scorer or usual_scorer(self.dataset)
+
+    @property
+    def uses_labels(self) -> bool:
+        """Whether training tells classes apart, so that nodes must agree on them."""
+        return self.train.conditional or self.score.scorer == ACCURACY

@@ -12,13 +12,21 @@ from weakref import WeakValueDictionary
 
 from p2pgan.data.benchmarks.read import MissingDataError
 from p2pgan.data.datasets import MEMORY
+from p2pgan.data.examples import Examples
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import usual_store
-from p2pgan.data.own import ImageSpec, OwnImages, own_of_arrays, read_own, with_all_classes
+from p2pgan.data.own import (
+    ImageSpec,
+    OwnImages,
+    own_of_arrays,
+    own_of_examples,
+    read_own,
+    with_all_classes,
+)
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 
-Site = Sequence[ArrayPart] | Path
+Site = Sequence[ArrayPart] | Path | Examples
 """A node's images, or their path."""
 
 
@@ -35,7 +43,7 @@ class MemoryImages:
     @property
     def shapes(self) -> set[tuple[int, ...]]:
         """Every `(C, H, W)` among the arrays."""
-        arrays = [site for site in self.sites.values() if not isinstance(site, Path)]
+        arrays = [site for site in self.sites.values() if isinstance(site, Sequence)]
         return {part.images.shape[1:] for parts in arrays for part in parts}
 
     @property
@@ -54,6 +62,8 @@ class MemoryImages:
         for node, site in self.sites.items():
             if isinstance(site, Path):
                 found[node] = read_own(site, wanted, store=usual_store(), say=say)
+            elif isinstance(site, Examples):
+                found[node] = own_of_examples(site, wanted, place_of(node), say)
             else:
                 parts = [self._named(part, wanted.classes) for part in site]
                 found[node] = own_of_arrays(parts, wanted, place_of(node), say)
@@ -81,6 +91,11 @@ def hold(sites: Mapping[str, Site], classes: tuple[str, ...] = ()) -> MemoryImag
     for node, site in sites.items():
         if isinstance(site, Path):
             digest.update(repr((node, str(site))).encode())
+            continue
+        if isinstance(site, Examples):
+            for array in (site.inputs, site.targets):
+                digest.update(repr((node, array.shape, array.dtype.kind, site.tests)).encode())
+                digest.update(array.tobytes())
             continue
         for part in site:
             about = node, part.images.shape, [*part.labels], [*part.groups], part.is_test

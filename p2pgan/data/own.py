@@ -17,6 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.data.datasets import OWN, Dataset
+from p2pgan.data.examples import Examples, digests, read_examples
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
@@ -127,6 +128,9 @@ def _draw(name: bytes) -> float:
     return int.from_bytes(hashlib.sha256(name).digest()[:6]) / 2**48
 
 
+CLASSES_MAX: Final = 100_000
+"""Greater numbers are ids of something else."""
+
 DAMAGED_SHARE: Final = 0.05
 """Share of files that may be damaged; one always may."""
 
@@ -147,6 +151,8 @@ class ImageSpec:
     `name:SEPARATOR` (those whose names are the same up to the first SEPARATOR)."""
     test_share: float = 0.1
     """Share of images, or of groups, held out for tests."""
+    is_exact: bool = False
+    """Whether arrays are `Examples` for a user's single network."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -175,6 +181,8 @@ def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> 
     Raises:
         DataError: if they cannot be read, are too few, or have classes without an agreed name.
     """
+    if wanted.is_exact and (examples := read_examples(path)):
+        return own_of_examples(examples, wanted, str(path), say)
     kept = kept_folder(store, path, say)
     return _parted(path, _read(path, wanted, kept, say), wanted, kept, say)
 
@@ -182,6 +190,29 @@ def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> 
 def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: Say) -> OwnImages:
     """As `read_own` for images in memory, without a cache; `at` names them in errors."""
     return _parted(at, _fitted_parts(at, parts, wanted), wanted, None, say)
+
+
+def own_of_examples(examples: Examples, wanted: ImageSpec, at: str, say: Say) -> OwnImages:
+    """Splits examples as images are. Whole numbers from 0 on, one for each, are labels."""
+    x, y = examples.inputs, examples.targets
+    if wanted.together != "none":
+        expected = "`none`, or a split of your own: `x_test` and `y_test`"
+        raise DataError(expected=expected, got=f"`{wanted.together}`", at="site.together")
+    is_test = np.arange(len(x)) >= len(x) - examples.tests
+    if not examples.tests:
+        origins = [ImageOrigin(digest, digest) for digest in digests(examples)]
+        is_test = chosen_for_tests(origins, wanted.test_share, {})
+    if (tests := int(is_test.sum())) < TEST_MIN:
+        raise _not_parted(at, len(x) - tests, tests)
+    are_labels = y.dtype.kind == "i" and y.ndim == 1 and 0 <= y.min() <= y.max() < CLASSES_MAX
+    labels = y if are_labels else np.zeros(len(y), np.int64)
+    classes = max(int(labels.max()) + 1, len(wanted.classes))
+    names = wanted.classes or (tuple(map(str, range(classes))) if are_labels else ())
+    data = Dataset(OWN, x[~is_test], labels[~is_test], x[is_test], labels[is_test], classes)
+    if not are_labels:
+        data = replace(data, targets=y[~is_test], test_targets=y[is_test])
+    say(f"{len(data.images):,} examples to train on and {tests:,} for tests")
+    return OwnImages(data, names)
 
 
 def _parted(

@@ -19,9 +19,18 @@ from torch import Tensor, nn
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.convolutions import Conv, Deconv
-from p2pgan.gan.layers import LEAKY_SLOPE, Activation, BatchNorm, Layer, Linear, Reshape, Residual
+from p2pgan.gan.layers import (
+    LEAKY_SLOPE,
+    Activation,
+    BatchNorm,
+    Layer,
+    Linear,
+    MaxPool,
+    Reshape,
+    Residual,
+)
 from p2pgan.gan.models import Model
-from p2pgan.gan.modules.adapters import GeneratorAdapter
+from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
 from p2pgan.gan.modules.pair import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.networks import Network
@@ -70,6 +79,8 @@ class PlainGenerator:
     """Normal random numbers that an image is made from."""
     classes: int
     """How many can be asked for; 0: it takes latents alone."""
+    input_shape: tuple[int, ...] = ()
+    """What a single network takes in the place of latents; empty: it is a generator."""
 
     @property
     def module(self) -> nn.Module:
@@ -77,23 +88,30 @@ class PlainGenerator:
         return Conditional(self.layers, self.classes).eval() if self.classes else self.layers
 
     @property
-    def own(self) -> GeneratorAdapter | None:
+    def own(self) -> Adapter | None:
         """What holds the user's module; `None`: the layers are built in."""
-        return self.layers if isinstance(self.layers, GeneratorAdapter) else None
+        return self.layers if isinstance(self.layers, Adapter) else None
 
     @property
     def native(self) -> nn.Module:
         """The user's module, with its own inputs and outputs. `module` if there is none, or it
         cannot be asked for a class by itself."""
         own = self.own
-        return own.module if own and own.form.labels == self.classes else self.module
+        labels = own.form.labels if isinstance(own, GeneratorAdapter) else 0
+        return own.module if own and labels == self.classes else self.module
 
     @property
     def inputs(self) -> dict[str, Tensor]:
         """Inputs of `module` by name, for two images."""
+        if self.input_shape:
+            return {"inputs": torch.ones(2, *self.input_shape)}
         latents = {"latents": torch.ones(2, self.latent)}
         labels = {"labels": torch.zeros(2, dtype=torch.int64)}
         return latents | labels if self.classes else latents
+
+    @property
+    def noun(self) -> str:
+        return "network" if self.input_shape else "generator"
 
     @property
     def text(self) -> str:
@@ -106,7 +124,7 @@ class PlainGenerator:
         if f"{Skip.__name__}(" in self.code:
             parts["names"] = "Tensor, nn"
             parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(Skip)}\n"
-        return TEXT.format(**parts)
+        return TEXT.replace("generator", self.noun).format(**parts)
 
 
 TEXT: Final = '''\
@@ -140,7 +158,8 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
         else:
             parts = translated(model.generator)
             layers, code = with_weights(model.generator, parts, vector_P), _code(parts)
-        generator = PlainGenerator(layers, code, model.latent - classes, classes)
+        shape = model.image_shape if model.objective else ()
+        generator = PlainGenerator(layers, code, model.latent - classes, classes, shape)
         images = generator.module(*generator.inputs.values())
     if not (vector_P.isfinite().all() and images.isfinite().all()):
         raise diverged("saved networks")
@@ -211,6 +230,8 @@ def _translated(layer: Layer, *, is_image: bool) -> TorchLayer:
         case Residual():
             branch = tuple(_translated(inner, is_image=is_image) for inner in layer.branch)
             return TorchLayer(Skip.__name__, branch=branch)
+        case MaxPool():
+            return TorchLayer("MaxPool2d", (2,))
         case Activation():
             return ACTIVATIONS[layer.name]
     raise NotImplementedError(f"{layer} in plain PyTorch")
@@ -289,10 +310,16 @@ def usage(generator: PlainGenerator, path: Path, label: int = 0, note: str = "")
         return (
             "import safetensors.torch\n"
             f"weights = safetensors.torch.load_file({_quoted(path)})\n"
-            "generator.load_state_dict(weights)  # your module, as your code makes it\n"
+            f"{generator.noun}.load_state_dict(weights)  # your module, as your code makes it\n"
         )
     kind = KINDS[path.suffix]
     loads = kind.loads.format(path=_quoted(path), code=_quoted(path.with_suffix(".py")))
+    if generator.input_shape:
+        call = 'network.run(None, {"inputs": x})[0]' if path.suffix == ONNX else "network(x)"
+        loads, shape = loads.replace('["generator"]', '["network"]'), (16, *generator.input_shape)
+        return (
+            f"import {kind.imports}\nnetwork = {loads}\ny = {call}  # x: float32, such as {shape}\n"
+        )
     if path.suffix == ONNX:
         drawn = f'"latents": numpy.random.randn(16, {generator.latent}).astype("float32")'
         asked = f', "labels": numpy.full(16, {label})' if generator.classes else ""
@@ -344,7 +371,7 @@ def _onnx(generator: PlainGenerator, about: str) -> bytes:
             _traced(generator) if generator.own else generator.module,
             tuple(generator.inputs.values()),
             input_names=list(generator.inputs),
-            output_names=["images"],
+            output_names=["outputs" if generator.input_shape else "images"],
             dynamic_shapes=tuple({0: batch} for _ in generator.inputs),
             dynamo=True,
             verbose=False,

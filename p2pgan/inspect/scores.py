@@ -9,6 +9,7 @@ import msgspec
 from p2pgan.record.schema import (
     CheckpointRestored,
     CheckpointSaved,
+    Evaluated,
     FaultInjected,
     NodeStarted,
     NodeStopped,
@@ -22,7 +23,7 @@ from p2pgan.record.schema import (
 # A node that dies loses the training since its checkpoint, and the scores of that training.
 
 _BODIES: Final = (CheckpointRestored, CheckpointSaved, FaultInjected, NodeStarted, NodeStopped)
-KINDS: Final = frozenset(kind_of(body) for body in (*_BODIES, Scores))
+KINDS: Final = frozenset(kind_of(body) for body in (*_BODIES, Scores, Evaluated))
 """The record kinds that `LatestScores` needs."""
 
 

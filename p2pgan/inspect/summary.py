@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
+from p2pgan.config.scorers import LOSS, WITHOUT_CLASSES, scorer_of
 from p2pgan.errors import RecordError
 from p2pgan.inspect.recognition import Recognitions
 from p2pgan.inspect.scores import LatestScores, OfAll, Score, ScoreCurve
@@ -497,7 +497,10 @@ class _Collected:
         yield from self._warnings_of_the_last_step(nodes)
 
     def _warnings_of_scores(self, last: Mapping[str, Score]) -> Iterable[str]:
-        if diverged := [name for name, of in last.items() if of.fid is None or of.ms is None]:
+        has_ms = scorer_of(self.config) != LOSS
+        if diverged := [
+            n for n, of in last.items() if of.fid is None or (has_ms and of.ms is None)
+        ]:
             yield f"nodes that diverged (no finite score): {names_text(diverged)}"
         dead = self._troubles.gone | self._troubles.crashed
         if unscored := self._scores.last().keys() - last.keys() - dead:

@@ -12,6 +12,7 @@ from p2pgan.inspect.text import count_text, names_text, natural, printable
 from p2pgan.record.schema import (
     VECTORS,
     CheckpointFailed,
+    Evaluated,
     FaultInjected,
     NodeDegraded,
     NodeStarted,
@@ -36,7 +37,7 @@ FAILURES: Final = frozenset({"failed", "refused"})
 """Stop reasons that count as failures."""
 
 
-_ORDINARY: Final = VECTORS | {kind_of(body) for body in (RoundFinished, Traffic, Scores)}
+_ORDINARY: Final = VECTORS | {kind_of(body) for body in (RoundFinished, Traffic, Scores, Evaluated)}
 """Kinds that come often, and tell of no trouble."""
 
 

@@ -7,6 +7,7 @@ import numpy.typing as npt
 from torch import Tensor, nn
 from torch.utils.data import Dataset
 
+from p2pgan.gan.modules.learner import Learner
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.own_loss import Loss
 from p2pgan.library.paths import PathLike
@@ -21,11 +22,12 @@ class Graph(Protocol):
 
 Array: TypeAlias = npt.NDArray[Any] | Tensor
 Labels: TypeAlias = Array | Sequence[int] | Sequence[str]
-Images: TypeAlias = Array | tuple[Array, Labels] | Dataset[Any] | PathLike
+Split: TypeAlias = tuple[Array, Array, Array, Array]
+Images: TypeAlias = Array | tuple[Array, Labels] | Split | Dataset[Any] | PathLike
 Data: TypeAlias = Images | Sequence[Images] | Mapping[Any, Images]
 
 Pair: TypeAlias = Model | tuple[nn.Module, nn.Module]
-ModelLike: TypeAlias = str | Pair | Callable[[], Pair]
+ModelLike: TypeAlias = str | Pair | Learner | Callable[[], Pair | Learner]
 AlgorithmLike: TypeAlias = str | Algorithm
 LossLike: TypeAlias = str | Loss
 RuleLike: TypeAlias = str | Rule | Callable[..., Tensor]

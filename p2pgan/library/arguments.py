@@ -10,7 +10,7 @@ import numpy as np
 from p2pgan.config.run import RunConfig
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, OverlayError
-from p2pgan.gan.models import model
+from p2pgan.gan.models import is_single, model
 from p2pgan.library.data import settings_of
 from p2pgan.library.paths import PathLike, absolute, temporary
 from p2pgan.library.remarks import warn
@@ -18,6 +18,9 @@ from p2pgan.library.settings import Settings
 from p2pgan.library.sources import Sources
 from p2pgan.overlay import files
 from p2pgan.overlay.resolve import keep, overlay_of_graph
+from p2pgan.run.images import picture_shape
+from p2pgan.run.own_code.loading import admit
+from p2pgan.user_code import is_own as is_users
 
 Function = TypeVar("Function", bound=Callable[..., object])
 
@@ -44,7 +47,7 @@ class Arguments(NamedTuple):
 
     def warn_of_fitting(self, config: RunConfig) -> None:
         """Warns if the images must be resized for the model."""
-        shape = model(config.model or "").image_shape
+        shape = picture_shape(model(config.model or "").image_shape)
         if self.images is not None and (others := self.images.shapes - {shape}):
             warn(f"images of {min(others)} are cut and resized to {shape}, for `{config.model}`")
 
@@ -70,7 +73,10 @@ def read_arguments(
     if data is not None:
         if "dataset" in tables and not (is_own and tables["dataset"] == "own"):
             raise ConfigError(expected="`data` or `dataset`", got="both", at="arguments")
-        named, images = settings_of(data, is_own=is_own)
+        name = admit("model", tables.get("model"))
+        is_exact = is_single(name) and is_users(name)
+        named, images = settings_of(data, is_own=is_own, is_exact=is_exact)
+        tables |= {} if name is None else {"model": name}
         tables |= named
     file = None if config is None else absolute(config)
     return Arguments(Sources({}, file, arguments=tables), images)

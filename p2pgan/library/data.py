@@ -14,15 +14,18 @@ import numpy.typing as npt
 import torch
 from torch.utils.data import DataLoader, Dataset, IterableDataset, Subset
 
-from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES
+from p2pgan.data.datasets import DATASETS, FOLDER, OWN, SITES, load
+from p2pgan.data.examples import NAMES, Examples, examples_of, read_examples
 from p2pgan.data.images import arrays
 from p2pgan.data.images.arrays import IMAGES, LABELS
 from p2pgan.data.images.fitting import DARK
 from p2pgan.data.memory import MemoryImages, Site, hold, place_of
-from p2pgan.errors import DataError
+from p2pgan.data.own import CLASSES_MAX
+from p2pgan.errors import DataError, unknown_name
 from p2pgan.gan.modules.state import seeded
-from p2pgan.library.paths import absolute
+from p2pgan.library.paths import absolute, data_dir
 from p2pgan.library.remarks import warn
+from p2pgan.pixels import to_float
 from p2pgan.user_code import blamed
 
 
@@ -119,30 +122,60 @@ def _class_names(dataset: Any) -> tuple[str, ...]:
     return tuple(names) if are_names and len({*names}) == len(names) else ()
 
 
-CLASSES_MAX: Final = 100_000
-"""Greater numbers are ids of something else."""
-
 PALE: Final = -0.5
 """Images in -1 … 1 without a darker spot are more likely in another range."""
 
 SCALE_HINT: Final = "scale them to 0 … 1 or -1 … 1, without normalising by mean and deviation"
 
 
-def settings_of(data: object, *, is_own: bool) -> tuple[dict[str, str], MemoryImages | None]:
+def dataset(name: str) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor, torch.Tensor]:
+    """`digits`, `mnist` or `cifar10` as networks see it: `x, y, x_test, y_test`, with images
+    `(M, C, H, W)` in [-1, 1] and labels `(M,)`. A `Learner` takes the four as `data`.
+
+    >>> [tuple(part.shape) for part in dataset("digits")]
+    [(1600, 1, 8, 8), (1600,), (197, 1, 8, 8), (197,)]
+    """
+    if name not in DATASETS:
+        raise unknown_name(DataError, "a built-in data set", str(name), DATASETS, "dataset")
+    data = load(name, data_dir())
+    x, x_test = (torch.from_numpy(to_float(part)) for part in (data.images, data.test_images))
+    return x, torch.tensor(data.labels), x_test, torch.tensor(data.test_labels)
+
+
+def _examples(value: object, node: str) -> Examples | None:
+    """What a user's single network takes as it is; `None`: it is read as images."""
+    at = place_of(node)
+    if isinstance(value, str | os.PathLike):
+        return read_examples(absolute(value))
+    if isinstance(value, tuple) and len(value) == len(NAMES[1]):
+        with blamed("four arrays: `x, y, x_test, y_test`", at):
+            parts = [*map(_array, value)]
+    else:
+        inputs, targets, _ = stack_of(value, at)
+        if targets is None:
+            raise DataError(expected="inputs and targets, `(x, y)`", got="inputs alone", at=at)
+        parts = [inputs, targets]
+    return examples_of(dict(zip(NAMES[1], parts, strict=False)), at)
+
+
+def settings_of(
+    data: object, *, is_own: bool, is_exact: bool = False
+) -> tuple[dict[str, str], MemoryImages | None]:
     """The settings that `data` stands for, and the images to keep while they are in use.
 
     Args:
         data: as the user has given it.
         is_own: whether images are those of one daemon, and not of all nodes.
+        is_exact: whether it is for a user's single network.
     Raises:
         DataError: if it cannot be read, or in more than one way.
     """
     if isinstance(data, str) and data.partition(":")[0] in (*DATASETS, FOLDER, SITES, OWN):
         return {"dataset": data}, None
     if isinstance(data, str | os.PathLike):
-        return ({"data": str(absolute(data))}, None) if is_own else _of_path(data)
+        return ({"data": str(absolute(data))}, None) if is_own else _of_path(data, is_exact)
     if not isinstance(data, list | Mapping):
-        found = _held({"": data})
+        found = _held({"": data}, is_exact)
         return {"data" if is_own else "dataset": found.name}, found
     if is_own or not data:
         raise DataError(
@@ -151,14 +184,16 @@ def settings_of(data: object, *, is_own: bool) -> tuple[dict[str, str], MemoryIm
             at="data",
         )
     sites = data.items() if isinstance(data, Mapping) else enumerate(data)
-    found = _held({str(node): site for node, site in sites})
+    found = _held({str(node): site for node, site in sites}, is_exact)
     return {"dataset": f"{SITES}:{found.name}"}, found
 
 
-def _of_path(data: str | os.PathLike[str]) -> tuple[dict[str, str], MemoryImages | None]:
+def _of_path(
+    data: str | os.PathLike[str], is_exact: bool
+) -> tuple[dict[str, str], MemoryImages | None]:
     path = absolute(data)
     if path.suffix.lower() in arrays.SUFFIXES:
-        found = hold({"": _of_file(path)})
+        found = _held({"": path}, is_exact)
         return {"dataset": found.name}, found
     is_name = isinstance(data, str) and data == path.name and not path.exists()
     return {"dataset": path.name if is_name else f"{FOLDER}:{path}"}, None
@@ -174,7 +209,13 @@ def _of_file(path: Path) -> Site:
     return parts
 
 
-def _held(given: Mapping[str, Any]) -> MemoryImages:
+def _held(given: Mapping[str, Any], is_exact: bool) -> MemoryImages:
+    exact = {node: found for node in given if is_exact and (found := _examples(given[node], node))}
+    if exact and (others := given.keys() - exact.keys()):
+        expected = f"floats, as in {place_of(min(exact))}"
+        raise DataError(expected=expected, got="images", at=place_of(min(others)))
+    if exact:
+        return hold(exact)
     stacks = {
         node: _stack(value, node)
         for node, value in given.items()

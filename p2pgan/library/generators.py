@@ -56,6 +56,7 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
         ConfigError: if both are asked for.
         RecordError, CheckpointError: as `taken` and `ensemble`.
     """
+    run.check_generates()
     if everybody and node is not None:
         raise ConfigError(expected="one node or everybody", got="both", at="--everybody")
     if node is None and not everybody:
@@ -63,7 +64,7 @@ def choose(run: Run, node: str | None, *, everybody: bool) -> Choice:
         return Choice([best.node], str(best))
     nodes = ensemble(run) if node is None else [node]
     text = f"{len(nodes)} nodes together" if nodes[1:] else f"node {printable(nodes[0])}"
-    return Choice(nodes, f"{text}, best checkpoint" if run.kept == "best" else text)
+    return Choice(nodes, text if run.kept == "last" else f"{text}, {run.kept} checkpoint")
 
 
 def check_count(name: str, count: object, least: int = 1) -> None:
@@ -122,6 +123,7 @@ COPIES_WARNING: Final = (
 
 def check_conditional(run: Run, at: str) -> None:
     """Refuses a run whose generators cannot be asked for a class."""
+    run.check_generates()
     if not run.class_names:
         raise ConfigError(
             expected="a run whose generators know classes",
@@ -163,11 +165,12 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
         say: told what was written, and whether it makes training images again.
     """
     chosen = taken(run, node)
-    exported = export(run, chosen, out, _compared(run, chosen.node, data, say))
+    copies = None if run.is_single else _compared(run, chosen.node, data, say)
+    exported = export(run, chosen, out, copies)
     for ending, content in exported.files.items():
         write_atomic(out.with_suffix(ending), content, RecordError)
     written = ", ".join(str(out.with_suffix(ending)) for ending in exported.files)
-    say(f"generator of {chosen}: {written}")
+    say(f"{'network' if run.is_single else 'generator'} of {chosen}: {written}")
     return exported.usage
 
 

@@ -11,6 +11,7 @@ from rich.console import Console
 
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
+from p2pgan.config.scorers import titles_of
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.inspect.text import count_text, number_text
 from p2pgan.library.progress import STOPPING, RoundBar, print_line
@@ -85,7 +86,8 @@ class GridProgress:
         samples = (quality or scored).get("samples")
         on = f" on {samples:,} samples" if samples else ""
         took = f"{summary['speed']['wall_s']:.0f} s, about {timedelta(seconds=round(left_s))} left"
-        self._say(f"{head} FID {number_text(fid.get('mean'))}{on}; {took}")
+        title = titles_of(summary.get("scorer", ""))["fid"]
+        self._say(f"{head} {title} {number_text(fid.get('mean'))}{on}; {took}")
 
     def close(self) -> None:
         """Ends the bar, if one is shown."""

@@ -93,11 +93,14 @@ def base_of(
     """
     from p2pgan.comparison.directory import decides_runs
     from p2pgan.comparison.grid import AXES, grid_there
+    from p2pgan.gan.models import is_single
 
     given = sources.given()
     is_more = any(decides_runs(key) for key in flat(given) if key not in AXES)
     if named is not None or sources.file is not None or is_more or not directory.is_there:
         layers = (DEFAULTS, *([] if named is None else [(named.settings, named.at)]))
+        if is_single(sources.config(*layers).model):  # which makes no samples
+            layers = layers[1:]
         return sources.config(*layers), None if named is None else named.grid
     manifest = directory.read()
     there = grid_there(manifest)

@@ -151,7 +151,7 @@ def _with_agreed_classes(config: RunConfig, options: NodeOptions) -> RunConfig:
     """The configuration with a running neighbor's classes, if it names none."""
     if config.data is None or config.classes or options.id is None:
         return config
-    if not with_model(config).train.conditional:
+    if not with_model(config).uses_labels:
         return config
     keys = _keys_to_join(config, options)
     return replace(config, classes=classes_of_neighbors(config.overlay, options.id, keys))

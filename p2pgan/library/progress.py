@@ -14,7 +14,7 @@ from rich.console import Console, RenderableType
 from rich.progress import BarColumn, Progress, TextColumn
 from rich.text import Text
 
-from p2pgan.config.scorers import WITHOUT_CLASSES
+from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.progress import left_text, mean_fid, time_left_s
@@ -110,15 +110,20 @@ class RoundBar(Bar):
         costs = asdict(simulation.costs)
         left = _left(time_left_s(done, experiment.rounds, sum(costs.values())))
         scores, has_ms = simulation.scores, experiment.scorer_name not in WITHOUT_CLASSES
+        is_single = experiment.scorer_name in OF_SINGLE
         self._costs = split_line(costs)
         figures = _joined(
-            scores_text(scores, has_ms=has_ms), f"{speed:,.0f} node-iterations/s", left
+            scores_text(scores, is_single=is_single, has_ms=has_ms),
+            f"{speed:,.0f} node-iterations/s",
+            left,
         )
         self.move(f"{self._head}round {done}/{experiment.rounds}", done, experiment.rounds, figures)
         if scores and simulation.scored_round == done > self._reported:
             self._reported = done
             head = f"{self._head}iteration {simulation.iterations}/{experiment.config.iterations}"
-            self.report(head, scores_text(scores, has_ms=has_ms, has_range=True), left)
+            self.report(
+                head, scores_text(scores, is_single=is_single, has_ms=has_ms, has_range=True), left
+            )
 
 
 class VirtualBar(Bar):
@@ -162,7 +167,11 @@ class DaemonBar(Bar):
 
 
 def scores_text(
-    scores: Sequence[Scores | schema.Scores], *, has_ms: bool = True, has_range: bool = False
+    scores: Sequence[Scores | schema.Scores],
+    *,
+    has_ms: bool = True,
+    has_range: bool = False,
+    is_single: bool = False,
 ) -> str:
     """Means over nodes, or how many have diverged; `has_range` adds the best and the worst FID."""
     fid = mean_fid(one.fid for one in scores)
@@ -172,8 +181,12 @@ def scores_text(
     if len(fids) < len(scores):
         return f"{len(scores) - len(fids)} of {len(scores)} diverged"
     is_spread = has_range and min(fids) < max(fids)
-    spread = f" ({min(fids):.1f} to {max(fids):.1f})" if is_spread else ""
+    is_single = is_single or isinstance(scores[0], schema.Evaluated)
+    form = "#.3g" if is_single else ".1f"
+    spread = f" ({min(fids):{form}} to {max(fids):{form}})" if is_spread else ""
     ms = sum(one.ms or math.nan for one in scores) / len(scores)
+    if is_single:
+        return _joined(f"loss {fid:{form}}{spread}", f"accuracy {ms:.3f}" if ms > 0 else "")
     has_ms = has_ms and math.isfinite(ms) and ms != 1  # 1: the scorer knows no classes
     return _joined(f"FID {fid:.1f}{spread}", f"MS {ms:.2f}" if has_ms else "")
 

@@ -5,6 +5,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, Unpack
 
@@ -13,7 +14,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from p2pgan.config.scorers import WITHOUT_CLASSES
+from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of, worded
 from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
@@ -28,13 +29,14 @@ from p2pgan.library.arguments import plain
 from p2pgan.library.data import settings_of
 from p2pgan.library.evaluation import Evaluation, check_samples, quality_document, scores_document
 from p2pgan.library.generators import check_export, label_of, write_export
-from p2pgan.library.paths import PathLike, absolute
+from p2pgan.library.paths import PathLike, absolute, data_dir
 from p2pgan.pixels import Floats
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import Scores
 from p2pgan.run.own_code.loading import admit
 from p2pgan.run.results import saved
 from p2pgan.run.results.best_node import taken
+from p2pgan.run.results.personal import personalise
 from p2pgan.run.scoring import spread_out
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
@@ -44,6 +46,9 @@ if TYPE_CHECKING:
 
 PLOTTED_SAMPLES: Final = 18
 """Images per node, to fill the width of the curves."""
+
+
+Kept = Literal["last", "best", "personal"]
 
 
 class Sampling(TypedDict, total=False):
@@ -115,14 +120,19 @@ class Run:
         """A row for each time that a node was scored, as `pandas.DataFrame` takes them.
 
         Each has `node`, `time_s`, and the fields of the log's record `scores`: `round`,
-        `iterations`, `fid`, `ms`, `samples` and more. `None` stands for what does not apply.
+        `iterations`, `fid`, `ms`, `samples` and more. `None` stands for what does not apply. A
+        single network has `loss` and `accuracy` in the place of `fid` and `ms`.
         """
         blank = {"ms": None} if self._saved.config.scorer in WITHOUT_CLASSES else {}
         names = [field.name for field in msgspec.structs.fields(Scores)]
+        if self._saved.is_single:
+            names = [name for name in names if not name.endswith("_all")]
         return [
-            {"node": record.node, "time_s": record.time_s}
-            | {name: getattr(record.body, name) for name in names}
-            | blank
+            self._worded(
+                {"node": record.node, "time_s": record.time_s}
+                | {name: getattr(record.body, name) for name in names}
+                | blank
+            )
             for record in skimmed(self._saved.directory)
             if isinstance(record.body, Scores)
         ]
@@ -133,16 +143,17 @@ class Run:
         were started one by one, gives what `p2pgan logs summary --json` does."""
         directory = self._saved.directory
         if directory.summary.is_file():
-            return directory.read_summary()
-        return summarise(directory).to_dict()
+            return self._worded(directory.read_summary())
+        return self._worded(summarise(directory).to_dict())
 
     @property
     def interrupted(self) -> bool:
         """Whether Ctrl-C has cut a simulation, or `p2pgan up`, short."""
         return bool(self.summary.get("interrupted"))
 
-    def at_checkpoint(self, checkpoint: Literal["last", "best"]) -> "Run":
-        """The same run with each node's `"last"` networks, or those with its `"best"` score.
+    def at_checkpoint(self, checkpoint: Kept) -> "Run":
+        """The same run with each node's `"last"` networks, those with its `"best"` score, or its
+        `"personal"` ones.
 
         Raises:
             CheckpointError: if no node has kept its best.
@@ -159,7 +170,38 @@ class Run:
             RecordError: if the run has no such node.
             ConfigError: if the networks are a user's, and `open` was not given them.
         """
+        self._saved.check_generates()
         return self._saved.module(self._node(node))
+
+    def network(self, node: str | int | None = None) -> nn.Module:
+        """A node's single network, on the CPU and in evaluation mode; by default that of `best`.
+
+        It is a copy that `p2pgan.Learner` takes again, to train on.
+        """
+        is_single, model = self._saved.is_single, self._saved.config.model
+        check(is_single, "network", "a run of a single network; a GAN has `generator`", model)
+        module = self._saved.module(self._node(node))
+        pattern = getattr(self._saved.model.generator.layers[0], "module", None)
+        frozen = [] if pattern is None else [not p.requires_grad for p in pattern.parameters()]
+        for parameter, is_frozen in zip_longest(module.parameters(), frozen):
+            parameter.requires_grad_(not is_frozen)
+        return module
+
+    def personalise(
+        self, iterations: int, *, learning_rate: float | None = None, data: Images | None = None
+    ) -> dict[str, Any]:
+        """Lets each node train on by itself, as `p2pgan personalise --json` does; the scores.
+
+        The shared networks stay; `at_checkpoint("personal")` has the new ones.
+
+        Args:
+            iterations: of each node.
+            learning_rate: by default the run's.
+            data: as for `score`.
+        """
+        count, rate = plain("iterations", iterations), plain("learning_rate", learning_rate)
+        with self._real(data) as place:
+            return self._worded(personalise(self._saved, data_dir(), count, rate, place))
 
     def sample(
         self,
@@ -232,7 +274,8 @@ class Run:
         """
         check_samples(samples := plain("samples", samples))
         with self._real(data) as place:
-            return (quality_document if quality else scores_document)(self._saved, samples, place)
+            measure = quality_document if quality else scores_document
+            return self._worded(measure(self._saved, samples, place))
 
     def utility(
         self,
@@ -285,7 +328,8 @@ class Run:
         """Score curves above images of some nodes. A notebook shows it; `savefig` writes it."""
         from p2pgan.library.figures import run_figure
 
-        shown = spread_out(self.nodes, saved.PICTURED_NODES) if self._has_networks else []
+        has_images = self._has_networks and not self._saved.is_single
+        shown = spread_out(self.nodes, saved.PICTURED_NODES) if has_images else []
         seed = self._saved.config.seed
         images = {node: self._saved.images(node, PLOTTED_SAMPLES, seed) for node in shown}
         return run_figure(summarise(self._saved.directory), images)
@@ -341,7 +385,8 @@ class Run:
             summary = self.summary
             told.append(count_text(summary["iterations"], "iteration"))
             if summary["scores"] and config.virtual.train == "networks":
-                told.append(f"FID {number_text(summary['scores']['fid']['mean'])}")
+                title = titles_of(config.scorer)["fid"]
+                told.append(f"{title} {number_text(summary['scores'][title.lower()]['mean'])}")
             if summary.get("interrupted"):
                 told.append("interrupted")
         return f"<Run {', '.join(told)}, in {self.path}>"
@@ -351,6 +396,9 @@ class Run:
         config = self._saved.config
         name = config.model or ""
         return config.virtual.train == "networks" and (not is_own(name) or name in OWN_MODELS)
+
+    def _worded(self, document: dict[str, Any]) -> dict[str, Any]:
+        return dict(worded(document, self._saved.config.scorer))
 
     def _choice(self, node: str | int | None, *, everybody: bool) -> generators.Choice:
         named = None if everybody and node is None else self._node(node)
@@ -394,7 +442,8 @@ class Run:
             has_own = self._saved.config.dataset == "own"
             yield self._images.name if self._images and has_own else None
         else:
-            named, _held = settings_of(data, is_own=True)
+            is_exact = self._saved.is_single and is_own(self._saved.config.model or "")
+            named, _held = settings_of(data, is_own=True, is_exact=is_exact)
             check("data" in named, "data", "images, or their path", named.get("dataset"))
             yield named["data"]
 
@@ -407,9 +456,7 @@ class Run:
         return self.best if self.scores or not nodes else nodes[0]  # stopped before any score
 
 
-def open(
-    path: PathLike, *, model: ModelLike | None = None, checkpoint: Literal["last", "best"] = "last"
-) -> Run:
+def open(path: PathLike, *, model: ModelLike | None = None, checkpoint: Kept = "last") -> Run:
     """The run in a directory: simulated or of daemons, over or under way.
 
     >>> import p2pgan

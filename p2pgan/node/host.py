@@ -17,7 +17,7 @@ from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Chunk, Credit, Message, Nets, VectorAck
-from p2pgan.record.schema import Body, PeerRefused, Traffic
+from p2pgan.record.schema import Body, Evaluated, PeerRefused, Traffic
 from p2pgan.types import Net
 
 REDIAL: Final = "redial"
@@ -157,6 +157,7 @@ class Host:
         """Peers that could not be dialled at some time."""
         self._beside: tuple[Body, ...] = ()
         """Records that go with the next scores."""
+        self._is_single = False
         self._clock = 0
         """Lamport time of the latest record."""
         self._error: BaseException | None = None
@@ -198,6 +199,7 @@ class Host:
         self._images = done.images or self._images
         self._error = done.error
         self._beside = done.beside or self._beside
+        self._is_single |= done.is_single
         self._events.append(done.event)
 
     def feed(self, events: Iterable[ev.Event] = ()) -> None:
@@ -287,7 +289,10 @@ class Host:
         self._has_written, self._clock = True, record.clock
         if record.kind == "node_stopped":
             self._write_traffic(record.fields["rounds"], record.clock)
-        self._around.record(record)
+        if record.kind == "scores" and self._is_single:
+            self._around.record(do.Record.of(Evaluated(**record.fields), record.clock))
+        else:
+            self._around.record(record)
         if record.kind == "round_finished":
             self._write_traffic(record.fields["round"], record.clock)
         if record.kind == "scores":

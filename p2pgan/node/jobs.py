@@ -40,6 +40,8 @@ class NodeScores:
     """Images that were saved with it."""
     recognition: Recognition | None = None
     """The discriminator's results by class, with `score.discriminators`."""
+    is_single: bool = False
+    """Whether they are the loss and accuracy of a single network."""
 
     @property
     def beside(self) -> tuple[SamplesSaved | Recognition, ...]:
@@ -175,6 +177,8 @@ class JobDone:
     """What the job raised, if it failed."""
     beside: tuple[SamplesSaved | Recognition, ...] = ()
     """Records that go with the scores that it has made."""
+    is_single: bool = False
+    """As in `NodeScores`."""
 
 
 def trained(work: NodeWork, event: ev.TrainingDone) -> JobDone:
@@ -276,7 +280,12 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
                 nodes_all=sum(len(total.nodes) for total in job.totals) or None,
                 images_all=scores.images_all,
             )
-            return JobDone(event=event, snapshot=work.snapshot(), beside=scores.beside)
+            return JobDone(
+                event=event,
+                snapshot=work.snapshot(),
+                beside=scores.beside,
+                is_single=scores.is_single,
+            )
         case do.Save():
             return _saving(work, job)
 

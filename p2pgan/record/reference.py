@@ -4,6 +4,8 @@ import ast
 import inspect
 from collections.abc import Iterator
 
+import msgspec
+
 from p2pgan.record import schema
 
 _HEAD = """\
@@ -36,9 +38,13 @@ def _tree() -> ast.Module:
 
 
 def _section(classes: dict[str, ast.ClassDef], name: str) -> str:
-    rows = [f"| `{field}` | {kind} | {text} |\n" for field, kind, text in _fields(classes, name)]
+    written = {f.name: f.encode_name for f in msgspec.structs.fields(getattr(schema, name))}
+    rows = {
+        field: f"| `{written[field]}` | {kind} | {text} |\n"
+        for field, kind, text in _fields(classes, name)
+    }
     about = _one_line(ast.get_docstring(classes[name]) or "")
-    return f"{about}\n\n| field | type | meaning |\n| --- | --- | --- |\n" + "".join(rows)
+    return f"{about}\n\n| field | type | meaning |\n| --- | --- | --- |\n" + "".join(rows.values())
 
 
 def _fields(classes: dict[str, ast.ClassDef], name: str) -> Iterator[tuple[str, str, str]]:

@@ -6,6 +6,7 @@ RUN/events.jsonl                        the simulator's log
 RUN/nodes/<id>/events.jsonl             a daemon's log; old parts lie beside it (`parts.py`)
 RUN/nodes/<id>/checkpoint.safetensors   saved networks
 RUN/nodes/<id>/best.safetensors         those with the lowest FID so far
+RUN/nodes/<id>/personal.safetensors     those of `p2pgan personalise`
 RUN/nodes/<id>/samples/<iterations>.png generated images on the way
 RUN/nodes/<id>/machine.tape             what a daemon's machine was told and answered, if asked for
 RUN/keys/                               key pairs that were made for the run (`daemon/keys.py`)
@@ -21,6 +22,7 @@ from typing import Any, Self
 
 import msgspec
 
+from p2pgan.config.scorers import worded
 from p2pgan.config.toml import RUN_TABLE, read_tables
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
@@ -161,7 +163,7 @@ class RunDirectory:
         Raises:
             RecordError: if it cannot be written.
         """
-        write_text_atomic(self.summary, to_json(summary))
+        write_text_atomic(self.summary, to_json(worded(dict(summary))))
 
     def read_summary(self) -> dict[str, Any]:
         """The result.
@@ -171,7 +173,7 @@ class RunDirectory:
         """
         try:
             text = decode(self.summary.read_bytes(), str(self.summary), RecordError)
-            return msgspec.json.decode(text, type=dict[str, Any])
+            return dict(worded(msgspec.json.decode(text, type=dict[str, Any]), back=True))
         except OSError as error:
             raise RecordError(
                 expected="the summary of a finished run",

@@ -376,6 +376,15 @@ class Scores(Body, frozen=True, kw_only=True):
     """How many test images."""
 
 
+class Evaluated(Scores, frozen=True, kw_only=True):
+    """The node's single network was scored, on `samples` test examples."""
+
+    fid: float | None = msgspec.field(default=None, name="loss")
+    """The mean loss; lower is better."""
+    ms: float | None = msgspec.field(default=None, name="accuracy")
+    """Of a classifier: the share of examples whose class it finds."""
+
+
 class StatisticsShared(Body, frozen=True, kw_only=True):
     """Statistics of several nodes' test images have been added up: from now on scores are held
     against all of them (`fid_all`)."""
@@ -536,6 +545,7 @@ AnyBody = (
     | StatisticsShared
     | Agreed
     | Scores
+    | Evaluated
     | Quality
     | Recognition
     | Consensus

@@ -4,6 +4,7 @@ Images of its own come with a daemon (`data`), or lie in the subfolders of `site
 simulation plays the same nodes. Both give a node the same shard, test images and labels.
 """
 
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -13,15 +14,28 @@ import msgspec
 import numpy as np
 
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import FOLDER, MEMORY, OWN, SITES, Dataset, kind_of, load
+from p2pgan.config.scorers import OF_SINGLE
+from p2pgan.data.datasets import (
+    FOLDER,
+    FOLDER_SHAPE,
+    MEMORY,
+    OWN,
+    SITES,
+    Dataset,
+    folder_at,
+    kind_of,
+    load,
+)
+from p2pgan.data.examples import read_examples
 from p2pgan.data.folder import ReadOptions
 from p2pgan.data.images.cache import usual_store
 from p2pgan.data.memory import MemoryImages, held, is_held
-from p2pgan.data.own import ImageSpec, OwnImages, read_own, read_sites, site_places
+from p2pgan.data.own import ImageSpec, OwnImages, own_of_examples, read_own, read_sites, site_places
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.overlay.graph import composed
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.user_code import is_own
 
 BY_HEART: Final = 200
 """Below this many training images a discriminator reveals them: in three of four pairs it rates
@@ -50,6 +64,14 @@ class RunImages:
     """Positions of the training images of each node, and of the test images that only it has."""
 
 
+def picture_shape(inputs: tuple[int, ...]) -> tuple[int, int, int]:
+    """What images are fitted to, for a network that takes such inputs: a square, if it is flat."""
+    squares = ((c, *[math.isqrt(inputs[0] // c)] * 2) for c in (1, 3))
+    fitting = (square for square in squares if (math.prod(square),) == inputs)
+    channels, height, width = inputs if len(inputs) == 3 else next(fitting, FOLDER_SHAPE)
+    return channels, height, width
+
+
 def has_own(config: RunConfig) -> bool:
     """Whether nodes bring images of their own."""
     return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
@@ -74,12 +96,17 @@ def shared_images(
         DataError: if it is not there, damaged, or has fewer images than `images` asks for.
     """
     classes: tuple[str, ...] = ()
+    wanted, (kind, _, path) = _wanted(config, shape), config.dataset.partition(":")
     if is_held(config.dataset):
-        found = _one_held(config, held(config.dataset), _wanted(config, shape), unheard)
+        found = _one_held(config, held(config.dataset), wanted, unheard)
         whole, classes = replace(found.whole, name=MEMORY), found.classes
+    elif wanted.is_exact and kind == FOLDER and (exact := read_examples(folder_at(path, data_dir))):
+        whole = replace(own_of_examples(exact, wanted, path, say).dataset, name=FOLDER)
     else:
         reading = ReadOptions(classes=config.classes, store=usual_store(), say=say)
-        whole = load(config.dataset, data_dir, image_shape=shape, seed=config.seed, reading=reading)
+        whole = load(
+            config.dataset, data_dir, image_shape=wanted.shape, seed=config.seed, reading=reading
+        )
     if whole.note:
         say(f"data: {whole.note}")
     dataset = whole
@@ -162,7 +189,8 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
 
 def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> ImageSpec:
     return ImageSpec(
-        shape=shape,
+        shape=picture_shape(shape),
+        is_exact=config.scorer in OF_SINGLE and is_own(config.model or ""),
         classes=config.classes,
         together=config.site.together,
         test_share=config.site.test_share,
@@ -182,9 +210,20 @@ def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
     for own in owns:
         _check_classes(config, own)
     data = [own.dataset for own in owns]
+    forms = {
+        f"{d.images.shape[1:]} to {d.training_targets.shape[1:]}, {d.training_targets.dtype}"
+        for d in data
+    }
+    if len(forms) > 1 or len({d.targets is None for d in data}) > 1:
+        got = " and ".join(sorted(forms))
+        raise DataError(expected="inputs and targets of one kind at all nodes", got=got, at="data")
     images, labels = (np.concatenate([getattr(d, part) for d in data]) for part in _TRAINING)
     tests, test_labels = (np.concatenate([getattr(d, part) for d in data]) for part in _TESTS)
     whole = Dataset(SITES, images, labels, tests, test_labels, classes=max(1, len(classes)))
+    if data[0].targets is not None:
+        targets = np.concatenate([d.training_targets for d in data])
+        held_out = np.concatenate([d.held_out_targets for d in data])
+        whole = replace(whole, targets=targets, test_targets=held_out)
     places: dict[str, tuple[Indices, Indices]] = {}
     begin = test_begin = 0
     for node, part in zip(sites, data, strict=True):
@@ -231,10 +270,22 @@ def _dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]
     return {node: by_name[composed(node)] for node in nodes}
 
 
+def numbered(images: RunImages, outputs: int) -> RunImages:
+    """Classes that are named by numbers get those outputs of a classifier, whichever a node has."""
+    names, data = images.classes, images.dataset
+    if not names or not all(name.isdecimal() and int(name) < outputs for name in names):
+        return images
+    new = np.array([int(name) for name in names])
+    data = replace(
+        data, labels=new[data.labels], test_labels=new[data.test_labels], classes=outputs
+    )
+    return replace(images, dataset=data, whole=data, classes=tuple(map(str, range(outputs))))
+
+
 def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
     """The configuration as others may see it: without the place of a node's own images, and with
     the classes that are told apart."""
-    if config.data is not None and config.train.conditional and not config.classes:
+    if config.data is not None and config.uses_labels and not config.classes:
         names = ", ".join(f"`{name}`" for name in images.classes)
         say(f"other nodes are told the names of the classes, so that they have the same: {names}")
     kind, _, path = config.dataset.partition(":")
@@ -244,7 +295,7 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
         config,
         data=None,
         dataset=OWN if config.data is not None else dataset,
-        classes=images.classes if config.train.conditional else config.classes,
+        classes=images.classes if config.uses_labels else config.classes,
     )
 
 
@@ -257,7 +308,7 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
     batch, is_alone = config.batch_size or 1, kind_of(config.dataset) == OWN
     for node, shard in [*shards.items()][: 1 if is_alone else None]:
         whose = "" if is_alone else f" of `{node}`"
-        if len(shard) < BY_HEART and not config.privacy.is_on:
+        if len(shard) < BY_HEART and not (config.privacy.is_on or config.scorer in OF_SINGLE):
             say(
                 f"warning: {len(shard)} images{whose} to train on: fewer than {BY_HEART} are "
                 "learned by heart, and who gets the discriminator can tell which they were"

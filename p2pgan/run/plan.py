@@ -147,7 +147,7 @@ class RunPlan(ABC):
     @property
     def classes_told(self) -> str:
         """A hash of the class names for the handshake; empty for unconditional runs."""
-        if not (self.class_names and self.config.train.conditional):
+        if not (self.class_names and self.config.uses_labels):
             return ""
         names = repr(self.class_names).encode()
         return hashlib.blake2b(names, digest_size=8).hexdigest()

@@ -34,6 +34,7 @@ from p2pgan.run.images import (
     has_own,
     held_images,
     named,
+    numbered,
     own_images,
     shared_images,
     unheard,
@@ -231,7 +232,7 @@ def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) ->
     del data_dir
     batch_size = config.batch_size or 1
     config = _with_classes(config)
-    images = own_images(config, model(config.model or "").image_shape, say)
+    images = _for_outputs(config, own_images(config, model(config.model or "").image_shape, say))
     if images.sites and config.nodes is None and is_family(config.overlay):
         config = msgspec.structs.replace(config, nodes=len(images.sites))
     overlay = overlay_of(config, chosen)
@@ -244,12 +245,21 @@ def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) ->
     return config, overlay, images
 
 
+def _for_outputs(config: RunConfig, images: RunImages) -> RunImages:
+    objective = model(config.model or "").objective
+    if objective is None or not objective.classifies or config.classes:
+        return images
+    if not len(images.dataset.images):  # a coordinator that is told no names counts on numbers
+        return replace(images, classes=tuple(map(str, range(objective.outputs[0]))))
+    return numbered(images, objective.outputs[0])
+
+
 def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) -> Gathered:
     """Test images to score with, if there are any; a coordinator needs no others."""
     shape = model(config.model or "").image_shape
     if has_own(config):
         config = _with_classes(config)
-        images = for_scores(config, shape, say)
+        images = _for_outputs(config, for_scores(config, shape, say))
         config = msgspec.structs.replace(named(config, images, say), dataset=OWN)
     else:
         try:

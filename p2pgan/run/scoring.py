@@ -14,6 +14,7 @@ from typing import Literal
 
 import numpy as np
 import torch
+from msgspec.structs import asdict
 from torch import Tensor
 
 from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
@@ -77,6 +78,11 @@ def scores_record(
         epsilon=epsilon,
         after=after,
     )
+
+
+def as_logged(body: schema.Scores, plan: RunPlan) -> schema.Scores:
+    """The record, under its own kind if it is of a single network."""
+    return schema.Evaluated(**asdict(body)) if plan.model.objective else body
 
 
 @dataclass(frozen=True, kw_only=True, eq=False, repr=False)

@@ -71,7 +71,7 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     Raises:
         DataError: if it cannot be read, holds no images, or can be understood in two ways.
     """
-    arrays = _arrays(path)
+    arrays = arrays_of(path)
     if path.suffix.lower() == ".npy" or set(arrays) <= {"arr_0", "arr_1"}:
         names = ("images", "labels")  # as `np.savez(file, images, labels)` leaves them
         arrays = dict(zip(names, arrays.values(), strict=False))
@@ -122,7 +122,7 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     return found, Counter({f"`{name}`": 1 for name in arrays if name not in used})
 
 
-def _arrays(path: Path) -> dict[str, npt.NDArray[Any]]:
+def arrays_of(path: Path) -> dict[str, npt.NDArray[Any]]:
     """All arrays of a file by name, without unpickling."""
     try:
         if path.suffix.lower() == ".npy":

@@ -38,15 +38,15 @@ class Model:
 
     def __post_init__(self) -> None:
         latent, shape, rate = self.latent, self.image_shape, self.learning_rate
-        is_latent = latent is None or _are_sizes(latent) or _are_sizes([latent])
-        is_image = shape is None or (_are_sizes(shape) and len(shape) == 3 and shape[0] in (1, 3))
+        is_latent = latent is None or are_sizes(latent) or are_sizes([latent])
+        is_image = shape is None or (are_sizes(shape) and len(shape) == 3 and shape[0] in (1, 3))
         for name, is_right, expected in (
             ("generator", isinstance(self.generator, nn.Module), "an `nn.Module`"),
             ("discriminator", isinstance(self.discriminator, nn.Module), "an `nn.Module`"),
             ("latent", is_latent, "a size or a shape"),
             ("image_shape", is_image, "(channels, height, width), with 1 or 3 channels"),
-            ("classes", self.classes == 0 or _are_sizes([self.classes]), "their number"),
-            ("batch_size", _are_sizes([self.batch_size]), "a whole number above 0"),
+            ("classes", self.classes == 0 or are_sizes([self.classes]), "their number"),
+            ("batch_size", are_sizes([self.batch_size]), "a whole number above 0"),
             ("learning_rate", isinstance(rate, int | float) and 0 < rate < math.inf, "above 0"),
         ):
             if not is_right:
@@ -54,6 +54,6 @@ class Model:
                 raise ConfigError(expected=expected, got=f"`{getattr(self, name)}`", at=at)
 
 
-def _are_sizes(values: object) -> bool:
+def are_sizes(values: object) -> bool:
     sizes = values if isinstance(values, tuple | list) else ()
     return bool(sizes) and all(type(size) is int and size > 0 for size in sizes)

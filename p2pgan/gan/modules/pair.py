@@ -15,11 +15,13 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.modules import trial
 from p2pgan.gan.modules.adapters import Adapter, DiscriminatorAdapter, GeneratorAdapter
-from p2pgan.gan.modules.layer import ModuleLayer
+from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
+from p2pgan.gan.modules.learner import Learner, LearnerAdapter, classifies, has_hooks, input_shape
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.outline import outline
 from p2pgan.gan.modules.state import copied, entries_of, renewed, seeded, tensors_of, values_of
 from p2pgan.gan.networks import Init, Network
+from p2pgan.gan.objective import Objective
 from p2pgan.types import Net
 from p2pgan.user_code import Brought, blamed, own_name
 
@@ -62,10 +64,74 @@ class ModuleNetwork(Network):
         return module
 
 
-def register(code: Brought) -> str:
-    """The own name of a user's networks, by which `p2pgan.gan.models.model` finds them."""
-    pair = pair_of(code)
+def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
+    """The own name of a user's networks, by which `p2pgan.gan.models.model` finds them.
+
+    `text_of` describes the loss of a single network, which is a part of its name.
+    """
+    with torch.inference_mode(False), torch.enable_grad(), seeded(0):
+        is_single = isinstance(_called(code), Learner)
+        pair = _single_of(code, text_of) if is_single else pair_of(code)
     return models.OWN_MODELS.add(pair.name, pair)
+
+
+def _single_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
+    """The model of a `Learner`, or of a function that returns one."""
+    learner, place = _called(code), code.place
+    if not any(parameter.requires_grad for parameter in learner.module.parameters()):
+        hint = "call its `requires_grad_()`"
+        raise ConfigError(expected="parameters to train", got="none", at=place, hint=hint)
+    shape = input_shape(learner, place)
+
+    def adapter(seed: int) -> Adapter:
+        with torch.inference_mode(False), seeded(seed):
+            own = _called(code).module
+            with blamed(f"a module that can be copied, for inputs of {shape}", place):
+                return _filled(LearnerAdapter(_for_training(own), own), shape)
+
+    module, x = adapter(0), trial.noise(trial.BATCH, *shape)
+    with blamed(f"a module that takes inputs of {shape}", place):
+        y, is_hooked = copied(module)(x.clone()), has_hooks(module, x)
+        lines = tuple(f"network: {line}" for line in (f"takes {shape}", *outline(module, x)))
+        steps = "\n".join(outline(module, x, training=True)).encode()
+    is_batch = isinstance(y, Tensor) and y.shape[:1] == (trial.BATCH,)
+    if not is_batch or (classifies(learner) and (y.dim() != 2 or y.shape[1] < 2)):
+        raise ConfigError(
+            expected="a logit for each input and class" if is_batch else "an output for each input",
+            got=f"{tuple(y.shape)} of {len(x)}"
+            if isinstance(y, Tensor)
+            else f"`{type(y).__name__}`",
+            at=place,
+            hint="a regressor needs its loss, such as `loss=nn.MSELoss()`" if is_batch else "",
+        )
+    layer = trial.tried_layer(module, shape, place)
+    if is_hooked:
+        layer = replace(layer, traits=ModuleTraits(), chain=None)
+    if layer.trained < len(layer.entries):  # a buffer may switch dropout on later
+        layer = replace(layer, traits=replace(layer.traits, is_random=True))
+    # A module that came as an object may change in the user's hands: the copy counts.
+    network = ModuleNetwork(
+        (layer,), lines, adapter if _is_function(code.value) else lambda _: module
+    )
+    objective = Objective(
+        outputs=tuple(y.shape[1:]),
+        function=learner.loss,
+        classifies=classifies(learner),
+        place=place,
+    )
+    weights = b"".join(values.numpy().tobytes() for values in values_of(module, layer.entries))
+    told = f"{network.digest()} {objective.classifies} {text_of(learner.loss)}"
+    return models.single(
+        network,
+        shape,
+        objective,
+        name=own_name(code.label or "learner", told),
+        batch_size=learner.batch_size,
+        learning_rate=learner.learning_rate or 0.0,
+        outline=lines,
+        fingerprint=hashlib.blake2b(steps + weights, digest_size=8).hexdigest(),
+        place=place,
+    )
 
 
 def pair_of(code: Brought) -> models.Model:
@@ -139,12 +205,18 @@ def _is_function(value: object) -> bool:
     return callable(value) and not isinstance(value, nn.Module)
 
 
+def _called(code: Brought) -> Any:
+    """What the user has brought, or what that returns."""
+    value: Any = code.value
+    if not _is_function(value):
+        return value
+    with blamed("a function without arguments that makes two modules", code.place):
+        return value()
+
+
 def _made(code: Brought) -> Model:
     """Copies of the user's modules."""
-    value: Any = code.value
-    if _is_function(value):
-        with blamed("a function without arguments that makes two modules", code.place):
-            value = value()
+    value = _called(code)
     if isinstance(value, Model):
         return _copy(value, code.place)
     parts = list(value) if isinstance(value, tuple | list) else [value]
@@ -153,7 +225,7 @@ def _made(code: Brought) -> Model:
             expected="a generator and a discriminator, two `nn.Module`s, or a `p2pgan.Model`",
             got=", ".join(f"`{type(part).__name__}`" for part in parts) or "nothing",
             at=code.place,
-            hint="such as `return Generator(), Discriminator()`",
+            hint="such as `return Generator(), Discriminator()`; one alone: `p2pgan.Learner`",
         )
     return _copy(Model(*parts), code.place)
 

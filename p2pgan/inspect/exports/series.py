@@ -9,7 +9,15 @@ from typing import Final, NamedTuple
 
 from p2pgan.inspect.liveness import Liveness
 from p2pgan.record.rundir import Log, RunDirectory, check_node_id
-from p2pgan.record.schema import Consensus, NodeStarted, Record, RoundFinished, SamplesSaved, Scores
+from p2pgan.record.schema import (
+    Consensus,
+    Evaluated,
+    NodeStarted,
+    Record,
+    RoundFinished,
+    SamplesSaved,
+    Scores,
+)
 from p2pgan.types import COORDINATOR
 
 OVER_NODES: Final[Mapping[str, Callable[[Iterable[float]], float]]] = {
@@ -68,6 +76,11 @@ class Series:
                 case RoundFinished():
                     self._reached[record.node] = body.iterations
                     found = {"loss/discriminator": body.loss_d, "loss/generator": body.loss_g}
+                    yield from self._of_node(record, body.iterations, found)
+                case Evaluated():
+                    group = "score" if body.after is None else f"score_after_{body.after}"
+                    loss = math.nan if body.fid is None else body.fid
+                    found = {f"{group}/loss": loss, f"{group}/accuracy": body.ms}
                     yield from self._of_node(record, body.iterations, found)
                 case Scores():
                     group = "score" if body.after is None else f"score_after_{body.after}"

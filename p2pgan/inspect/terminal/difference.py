@@ -11,6 +11,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
+from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.inspect.summary import RunSummary, summarise
 from p2pgan.inspect.terminal.tables import table
@@ -125,7 +126,7 @@ def _results(summary: RunSummary) -> Iterator[tuple[str, Any]]:
     yield "seconds", summary.wall_s
     for name in ("fid", "ms"):
         mean = summary.scores.get(name, {}).get("mean", math.nan)
-        yield name, mean if math.isfinite(mean) else None
+        yield titles_of(summary.scorer)[name].lower(), mean if math.isfinite(mean) else None
     yield "consensus_g", last.g if last else None
     yield "consensus_d", last.d if last else None
     for name in ("sent", "received", "mixed", "discarded", "dropped", "bytes_sent"):

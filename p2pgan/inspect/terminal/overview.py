@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
 from p2pgan.inspect.text import (
@@ -101,9 +102,10 @@ def _standing(nodes: Sequence[NodeSummary]) -> str:
 
 def _scores(summary: RunSummary) -> Iterator[str]:
     samples = next((spread["samples"] for spread in summary.scores.values()), 0)
-    told = {"fid": ("FID", "lower is better")}
+    titles = titles_of(summary.scorer)
+    told = {"fid": (titles["fid"], "lower is better")}
     if summary.has_ms:
-        told["ms"] = ("MS", "higher is better")
+        told["ms"] = (titles["ms"], "higher is better")
     if not samples:  # stand-ins for networks generate no images
         told = {"fid": ("distance", "from the mean of all optima")}
     for name, (title, meaning) in told.items():
@@ -117,7 +119,9 @@ def _scores(summary: RunSummary) -> Iterator[str]:
         yield f"{'scorer':<10}{printable(summary.scorer)}"
     if summary.curves.consensus:
         last = summary.curves.consensus[-1]
-        yield f"{'consensus':<10}distance of G {figure_text(last.g)}, of D {figure_text(last.d)}"
+        both = f"of G {figure_text(last.g)}, of D {figure_text(last.d)}"
+        told_of = figure_text(last.g) if summary.scorer in OF_SINGLE else both
+        yield f"{'consensus':<10}distance {told_of}"
     if summary.quality is not None:
         yield from quality_lines(summary.quality)
 
@@ -206,8 +210,9 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     nodes = summary.nodes
     if not nodes:
         return ""
+    titles = {**titles_of(LOSS), "loss_g": "training loss"} if summary.scorer in OF_SINGLE else {}
     columns = [
-        column
+        column._replace(title=titles.get(column.field, column.title))
         for column in COLUMNS
         if any(column.of(node) is not None for node in nodes)
         and (summary.has_ms or column.field != "ms")

@@ -252,7 +252,7 @@ def _of_vector(kind: str, peer: str, fields: Mapping[str, Any]) -> str:
         case "vector_returned":
             return f"took back {vector}, which `{peer}` did not take: {exchange}"
         case "vector_judged":
-            return f"judged {vector} of `{peer}`, FID {_figure(fields['score'], 1)}: {exchange}"
+            return f"judged {vector} of `{peer}`, score {_figure(fields['score'], 1)}: {exchange}"
         case "vector_dropped":
             reason = printable(fields["reason"])
             return f"dropped {vector}, `{peer}` at the other end, {reason}: {exchange}"
@@ -314,6 +314,13 @@ def _of_work(kind: str, fields: Mapping[str, Any]) -> str:
             if not math.isfinite(math.nan if fields.get("fid") is None else fields["fid"]):
                 return f"{made}: diverged, no FID"
             return f"{made}: {fid}, MS {_figure(fields.get('ms'), 2)}"
+        case "evaluated":
+            made = f"round {fields['round']}, {fields['iterations']} iterations"
+            loss, right = (
+                fields.get(a, fields.get(b)) for a, b in (("loss", "fid"), ("accuracy", "ms"))
+            )
+            told = f", accuracy {right:.3f}" if right is not None and right >= 0 else ""
+            return f"{made}: test loss {number_text(loss)}{told}"
         case "statistics_shared":
             return f"scores are held against the test images of {fields['nodes']} nodes as well"
         case "sum_failed":

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from p2pgan.config.scorers import WITHOUT_CLASSES
+from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of
 from p2pgan.inspect.summary import NodeSummary, RunSummary, summarise
 from p2pgan.inspect.terminal.sentences import REFUSALS, Narrator, Weight, weight_of, words
 from p2pgan.inspect.terminal.tables import table
@@ -22,6 +22,7 @@ from p2pgan.inspect.text import (
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
 from p2pgan.record.rundir import Log
 from p2pgan.record.schema import (
+    Evaluated,
     NodeStarted,
     NodeStopped,
     PeerDegraded,
@@ -92,6 +93,7 @@ class Rounds(Chapter, kw_only=True):
     dropped: int = 0
     """Vectors from or to the node that were never received."""
     fids: list[float | None] = []
+    title: str = "FID"
 
     def text(self) -> str:
         span = (
@@ -109,7 +111,7 @@ class Rounds(Chapter, kw_only=True):
         told += [f"{count} {what}" for what, count in counts.items() if count]
         if self.fids:
             ends = dict.fromkeys([self.fids[0], self.fids[-1]])
-            told.append("FID " + " → ".join(map(figure_text, ends)))
+            told.append(f"{self.title} " + " → ".join(map(figure_text, ends)))
         return ", ".join(told)
 
 
@@ -178,6 +180,7 @@ class _Teller:
                 rounds.iterations = body.iterations
             case Scores():
                 self._rounds(record).fids.append(body.fid)
+                self._rounds(record).title = "loss" if isinstance(body, Evaluated) else "FID"
             case VectorSent():
                 self._rounds(record).sent += 1
             case VectorReceived():
@@ -284,9 +287,10 @@ def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
     head = f"node {node.node} of run {story.run}: {made}, {node.ending}"
     lines: list[tuple[str, Weight]] = [(printable(head), "news")]
     if node.is_scored:
-        ms = "" if story.scorer in WITHOUT_CLASSES else f", MS {figure_text(node.ms)}"
+        titles = titles_of(story.scorer)
+        ms = "" if story.scorer in WITHOUT_CLASSES else f", {titles['ms']} {figure_text(node.ms)}"
         by = f", scored by `{printable(story.scorer)}`" if story.scorer else ""
-        lines.append((f"FID {figure_text(node.fid)}{ms}{by}", "progress"))
+        lines.append((f"{titles['fid']} {figure_text(node.fid)}{ms}{by}", "progress"))
     lines.append(("", "progress"))
     lines += [(f"{one.at}  {one.text()}", one.weight) for one in story.chapters]
     rest = [

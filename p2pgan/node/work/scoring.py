@@ -50,6 +50,7 @@ class ScoredWork(NodeWork):
             fid_all=scores.fid_all,
             images_all=scores.images_all,
             saved=saved,
+            is_single=plan.model.objective is not None,
         )
 
 

@@ -13,8 +13,9 @@ from p2pgan.user_code import Brought, absolute, brought, is_source
 
 def _model(code: Brought) -> str:
     from p2pgan.gan.modules.pair import register
+    from p2pgan.run.own_code.digest import code_text
 
-    return register(code)
+    return register(code, code_text)
 
 
 def _algorithm(code: Brought) -> str:

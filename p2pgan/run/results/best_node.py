@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from p2pgan.errors import CheckpointError, RecordError
+from p2pgan.config.scorers import OF_SINGLE
+from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.inspect.scores import LatestScores
 from p2pgan.inspect.text import number_text, printable
 from p2pgan.mixing.algorithms import algorithm
@@ -44,6 +45,8 @@ class ChosenNode:
         if self.fid is None:
             return who
         fid = number_text(self.fid)
+        if self.scorer in OF_SINGLE:
+            return f"{who} (loss {fid} on {self.samples:,} test examples)"
         if self.fid_all is not None:
             fid += f", FID (all) {number_text(self.fid_all)}"
         return f"{who} (FID {fid} on {self.samples:,} images by `{self.scorer}`)"
@@ -59,6 +62,11 @@ def taken(run: Run, node: str | None) -> ChosenNode:
         CheckpointError: if all generators have diverged.
     """
     saved = _saved(run) if node is None else [node]
+    if run.kept == "personal":
+        if len(saved) > 1:
+            hint = "personal networks are each for their own node"
+            raise ConfigError(expected="a node's name", got="none", at="--node", hint=hint)
+        return ChosenNode(saved[0], 1, None, None, 0, run.config.scorer)
     best_at = {each: run.checkpoint(each).iterations for each in saved if run.kept == "best"}
     known = _scores_at(run, best_at) if best_at else _scores(run, saved)
     finite = {each: score for each, score in known.items() if score.fid is not None}

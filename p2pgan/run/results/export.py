@@ -12,6 +12,7 @@ import numpy as np
 
 from p2pgan import __version__
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import OWN, Dataset, kind_of
 from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
@@ -135,6 +136,10 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "usage": usage(generator, Path(out.name), note=note).splitlines(),
         "p2pgan": __version__,
     }
+    if run.is_single:
+        about = {key: about[key] for key in about if key not in ("latent", "range", "copies")}
+        about |= {"input_shape": about.pop("image_shape"), "classes": config.classes}
+        about = worded(about, config.scorer)
     return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, note=note))
 
 

@@ -37,7 +37,6 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, unheard
 from p2pgan.run.plan import model_of
 from p2pgan.run.prepare import prepare
-from p2pgan.run.results.best_checkpoint import BEST
 from p2pgan.run.results.summary import quality_summary
 from p2pgan.run.scoring import sample_noise, spread_out
 from p2pgan.run.systems import system_of
@@ -94,8 +93,8 @@ PICTURED_SAMPLES = 12
 QUALITY_SAMPLES = 10_000
 """Default images per generator: as many as MNIST and CIFAR-10 have test images."""
 
-CHECKPOINTS = ("last", "best")
-"""What a node keeps: its latest networks, and those with its best score."""
+CHECKPOINTS = ("last", "best", "personal")
+"""What a node keeps: its latest networks, those with its best score, and personalised ones."""
 
 
 @dataclass(frozen=True)
@@ -150,13 +149,14 @@ class Run:
         if kept not in CHECKPOINTS:
             raise unknown_name(ConfigError, "a checkpoint", str(kept), CHECKPOINTS, "--checkpoint")
         run = replace(self, kept=kept)
-        if kept == "best" and not run.saved_nodes:
-            raise _without_best(self.directory.path / "nodes")
+        if kept != "last" and not run.saved_nodes:
+            raise _not_kept(kept, self.directory.path / "nodes")
         return run
 
-    def _file(self, node: str) -> Path:
+    def file(self, node: str) -> Path:
+        """Where a node's networks lie."""
         last = self.directory.checkpoint(node)
-        return last.with_name(BEST) if self.kept == "best" else last
+        return last if self.kept == "last" else last.with_name(f"{self.kept}.safetensors")
 
     def scored_by(self, scorer: str) -> "Run":
         """The same with another scorer than during the run."""
@@ -206,11 +206,11 @@ class Run:
     def saved_nodes(self) -> list[str]:
         """Nodes with saved networks, in overlay order, then newcomers; if a coordinator has, it
         alone: its generator is the run's."""
-        if hubs := [hub for hub in system_of(self.config).hubs if self._file(hub).is_file()]:
+        if hubs := [hub for hub in system_of(self.config).hubs if self.file(hub).is_file()]:
             return hubs
         told = self.directory.path.glob(f"nodes/*/{self.directory.overlay_json.name}")
         nodes = dict.fromkeys([*self.overlay.nodes, *sorted(path.parent.name for path in told)])
-        return [node for node in nodes if self._file(node).is_file()]
+        return [node for node in nodes if self.file(node).is_file()]
 
     @property
     def unsaved_nodes(self) -> list[str]:
@@ -231,9 +231,9 @@ class Run:
         if node not in known:
             at = str(self.directory.path)
             raise unknown_name(RecordError, "a node of the run", node, sorted(known), at)
-        path = self._file(node)
-        if self.kept == "best" and not path.is_file():
-            raise _without_best(path.parent)
+        path = self.file(node)
+        if self.kept != "last" and not path.is_file():
+            raise _not_kept(self.kept, path.parent)
         return load(path, self.model)
 
     @property
@@ -289,7 +289,7 @@ class Run:
         """
         score = self.config.score
         score = msgspec.structs.replace(score, samples=samples or score.samples)
-        prepared = self._prepared(data_dir, score, data)
+        prepared = self.prepared(data_dir, score, data)
         return {
             node: prepared(node).score(self.checkpoint(node).generator, node)
             for node in self.saved_nodes
@@ -312,14 +312,14 @@ class Run:
         score = self.config.score
         samples = samples or score.final_samples or QUALITY_SAMPLES
         score = msgspec.structs.replace(score, final_samples=samples)
-        prepared = self._prepared(data_dir, score, data)
+        prepared = self.prepared(data_dir, score, data)
         measured = {
             node: prepared(node).scoring.quality(self.checkpoint(node).generator, node)
             for node in self.saved_nodes
         }
         return measured, quality_summary(prepared(self.saved_nodes[0]), measured) or {}
 
-    def _prepared(
+    def prepared(
         self, data_dir: Path, score: ScoreConfig, data: str | None
     ) -> Callable[[str], Experiment]:
         """The experiment again as each node had it, with these settings for scores."""
@@ -367,12 +367,13 @@ class Run:
         return draw_run(self.directory, self.overlay, self.config.algorithm, images)
 
 
-def _without_best(at: Path) -> CheckpointError:
+def _not_kept(kept: str, at: Path) -> CheckpointError:
+    maker = "only a node that is scored keeps" if kept == "best" else "`p2pgan personalise` makes"
     return CheckpointError(
-        expected="the best networks, in `best.safetensors`",
+        expected=f"the {kept} networks, in `{kept}.safetensors`",
         got="none",
         at=str(at),
-        hint="only a node that is scored keeps them; `--checkpoint last` takes the latest",
+        hint=f"{maker} them; `--checkpoint last` takes the latest",
     )
 
 

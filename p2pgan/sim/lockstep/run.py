@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.files import remove_parts
@@ -248,7 +249,8 @@ class _Run:
             result = summary(simulation.directory, simulation.experiment, outcome)
             if simulation.patience.is_over and simulation.round < simulation.experiment.rounds:
                 waited = count_text(simulation.patience.waited, "score")
-                result["warnings"].append(f"ended early: {waited} without a lower mean FID")
+                title = titles_of(result["scorer"])["fid"]
+                result["warnings"].append(f"ended early: {waited} without a lower mean {title}")
             simulation.directory.write_summary(result)
             return to_json(result)
 

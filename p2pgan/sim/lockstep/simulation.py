@@ -25,7 +25,7 @@ from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.results.summary import Costs, LastStep, Standing, consensus_record
-from p2pgan.run.scoring import scores_record
+from p2pgan.run.scoring import as_logged, scores_record
 from p2pgan.run.start import attacks
 from p2pgan.seeds import EVERYONE
 from p2pgan.sim.output import save_node_samples, with_relative_path
@@ -259,7 +259,7 @@ class Simulation(ABC):
                 epsilon=self._epsilon(node),
                 after=after,
             )
-            self._record(body, node)
+            self._record(as_logged(body, self.experiment), node)
         self._record(
             consensus_record(self.experiment.honest, self.distances, round_, self.iterations)
         )

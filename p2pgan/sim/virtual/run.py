@@ -32,7 +32,7 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.results.summary import consensus_record
-from p2pgan.run.scoring import scores_record, spread_out
+from p2pgan.run.scoring import as_logged, scores_record, spread_out
 from p2pgan.run.start import attacks, begin, first_record
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
@@ -443,7 +443,7 @@ class VirtualRun:
         body = scores_record(
             scores, shared, round_=state.round, iterations=state.iterations, epsilon=epsilon
         )
-        self._write(body, node, state.clock)
+        self._write(as_logged(body, self.design), node, state.clock)
         return scores.fid
 
     def _keep_if_best(self, node: str, vectors: Mapping[Net, Tensor], fid: float) -> None:

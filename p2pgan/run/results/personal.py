@@ -1,0 +1,120 @@
+"""Personalisation: after the last exchange, each node trains on by itself.
+
+It reads a finished run's checkpoints and writes beside them, so it is the same for all clocks.
+"""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import numpy as np
+
+from p2pgan.config.scorers import worded
+from p2pgan.config.training import ReplayConfig
+from p2pgan.config.values import check
+from p2pgan.data.datasets import OWN
+from p2pgan.data.types import Indices
+from p2pgan.errors import ConfigError, RecordError
+from p2pgan.gan.checkpoint import Checkpoint, save
+from p2pgan.mixing.algorithms import ALGORITHMS
+from p2pgan.record.rundir import to_json, write_text_atomic
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.results.saved import Run
+from p2pgan.types import COORDINATOR
+
+
+def personalise(
+    run: Run, data_dir: Path, iterations: int, rate: float | None, data: str | None
+) -> dict[str, Any]:
+    """Trains, saves and scores the personal networks of all nodes on this machine.
+
+    Args:
+        run: with the checkpoints to start from: the coordinator's if it is here, else each node's.
+        data_dir: folder of the data sets.
+        iterations: of each node, with a new optimiser.
+        rate: the learning rate; `None`: the run's.
+        data: a node's own images; `None`: as in the run.
+    Returns:
+        The content of `personal.json`.
+    Raises:
+        P2PGanError: for a private run, MD-GAN, and networks or images that are not here.
+    """
+    check(type(iterations) is int and iterations > 0, "iterations", "1 or more", iterations)
+    check(run.kept != "personal", "--checkpoint", "`last` or `best`", run.kept)
+    nodes = _nodes(run, data)
+    train = msgspec.structs.replace(run.config.train, tracking=False, proximal=0.0)
+    if rate is not None:
+        rates = dict.fromkeys(("learning_rate_g", "learning_rate_d"))
+        train = msgspec.structs.replace(train, learning_rate=rate, **rates)
+    prepared, personal, rows = run.prepared(data_dir, run.config.score, data), {}, {}
+    for node in nodes:
+        source = COORDINATOR if run.saved_nodes == [COORDINATOR] else node
+        shared, whole = run.checkpoint(source), prepared(node)
+        config = msgspec.structs.replace(
+            whole.config, train=train, replay=ReplayConfig(), start_from=str(run.file(source))
+        )
+        cohort = replace(whole, config=config).cohort([node])
+        cohort.train(iterations)
+        personal[node] = Checkpoint(
+            vectors={net: rows_1P[0] for net, rows_1P in cohort.vectors.items()},
+            ema=cohort.scored[0] if train.ema else None,
+            run=shared.run,
+            node=node,
+            iterations=shared.iterations + iterations,
+        )
+        judges = {"own": replace(whole, tests={node: own_tests(whole, node)})}
+        if config.dataset != OWN:
+            judges["everybody"] = replace(whole, tests={})
+        rows[node] = {
+            whose: {
+                when: {"fid": scores.fid, "ms": scores.ms, "samples": scores.samples}
+                for when, networks in (("before", shared), ("after", personal[node]))
+                for scores in [judge.score(networks.generator, node)]
+            }
+            for whose, judge in judges.items()
+        }
+    for node, networks in personal.items():
+        save(replace(run, kept="personal").file(node), networks, run.model)
+    document = {"scorer": run.config.scorer, "iterations": iterations, "nodes": rows}
+    write_text_atomic(run.directory.path / "personal.json", to_json(worded(document)))
+    return document
+
+
+def own_tests(experiment: Experiment, node: str) -> Indices:
+    """A node's test images; of common ones, as many as keep the shares of its shard's classes."""
+    if node in experiment.tests:
+        return experiment.tests[node]
+    data = experiment.dataset
+    held = np.bincount(data.labels[experiment.shards[node]], minlength=data.classes)
+    there = [np.flatnonzero(data.test_labels == label) for label in range(data.classes)]
+    pairs = [(places, count) for places, count in zip(there, held, strict=True) if len(places)]
+    scale = min((len(places) / count for places, count in pairs if count), default=0)
+    chosen = np.concatenate([places[: round(scale * count)] for places, count in pairs])
+    if len(chosen) < 2:
+        expected = "two or more test images of its classes"
+        raise ConfigError(expected=expected, got=f"{len(chosen)}", at=f"node `{node}`")
+    return chosen
+
+
+def _nodes(run: Run, data: str | None) -> list[str]:
+    """Those whose networks and images are here."""
+    config, at = run.config, str(run.directory.path)
+    if config.privacy.is_on:
+        hint = "further steps would spend ε beyond the run's account"
+        raise ConfigError(expected="a run without `privacy`", got="a private one", at=at, hint=hint)
+    is_split = config.algorithm in ALGORITHMS and ALGORITHMS[config.algorithm].is_split
+    if is_split or config.virtual.train != "networks":
+        got = f"`{config.algorithm}`" if is_split else "stand-ins"
+        raise ConfigError(expected="nodes that train whole networks", got=got, at=at)
+    known = dict.fromkeys([*run.overlay.nodes, *run.saved_nodes])
+    members = [node for node in known if node != COORDINATOR]
+    nodes = [node for node in members if run.directory.checkpoint(node).is_file()]
+    if run.saved_nodes == [COORDINATOR] and config.dataset != OWN:
+        nodes = members
+    if not nodes:
+        raise RecordError(expected="a node's saved networks", got="none", at=f"{at}/nodes")
+    if data is not None and len(nodes) > 1:
+        got = f"one of {len(nodes)} nodes"
+        raise ConfigError(expected="the run directory of one node", got=got, at="--data")
+    return nodes
