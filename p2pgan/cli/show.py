@@ -138,7 +138,7 @@ def _scores_table(summary: Mapping[str, Any]) -> Table:
 
 
 def _form(scorer: str) -> str:
-    return "{:#.4g}" if scorer in OF_SINGLE else "{:.2f}"
+    return "{:.4g}" if scorer in OF_SINGLE else "{:.2f}"
 
 
 def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str]:

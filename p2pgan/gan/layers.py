@@ -298,7 +298,7 @@ class MaxPool(Layer):
     """The largest value of every 2 x 2 pixels."""
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
-        return functional.max_pool2d(x.flatten(0, 1), 2).unflatten(0, x.shape[:2])
+        return torch.unflatten(functional.max_pool2d(x.flatten(0, 1), 2), 0, x.shape[:2])
 
 
 @dataclass(frozen=True)

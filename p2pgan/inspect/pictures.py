@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.config.scorers import OF_SINGLE, titles_of
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
 from p2pgan.inspect.recognition import Recognitions
@@ -143,7 +144,8 @@ def _panel(
             draw_line(axes, rows, series)
         else:
             draw_line(axes, [(x(point), point.g) for point in curve.consensus], series)
-            draw_line(axes, [(x(point), point.d) for point in curve.consensus], series, "--")
+            of_both = [] if curve.scorer in OF_SINGLE else curve.consensus
+            draw_line(axes, [(x(point), point.d) for point in of_both], series, "--")
     is_diverged = any(math.isnan(point.fid.mean) for curve in curves for point in curve.scores)
     unit, empty = (
         "virtual time, s" if by_time else "iterations",
@@ -152,7 +154,9 @@ def _panel(
     keys = {}
     if name == "FID" and axes.lines and real_fid is not None and 0 < real_fid < math.inf:
         keys["real images"] = axes.axhline(real_fid, color=INK, linestyle=":", linewidth=0.9)
-    finish(axes, "", x=unit, y=name, log=name == "FID", empty=empty)
+    scorer = next((curve.scorer for curve in curves), "")
+    title = titles_of(scorer).get(name.lower(), name)
+    finish(axes, "", x=unit, y=title, log=name == "FID", empty=empty)
     if name == "FID" and is_diverged and axes.lines and len(curves) == 1:
         first = next(p for curve in curves for p in curve.scores if math.isnan(p.fid.mean))
         keys |= _mark_divergence(axes, x(first))
@@ -160,7 +164,7 @@ def _panel(
         key_above(axes, list(keys.values()), list(keys))
     if name != "FID":
         from_zero([axes])
-    if name not in BETTER and axes.lines:
+    if name not in BETTER and axes.lines and scorer not in OF_SINGLE:
         key_above(axes, [stroke(INK), stroke(INK, "--")], ["generators", "discriminators"])
 
 

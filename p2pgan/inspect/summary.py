@@ -64,6 +64,8 @@ class Curves(msgspec.Struct, frozen=True, kw_only=True):
 
     scores: list[ScorePoint]
     consensus: list[ConsensusPoint]
+    scorer: str = ""
+    """It decides what the scores are called."""
 
 
 class NodeSummary(msgspec.Struct, kw_only=True):
@@ -426,7 +428,11 @@ class _Collected:
             ),
             quality=self._quality_statistics(),
             recognition={node: list(row) for node, row in self._recognitions.last.items()},
-            curves=Curves(scores=self._score_curve(), consensus=self._consensus_curve()),
+            curves=Curves(
+                scores=self._score_curve(),
+                consensus=self._consensus_curve(),
+                scorer=scorer_of(self.config),
+            ),
             warnings=list(self._warnings(nodes, last_scores, loose)),
             too_large=self._too_large,
         )

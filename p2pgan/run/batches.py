@@ -169,7 +169,7 @@ class ShardBatches:
     def _gather(self, index_KNB: Tensor) -> Iterator[Batch]:
         chosen = index_KNB.flatten()
         images: Tensor = as_inputs(self._images.index_select(0, chosen))
-        labels_KNB = self._labels.index_select(0, chosen).unflatten(0, index_KNB.shape)
+        labels_KNB = torch.unflatten(self._labels.index_select(0, chosen), 0, index_KNB.shape)
         images = images.view(*index_KNB.shape, *images.shape[1:])
         yield from map(Batch, images.unbind(), labels_KNB.unbind())
 

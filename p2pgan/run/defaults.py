@@ -69,7 +69,7 @@ SINGLE: Final = {"train.beta1": 0.9, "score.samples": 10_000}
 
 KEYS: Final = (
     *("model", "classes", "train.conditional", "train.ema", "train.gradient_penalty"),
-    *("train.projection", "score.samples"),
+    *("train.projection", "score.samples", "gate.norm"),
     *OPTIMISERS["mlp-digits"],
 )
 """The keys that this module may set."""
@@ -90,7 +90,9 @@ def best_settings(
         given |= {"train.learning_rate_g", "train.learning_rate_d"}
     start = {key: value for key, value in _of_start(config).items() if key not in given}
     if is_single(start.get("model") or config.model) and config.defaults == "best":
-        return start | {key: value for key, value in SINGLE.items() if key not in given}
+        # Layers of a user's network follow the scale of its data, which no gate knows.
+        usual = SINGLE | ({"gate.norm": 0.0} if "model" in own_code(config) else {})
+        return start | {key: value for key, value in usual.items() if key not in given}
     if not _is_searched(config, shell):
         return start
     if not algorithm(config.algorithm).traits.is_tuned:

@@ -14,7 +14,7 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
+from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.dashboard.state.rows import BEFORE, Rows
 from p2pgan.inspect.algorithms import LogTraits, traits_of
@@ -253,6 +253,7 @@ class Timeline:
             "fault_injected": self._fault_injected,
             "checkpoint_saved": self._networks_saved,
             "scores": self._networks_saved,
+            "evaluated": self._networks_saved,
             "traffic": self._traffic,
         }
 
@@ -383,6 +384,7 @@ class Timeline:
         if isinstance(body, Scores) and body.samples:
             self._diverge(node, is_diverged=not math.isfinite(_number(body.fid)))
         has_generator = node == COORDINATOR or self.traits.workers_generate
+        has_generator = has_generator and self.scorer not in OF_SINGLE
         if has_generator and node not in self.samples and not self.is_stand_in:
             self._picture(node, body.iterations, is_sampled=False)
 

@@ -3,7 +3,7 @@
 import uPlot from "./vendor/uPlot.esm.js";
 import { element } from "./dom.js";
 import { color, onTheme } from "./paint.js";
-import { count, number, time } from "./words.js";
+import { count, number, time, titled } from "./words.js";
 
 /** What is drawn: the curves of each chart by their names in the server's answers. */
 const CHARTS = [

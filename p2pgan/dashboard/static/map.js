@@ -10,7 +10,7 @@ import { LABEL_PX, placeLabels, shortened } from "./labels.js";
 import { CORNERS, color, fit, ink, onTheme, tone, trace, traceCurve } from "./paint.js";
 import { Scene } from "./scene.js";
 import { Viewport } from "./viewport.js";
-import { number, stateOf } from "./words.js";
+import { number, stateOf, titled } from "./words.js";
 
 const REACH = 6; // pixels around a node that count as a hit
 const NODES_MS = 200; // least interval between redraws for new data
@@ -169,7 +169,7 @@ export class OverlayMap {
   saved() {
     const { width, height, scene, run } = this;
     return {
-      kind: "map", width, height, radius: this.radiusOf(), by: SCORES[this.by] ?? null, span: this.span(),
+      kind: "map", width, height, radius: this.radiusOf(), by: this.by in SCORES ? titled(SCORES[this.by]) : null, span: this.span(),
       nodes: this._marks().map((mark) => (
         { ...mark, corners: CORNERS[mark.shape] ?? null, hollow: mark.shape === "ring" }
       )),
@@ -329,7 +329,7 @@ export class OverlayMap {
       image ?? "",
       element("b", {}, `Node ${mark.id}`),
       element("span", {}, mark.trouble ?? mark.state),
-      value === null ? "" : `${SCORES[by]} ${number(value)}`,
+      value === null ? "" : `${titled(SCORES[by])} ${number(value)}`,
     );
     const [away, wide, high] = [mark.radius + 10, tip.offsetWidth, tip.offsetHeight];
     const left = mark.x + away + wide > this.width ? mark.x - away - wide : mark.x + away;

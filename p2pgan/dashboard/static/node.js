@@ -7,7 +7,7 @@ import { byId, calm, element } from "./dom.js";
 import { followMix, holdings } from "./mix.js";
 import { item } from "./news.js";
 import { followFilm, noSamples, sheetOf } from "./samples.js";
-import { FATES, count, many, number } from "./words.js";
+import { FATES, count, many, number, titled } from "./words.js";
 
 const FACTS = {
   round: "Round", iterations: "Iterations", fid: "FID", ms: "MS", distance: "Distance",

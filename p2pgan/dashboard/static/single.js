@@ -15,6 +15,7 @@ import { Run } from "./run.js";
 import { addSaving } from "./save.js";
 import { Timeline } from "./timeline.js";
 import { reporter } from "./trouble.js";
+import { nameScoresBy } from "./words.js";
 
 const WORDS_MS = 400; // tables and numbers change no faster than one reads
 const CURVES_MS = 1000;
@@ -62,6 +63,7 @@ const ageMatrix = calm(() => matrix.age(run.run), MATRIX_MS);
 export const single = {
   players: [player],
   open({ run: name, at }) {
+    if (name === run?.run) nameScoresBy(run);
     if (isShown() && name === run.run && at === player.moment) return showNode();
     if (name !== run?.run) {
       byId("single").ariaBusy = "true"; // a long log takes a while
@@ -73,6 +75,7 @@ export const single = {
   close() {
     player.close();
     reportNode(null);
+    nameScoresBy(null);
   },
   escape: () => (here().node === undefined ? map.whole() : leave()),
 };
@@ -84,6 +87,7 @@ function seek(at_s) {
 function showState(state) {
   const isOther = run?.run !== state.run;
   run = new Run(state);
+  nameScoresBy(run);
   run.addEventListener("noted", () => {
     nodes.show(run);
     legend.show(run);

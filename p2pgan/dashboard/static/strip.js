@@ -3,7 +3,7 @@
 import { asking, called, nodeButton, renew } from "./asking.js";
 import { element } from "./dom.js";
 import { followMix } from "./mix.js";
-import { count, many, number } from "./words.js";
+import { count, many, number, titled } from "./words.js";
 
 const TONES = { learning: "good", plateau: "good", far: "warn", flat: "warn", worse: "bad", diverged: "bad" };
 const NAMED = 3; // nodes of one trouble
@@ -63,8 +63,8 @@ export class Strip {
     }
     return {
       name: trend === "diverged" ? "Worst of the other nodes" : name,
-      big: [nodeButton(this.page, worst.id, `Node ${worst.id}`), element("small", {}, ` FID ${number(worst.fid)}`)],
-      note: ["best: ", nodeButton(this.page, best.id, called(best.id)), `, FID ${number(best.fid)}`],
+      big: [nodeButton(this.page, worst.id, `Node ${worst.id}`), element("small", {}, titled(` FID ${number(worst.fid)}`))],
+      note: ["best: ", nodeButton(this.page, best.id, called(best.id)), titled(`, FID ${number(best.fid)}`)],
     };
   }
 
@@ -94,8 +94,8 @@ function learning({ verdict, trend, fid, first_fid, lowest_fid, real_fid }) {
   const way = [first_fid, turn, fid].filter((value) => value !== null).map(number).join(" → ");
   const none = trend === "diverged" ? "FID is not finite" : "no score";
   const real = real_fid === null ? "" : ` · real images score ${number(real_fid)}`;
-  const note = [element("b", {}, way ? `FID ${way}` : none), real];
-  return { name: "Learning (lower FID is better)", big: [verdict], note, tone: TONES[trend] };
+  const note = [element("b", {}, titled(way ? `FID ${way}` : none)), real];
+  return { name: titled("Learning (lower FID is better)"), big: [verdict], note, tone: TONES[trend] };
 }
 
 function progress({ standing, title, iterations, total, share }) {

@@ -50,3 +50,15 @@ export const STATES = {
 };
 
 export const stateOf = (status) => STATES[status] ?? STATES.waiting;
+
+const OF_SINGLE = { FID: "test loss", MS: "accuracy" };
+let isSingle = false;
+
+/** Take the names of scores from the run that is shown; `null`: from none. */
+export function nameScoresBy(run) {
+  isSingle = run?.settings?.scorer?.startsWith("loss") ?? false;
+  for (const place of document.querySelectorAll("[data-title]")) place.textContent = titled(place.dataset.title);
+}
+
+/** A text of ours, with the names that scores have in a run of a single network if one is shown. */
+export const titled = (text) => (isSingle ? text.replace(/\b(FID|MS)\b/g, (name) => OF_SINGLE[name]) : text);

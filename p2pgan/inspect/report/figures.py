@@ -9,6 +9,7 @@ import msgspec
 from markupsafe import Markup
 from msgspec.structs import replace
 
+from p2pgan.config.scorers import OF_SINGLE, titles_of
 from p2pgan.errors import OverlayError
 from p2pgan.inspect.drawing.charts import Line, Point, bars, heat_map, line_chart
 from p2pgan.inspect.drawing.overlay_map import CROWD, Mark, State, overlay_map, shape
@@ -244,11 +245,14 @@ def charts(curves: Curves, losses: Losses, nodes: int, pace: Pace | None = None)
     fid = [Line(name="mean", points=_spreads(scores, lambda point: point.fid, log=True))]
     ms = [Line(name="mean", points=_spreads(scores, lambda point: point.ms))]
     apart = _of_both(_values(distances, lambda p: p.g), _values(distances, lambda p: p.d))
+    trained, titles = _of_both(_means(losses, 1), _means(losses, 0)), titles_of(curves.scorer)
+    if curves.scorer in OF_SINGLE:
+        apart, trained = ([replace(lines[0], name="network")] for lines in (apart, trained))
     drawn = [
-        ("FID", "lower is better; logarithmic", fid, _is_timed(scores)),
-        ("MS", "higher is better", ms, _is_timed(scores)),
+        (titles["fid"], "lower is better; logarithmic", fid, _is_timed(scores)),
+        (titles["ms"], "higher is better", ms, _is_timed(scores)),
         ("Consensus distance", "0: all are equal", apart, _is_timed(distances)),
-        ("Losses", "of a round", _of_both(_means(losses, 1), _means(losses, 0)), False),
+        ("Losses", "of a round", trained, False),
     ]
     return [
         Chart(
@@ -406,7 +410,7 @@ def nodes_map(
         marks[name] = Mark(
             state=state,
             level=levels(scored[name]) if name in scored else diverged.get(name),
-            told=_told(name, by_name.get(name), state),
+            told=_told(name, by_name.get(name), state, summary.scorer),
             is_notable=name in (*extremes, COORDINATOR) or name in diverged or state == "gone",
         )
     edges = overlay.graph.number_of_edges()
@@ -484,13 +488,13 @@ def time_line(found: Lanes, *, is_virtual: bool, pace: Pace | None = None) -> Re
     return ReportFigure(svg=svg, told=told, shapes=_signs(shown))
 
 
-def _told(name: str, node: NodeSummary | None, state: State) -> str:
+def _told(name: str, node: NodeSummary | None, state: State, scorer: str) -> str:
     """A node's tooltip."""
     if node is None:
         return f"{name}: {STATES[state]}"
     known = [STATES[state], count_text(node.iterations, "iteration")]
     if node.is_scored:
-        known.append(f"FID {figure_text(node.fid)}")
+        known.append(f"{titles_of(scorer)['fid']} {figure_text(node.fid)}")
     known.append(f"{node.traffic.sent} sent, {node.traffic.received} received")
     return f"{name}: {', '.join(known)}"
 

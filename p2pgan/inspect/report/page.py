@@ -17,6 +17,7 @@ import msgspec
 from markupsafe import Markup
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import OF_SINGLE, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.progress import mean_fid
@@ -115,13 +116,14 @@ def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData)
             notes.append(f"real images: {figure_text(real)}")
         mean = figure_text(score["mean"])
         deviation = like(score["std"], mean) if score["std"] > 0 else ""
-        title = "FID (all)" if name == "fid_all" else name.upper()
+        title = titles_of(summary.scorer).get(name, "FID (all)")
         found.append(Tile(name=title, value=mean, deviation=deviation, notes=notes))
     last = summary.curves.consensus[-1] if summary.curves.consensus else None
     g = last.g if last else _number(result, "consensus", "g")
     d = last.d if last else _number(result, "consensus", "d")
     if g is not None and len(summary.nodes) > 1:
         notes = ["of generators, 0: all are equal", f"discriminators: {figure_text(d)}"]
+        notes = ["0: all are equal"] if summary.scorer in OF_SINGLE else notes
         found.append(Tile(name="Consensus distance", value=figure_text(g), notes=notes))
     if summary.sent:
         each = summary.bytes_sent / len(summary.nodes)
@@ -198,7 +200,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         charts=[
             chart
             for chart in charts(summary.curves, collected.losses, len(summary.nodes), pace)
-            if summary.has_ms or chart.title != "MS"
+            if summary.has_ms or chart.title != titles_of(summary.scorer)["ms"]
         ],
         matrix=exchanges_map(vectors, spokes),
         grid=grid,

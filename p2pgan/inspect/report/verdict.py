@@ -6,6 +6,7 @@ from typing import Final, Literal
 
 import msgspec
 
+from p2pgan.config.scorers import titles_of
 from p2pgan.inspect.drawing.overlay_map import State
 from p2pgan.inspect.progress import Trend, in_steps, trend, trend_text
 from p2pgan.inspect.summary import NodeSummary, RunSummary
@@ -65,7 +66,8 @@ def learning(summary: RunSummary, real_fid: float | None, standing: RunStatus) -
     told = ""
     if fids and not diverged:
         way = " → ".join(map(figure_text, [fids[0], *fids[1:][-1:]]))
-        told = f"FID {way}" + (f"; real images score {figure_text(real_fid)}" if real_fid else "")
+        real = f"; real images score {figure_text(real_fid)}" if real_fid else ""
+        told = f"{titles_of(summary.scorer)['fid']} {way}{real}"
     return Learning(trend=tendency, title=title, told=told)
 
 

@@ -143,7 +143,7 @@ def test_details_are_left_to_the_log(kind: str, fields: dict[str, Any]) -> None:
         ("vector_mixed", {"staleness_rounds": 1}, "mixed G of `1`, 1 round old: x"),
         ("vector_mixed", {"staleness_rounds": -2}, "mixed G of `1`, 2 rounds ahead: x"),
         ("vector_returned", {}, "took back G, which `1` did not take: x"),
-        ("vector_judged", {"score": 3.0}, "judged G of `1`, FID 3.0: x"),
+        ("vector_judged", {"score": 3.0}, "judged G of `1`, score 3.0: x"),
         ("vector_dropped", {"reason": "a\n"}, "dropped G, `1` at the other end, a\\n: x"),
         ("vector_dropped", {"reason": "late", "nets": []}, "dropped a message, `1` at"),
     ],
