@@ -236,7 +236,9 @@ def scores(
 
     Example: p2pgan node scores --run runs/demo
     """
+    from p2pgan.config.scorers import scorer_of, worded
     from p2pgan.daemon.control import ScoresRequest
+    from p2pgan.record.rundir import RunDirectory
 
     answers = _ask_all(_queried(run, control), ScoresRequest(now=now))
     if now and any("error" not in answer for answer in answers):
@@ -247,6 +249,11 @@ def scores(
     ]
     of_all = ("fid_all", "nodes_all") if any(row["fid_all"] for row in rows) else ()
     columns = ("node", "round", "iterations", "fid", *of_all, "ms", "samples")
+    directory = None if control else RunDirectory(run or latest_run(of_daemons=True))
+    if directory is not None and directory.run_toml.is_file():  # it says what scores are called
+        scorer = scorer_of(directory.read_run_toml())
+        answers, rows = worded(answers, scorer), worded(rows, scorer)
+        columns = tuple(worded(dict.fromkeys(columns), scorer))
     _print(answers, columns, as_json=json, rows=rows)
 
 

@@ -98,7 +98,7 @@ class Chart {
     this.figure.saved = () => ({
       kind: "chart",
       x: chosen.axis === "time" ? "time, s" : "iterations",
-      y: name,
+      y: titled(name),
       log: false,
       series: this.lines.map(({ name, points }) => ({ name, points })),
       levels: this.real ? { "real images": this.real } : {},
@@ -109,6 +109,7 @@ class Chart {
   }
 
   show(runs) {
+    this.title.textContent = titled(this.name);
     const [isTime, isOne, drawn] = [chosen.axis === "time", runs.length === 1, this.lines?.length];
     this.lines = runs.flatMap((run, r) =>
       Object.entries(this.curves).map(([key, label], i) => ({
@@ -209,7 +210,7 @@ class Chart {
     const x = this.data[0][index];
     const when = x === undefined ? "" : ` at ${chosen.axis === "time" ? time(x) : count(x)}`;
     this.values.textContent = said.join(", ") + when;
-    this.place.setAttribute("aria-label", `${this.name} over ${chosen.axis}: ${this.values.textContent}`);
+    this.place.setAttribute("aria-label", `${titled(this.name)} over ${chosen.axis}: ${this.values.textContent}`);
   }
 }
 

@@ -70,7 +70,7 @@ export class NodePanel {
     this.name.textContent = this.id === "coordinator" ? "Coordinator" : `Node ${this.id}`;
     const state = ["State", this.run.condition(this.index)];
     const facts = Object.entries(FACTS)
-      .map(([key, name]) => [name, nodes[key]?.[this.index]])
+      .map(([key, name]) => [titled(name), nodes[key]?.[this.index]])
       .filter(([, value]) => value !== null && value !== undefined)
       .map(([name, value]) => [name, number(value)]);
     this.facts.replaceChildren(
