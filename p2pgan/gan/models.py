@@ -415,8 +415,10 @@ MODELS: dict[str, Callable[[], Model]] = {
     "cnn-cifar10-small": cnn_cifar10_small,
     "cnn-celeba": cnn_celeba,
     **{name: partial(_residual, name, *sizes) for name, sizes in RESIDUAL.items()},
-    **{name: partial(_classifier, name, *sizes) for name, sizes in CLASSIFIERS.items()},
 }
+
+BUILT_IN: Final = (*MODELS, *CLASSIFIERS)
+"""The names of all GANs and single networks."""
 
 OWN_MODELS = Registry[Model]("the networks", "--model FILE.py:FUNCTION")
 
@@ -448,8 +450,10 @@ def model(name: str) -> Model:
     """
     if is_own(name):
         return OWN_MODELS[name]
+    if name in CLASSIFIERS:
+        return _classifier(name, *CLASSIFIERS[name])
     if name not in MODELS:
-        raise unknown_name(ConfigError, "a model", name, MODELS, "--model")
+        raise unknown_name(ConfigError, "a model", name, BUILT_IN, "--model")
     return MODELS[name]()
 
 

@@ -74,7 +74,8 @@ def read_arguments(
         if "dataset" in tables and not (is_own and tables["dataset"] == "own"):
             raise ConfigError(expected="`data` or `dataset`", got="both", at="arguments")
         name = admit("model", tables.get("model"))
-        is_exact = is_single(name) and is_users(name)
+        is_split = isinstance(data, tuple) and len(data) == 4
+        is_exact = is_single(name) and (is_users(name) or is_split)
         named, images = settings_of(data, is_own=is_own, is_exact=is_exact)
         tables |= {} if name is None else {"model": name}
         tables |= named

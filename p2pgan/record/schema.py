@@ -361,7 +361,7 @@ class Scores(Body, frozen=True, kw_only=True):
     ms: float | None = None
     """The Inception score by the data set's own scorer; higher is better."""
     samples: int
-    """Generated images. FID depends on it: compare equal numbers only."""
+    """Generated images (FID depends on it: compare equal numbers only), or test examples."""
     after: Literal["agree", "average"] | None = None
     """The last step that lies between these scores and the training."""
     epsilon: float | None = None

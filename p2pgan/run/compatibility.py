@@ -389,9 +389,11 @@ WITHOUT_IMAGES: Final = (
 )
 
 SGD: Final = (
-    Refusal(ALL, "exchange.moments or swap.moments or codec.factored or train.beta1 or train.beta2 "
+    Refusal(ALL, "exchange.moments or codec.factored or train.beta1 or train.beta2 "
             "& train.optimizer=sgd", "`{default}`: SGD has no moments", _EITHER,
             "train.optimizer=sgd"),
+    Refusal({"swap"}, "swap.moments=travel & train.optimizer=sgd", "`stay`: SGD has no moments",
+            "set `swap.moments=stay`", "train.optimizer=sgd"),
 )
 
 SINGLE: Final = (

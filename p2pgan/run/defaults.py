@@ -26,7 +26,7 @@ from p2pgan.data.folder import class_names
 from p2pgan.data.images.sources import usual_shape
 from p2pgan.data.own import site_places
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.gan.models import MODELS, RESIDUAL, fitting_model, is_single, model
+from p2pgan.gan.models import BUILT_IN, RESIDUAL, fitting_model, is_single, model
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.images import held_images
@@ -148,7 +148,7 @@ def _of_start(config: RunConfig) -> dict[str, Any]:
     """The built-in model of `start_from`, and its classes as its run or else its layout tells."""
     path = Path(config.start_from or "").expanduser()
     about = about_of(path) if config.start_from else None
-    if about is None or about.model not in MODELS or config.model not in (None, about.model):
+    if about is None or about.model not in BUILT_IN or config.model not in (None, about.model):
         return {}
     pair, values = model(about.model), dict[str, Any](model=about.model)
     run_toml = RunDirectory(path.resolve().parent.parent.parent).run_toml

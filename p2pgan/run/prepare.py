@@ -217,6 +217,9 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
         pair = pair.with_classes(images.dataset.classes)
     assert config.batch_size is not None
     check_fits(pair, images.dataset, config, config.batch_size)
+    is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
+    expected = "`iid` or `quantity:ALPHA`, where targets are no classes"
+    check(is_blind or images.dataset.targets is None, "--partition", expected, config.partition)
     check_enough(config, images.dataset, config.batch_size)
     overlay = overlay_of(config, chosen)
     check_secure(config, chosen, len(overlay.nodes))

@@ -15,7 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import CLASSIFIERS, MODELS, USUAL_MODEL, Model, model
+from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
 from p2pgan.gan.privacy import check_library
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
@@ -217,9 +217,8 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
 def _other_models(config: RunConfig) -> list[Model]:
     """The models of `md.models`, which takes built-in names only."""
     for name in config.md.models:
-        if name not in MODELS or name in CLASSIFIERS:
-            known = [gan for gan in MODELS if gan not in CLASSIFIERS]
-            raise unknown_name(ConfigError, "a model", name, known, "md.models")
+        if name not in MODELS:
+            raise unknown_name(ConfigError, "a model", name, MODELS, "md.models")
     return [for_classes(model(name), config) for name in config.md.models]
 
 

@@ -20,7 +20,9 @@ def test_every_field_has_a_row_with_a_meaning(kind: str) -> None:
     section = records_page().split(f"## `{kind}`\n")[1].split("\n## ")[0]
     rows = [line.split(" | ") for line in section.splitlines() if line.startswith("| `")]
     assert len(rows) == len(KINDS[kind].__struct_fields__)
-    assert {row[0] for row in rows} == {f"| `{name}`" for name in KINDS[kind].__struct_fields__}
+    assert {row[0] for row in rows} == {
+        f"| `{name}`" for name in KINDS[kind].__struct_encode_fields__
+    }
     assert all(len(row[2].removesuffix(" |")) > 5 for row in rows)
 
 

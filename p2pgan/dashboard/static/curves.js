@@ -92,7 +92,8 @@ class Chart {
   constructor({ name, hint, curves }) {
     this.curves = curves;
     this.values = element("span", { class: "value" });
-    this.title = element("figcaption", {}, element("b", {}, hint ? `${name}, ${hint}` : name), this.values);
+    const title = hint ? `${name}, ${hint}` : name;
+    this.title = element("figcaption", {}, element("b", { "data-title": title }, titled(title)), this.values);
     this.place = element("div", { role: "img", "aria-label": name });
     this.figure = element("figure", { class: "chart" }, this.title, this.place);
     this.figure.saved = () => ({
@@ -109,7 +110,6 @@ class Chart {
   }
 
   show(runs) {
-    this.title.textContent = titled(this.name);
     const [isTime, isOne, drawn] = [chosen.axis === "time", runs.length === 1, this.lines?.length];
     this.lines = runs.flatMap((run, r) =>
       Object.entries(this.curves).map(([key, label], i) => ({

@@ -190,6 +190,7 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     return _template().render(
         name=summary.run or (log.path if isinstance(log, RunDirectory) else log).resolve().name,
         summary=summary,
+        titles=titles_of(summary.scorer),
         verdict=stands,
         learning=learning(summary, real_fid, stands.standing),
         states=states,
