@@ -96,7 +96,8 @@ ADDED: Final = (
     "score.patience",
     "classes",
     "exchange.weighting",
-    "fl.step_size",
+    *("fl.step_size", "fl.elastic", "fl.fairness", "fl.staleness", "fl.buffer"),
+    *("codec.sparse", "codec.bits", "codec.copies"),
     "train.augment",
     "train.projection",
     "train.optimizer",
@@ -208,7 +209,10 @@ def _explained(error: msgspec.ValidationError, tables: Mapping[str, Any], at: st
         key = f"{place}.{unknown[1]}".removeprefix(".")
         return unknown_key(key, at)
     kind, value = _field_type(place), _value_at(tables, place)
-    return ConfigError(expected=_KINDS.get(kind, kind), got=f"`{value}`", at=f"{at}: {place}")
+    is_sparse = place == "codec.format" and str(value).startswith(("top:", "rank:"))
+    hint = f"write `codec.sparse={value}`" if is_sparse else ""
+    expected = _KINDS.get(kind, kind)
+    return ConfigError(expected=expected, got=f"`{value}`", at=f"{at}: {place}", hint=hint)
 
 
 _KINDS = {"int": "a whole number", "float": "a number", "str": "text", "bool": "`true` or `false`"}
