@@ -29,7 +29,7 @@ from p2pgan.config.toml import keys
 from p2pgan.data.datasets import DATASETS
 from p2pgan.data.partition import SCHEMES
 from p2pgan.gan.losses import LOSSES
-from p2pgan.gan.models import BUILT_IN
+from p2pgan.gan.models import CLASSIFIERS, MODELS
 from p2pgan.inspect.exports.trackers import TRACKERS
 from p2pgan.library.grids import described
 from p2pgan.mixing import own
@@ -103,7 +103,7 @@ def built_in_json() -> str:
     values = {
         "algorithm": [*ALGORITHMS],
         "dataset": [*DATASETS],
-        "model": [*BUILT_IN],
+        "model": [*MODELS, *CLASSIFIERS],
         "overlay": [*generate.names(), *ready],
         "overlay format": [*files.FORMATS],
         "partition": [scheme.partition(":")[0] for scheme in SCHEMES],

@@ -1,7 +1,7 @@
 /** The table of nodes beside the overlay: the same in words, sorted and searched. */
 
 import { byId, element } from "./dom.js";
-import { many, number } from "./words.js";
+import { many, number, titled } from "./words.js";
 
 const ROWS = 50; // at first, and with each "more": a thousand at once are slow to lay out
 const COLUMNS = [
@@ -27,7 +27,7 @@ export class Nodes {
     const table = element("table", {}, element("thead", {}, element("tr", {}, ...this.heads)), this.body);
     table.saved = () => ({
       kind: "table",
-      head: COLUMNS.map(({ name }) => name),
+      head: COLUMNS.map(({ name }) => titled(name)),
       rows: this.found.map((index) => COLUMNS.map(({ key }) => this._value(key, index))),
     });
     byId("nodes").querySelector(".rows").append(table, this.none, this.rest);
@@ -42,7 +42,7 @@ export class Nodes {
   }
 
   _head({ key, name }) {
-    const button = element("button", { type: "button" }, name);
+    const button = element("button", { "data-title": name, type: "button" }, name);
     const head = element("th", { scope: "col" }, button);
     button.addEventListener("click", () => {
       this.sign = this.key === key ? -this.sign : 1;
