@@ -8,7 +8,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from p2pgan.config.scorers import WITHOUT_CLASSES, scorer_of
+from p2pgan.config.scorers import LOSS, WITHOUT_CLASSES, scorer_of
 from p2pgan.errors import RecordError
 from p2pgan.inspect.recognition import Recognitions
 from p2pgan.inspect.scores import LatestScores, OfAll, Score, ScoreCurve
@@ -64,6 +64,8 @@ class Curves(msgspec.Struct, frozen=True, kw_only=True):
 
     scores: list[ScorePoint]
     consensus: list[ConsensusPoint]
+    scorer: str = ""
+    """It decides what the scores are called."""
 
 
 class NodeSummary(msgspec.Struct, kw_only=True):
@@ -426,7 +428,11 @@ class _Collected:
             ),
             quality=self._quality_statistics(),
             recognition={node: list(row) for node, row in self._recognitions.last.items()},
-            curves=Curves(scores=self._score_curve(), consensus=self._consensus_curve()),
+            curves=Curves(
+                scores=self._score_curve(),
+                consensus=self._consensus_curve(),
+                scorer=scorer_of(self.config),
+            ),
             warnings=list(self._warnings(nodes, last_scores, loose)),
             too_large=self._too_large,
         )
@@ -497,7 +503,10 @@ class _Collected:
         yield from self._warnings_of_the_last_step(nodes)
 
     def _warnings_of_scores(self, last: Mapping[str, Score]) -> Iterable[str]:
-        if diverged := [name for name, of in last.items() if of.fid is None or of.ms is None]:
+        has_ms = scorer_of(self.config) != LOSS
+        if diverged := [
+            n for n, of in last.items() if of.fid is None or (has_ms and of.ms is None)
+        ]:
             yield f"nodes that diverged (no finite score): {names_text(diverged)}"
         dead = self._troubles.gone | self._troubles.crashed
         if unscored := self._scores.last().keys() - last.keys() - dead:

@@ -361,7 +361,7 @@ class Scores(Body, frozen=True, kw_only=True):
     ms: float | None = None
     """The Inception score by the data set's own scorer; higher is better."""
     samples: int
-    """Generated images. FID depends on it: compare equal numbers only."""
+    """Generated images (FID depends on it: compare equal numbers only), or test examples."""
     after: Literal["agree", "average"] | None = None
     """The last step that lies between these scores and the training."""
     epsilon: float | None = None
@@ -374,6 +374,15 @@ class Scores(Body, frozen=True, kw_only=True):
     """How many nodes that rests on."""
     images_all: int | None = None
     """How many test images."""
+
+
+class Evaluated(Scores, frozen=True, kw_only=True):
+    """The node's single network was scored, on `samples` test examples."""
+
+    fid: float | None = msgspec.field(default=None, name="loss")
+    """The mean loss; lower is better."""
+    ms: float | None = msgspec.field(default=None, name="accuracy")
+    """Of a classifier: the share of examples whose class it finds."""
 
 
 class StatisticsShared(Body, frozen=True, kw_only=True):
@@ -536,6 +545,7 @@ AnyBody = (
     | StatisticsShared
     | Agreed
     | Scores
+    | Evaluated
     | Quality
     | Recognition
     | Consensus

@@ -27,6 +27,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.run import compatibility
 from p2pgan.run.compatibility import refuse
 from p2pgan.run.plan import RunPlan, for_classes
+from p2pgan.run.single import check_examples
 from p2pgan.run.systems import system_of
 from p2pgan.types import NETS, Net
 
@@ -55,7 +56,7 @@ def check_settings(
         check_judges(config, overlay, shards)
     if chosen.reads("md.discriminators"):
         check_parties(config, pair, len(overlay.nodes), config.batch_size or 1)
-    refuse(compatibility.TRAINING, config, chosen)
+    refuse((*compatibility.TRAINING, *compatibility.SGD), config, chosen)
     check_together(config, chosen, pair)
     check_rules(config, chosen, len(overlay.nodes))
     check_weighting(config, chosen)
@@ -68,7 +69,9 @@ def check_settings(
 
 
 def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int) -> None:
-    if pair.image_shape != dataset.image_shape:
+    if pair.objective is not None:
+        check_examples(pair, dataset)
+    elif pair.image_shape != dataset.image_shape:
         raise ConfigError(
             expected=f"a model for images of {dataset.image_shape}",
             got=f"`{pair.name}`, for {pair.image_shape}",

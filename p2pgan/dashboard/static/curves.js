@@ -3,7 +3,7 @@
 import uPlot from "./vendor/uPlot.esm.js";
 import { element } from "./dom.js";
 import { color, onTheme } from "./paint.js";
-import { count, number, time } from "./words.js";
+import { count, number, time, titled } from "./words.js";
 
 /** What is drawn: the curves of each chart by their names in the server's answers. */
 const CHARTS = [
@@ -92,13 +92,14 @@ class Chart {
   constructor({ name, hint, curves }) {
     this.curves = curves;
     this.values = element("span", { class: "value" });
-    this.title = element("figcaption", {}, element("b", {}, hint ? `${name}, ${hint}` : name), this.values);
+    const title = hint ? `${name}, ${hint}` : name;
+    this.title = element("figcaption", {}, element("b", { "data-title": title }, titled(title)), this.values);
     this.place = element("div", { role: "img", "aria-label": name });
     this.figure = element("figure", { class: "chart" }, this.title, this.place);
     this.figure.saved = () => ({
       kind: "chart",
       x: chosen.axis === "time" ? "time, s" : "iterations",
-      y: name,
+      y: titled(name),
       log: false,
       series: this.lines.map(({ name, points }) => ({ name, points })),
       levels: this.real ? { "real images": this.real } : {},
@@ -209,7 +210,7 @@ class Chart {
     const x = this.data[0][index];
     const when = x === undefined ? "" : ` at ${chosen.axis === "time" ? time(x) : count(x)}`;
     this.values.textContent = said.join(", ") + when;
-    this.place.setAttribute("aria-label", `${this.name} over ${chosen.axis}: ${this.values.textContent}`);
+    this.place.setAttribute("aria-label", `${titled(this.name)} over ${chosen.axis}: ${this.values.textContent}`);
   }
 }
 

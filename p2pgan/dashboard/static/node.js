@@ -7,7 +7,7 @@ import { byId, calm, element } from "./dom.js";
 import { followMix, holdings } from "./mix.js";
 import { item } from "./news.js";
 import { followFilm, noSamples, sheetOf } from "./samples.js";
-import { FATES, count, many, number } from "./words.js";
+import { FATES, count, many, number, titled } from "./words.js";
 
 const FACTS = {
   round: "Round", iterations: "Iterations", fid: "FID", ms: "MS", distance: "Distance",
@@ -70,7 +70,7 @@ export class NodePanel {
     this.name.textContent = this.id === "coordinator" ? "Coordinator" : `Node ${this.id}`;
     const state = ["State", this.run.condition(this.index)];
     const facts = Object.entries(FACTS)
-      .map(([key, name]) => [name, nodes[key]?.[this.index]])
+      .map(([key, name]) => [titled(name), nodes[key]?.[this.index]])
       .filter(([, value]) => value !== null && value !== undefined)
       .map(([name, value]) => [name, number(value)]);
     this.facts.replaceChildren(
