@@ -26,7 +26,7 @@ VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
     "unknown": ("Too early to say", "Too few scores to say"),
     "learning": ("It is learning", "It kept learning"),
     "plateau": ("Learned, now level", "Learned, then level"),
-    "far": ("Stalled, far from real images", "Level, far from real images"),
+    "far": ("Stalled, far from real images", "Stalled, far from real images"),
     "flat": ("Not improving", "It did not improve"),
     "worse": ("Getting worse", "It got worse"),
     "diverged": ("It has diverged", "It has diverged"),

@@ -17,10 +17,12 @@ class TrainSettings(TypedDict, total=False):
     and R2 penalties); with `--set` also your own, `FILE.py:NAME`."""
     discriminator_steps: int
     """L: discriminator steps per generator step."""
+    learning_rate: float | None
+    """The step size of a single network, or of both of a GAN; `None`: by the model."""
     learning_rate_g: float | None
-    """The generator's Adam step size; `None`: by the model."""
+    """The generator's step size; `None`: `train.learning_rate`."""
     learning_rate_d: float | None
-    """The discriminator's Adam step size; `None`: by the model."""
+    """The discriminator's step size; `None`: `train.learning_rate`."""
     optimizer: Literal["adam", "sgd"]
     """`adam`, or `sgd`: plain steps along the gradient, without moments."""
     beta1: float
@@ -163,7 +165,8 @@ class ScoreSettings(TypedDict, total=False):
     times: int
     """Approximate number of scores per run."""
     samples: int
-    """Generated images per score (thesis: 500). Compare FIDs of equal sizes only."""
+    """Generated images per score (thesis: 500). Compare FIDs of equal sizes only. Of a single
+    network, the most test examples; a new run takes 10,000."""
     scorer: str | None
     """The feature network. `None`: the data set's classifier, or for own images `random`, which is
     untrained and shows only large differences. `resnet18` sees more (ImageNet-1k,
@@ -293,7 +296,8 @@ class SplitSettings(TypedDict, total=False):
     """Share of feedback values sent, largest magnitudes first. Positions go along, so only below
     0.5 saves traffic."""
     images: Literal["float32", "bytes"]
-    """Generated batches travel as `float32`, or as `bytes`, which halves the traffic."""
+    """Generated batches travel as `float32`, or rounded to `bytes`, which halves the traffic
+    between coordinator and workers."""
 
 
 class RobustSettings(TypedDict, total=False):
