@@ -236,29 +236,27 @@ def scores(
 
     Example: p2pgan node scores --run runs/demo
     """
-    from p2pgan.config.scorers import scorer_of, worded
+    from p2pgan.config.scorers import OF_SINGLE, worded
     from p2pgan.daemon.control import ScoresRequest
-    from p2pgan.record.rundir import RunDirectory
 
     answers = _ask_all(_queried(run, control), ScoresRequest(now=now))
     if now and any("error" not in answer for answer in answers):
         say("scoring was asked for; these are the latest until then: ask again")
+    scorer = max((answer.get("scorer", "") for answer in answers), default="")
+    form = "#.3g" if scorer in OF_SINGLE else ".2f"
     rows = [
-        {**answer, **{key: _two_digits(answer.get(key)) for key in ("fid", "fid_all", "ms")}}
+        {**answer, **{key: _rounded(answer.get(key), form) for key in ("fid", "fid_all", "ms")}}
         for answer in answers
     ]
     of_all = ("fid_all", "nodes_all") if any(row["fid_all"] for row in rows) else ()
     columns = ("node", "round", "iterations", "fid", *of_all, "ms", "samples")
-    directory = None if control else RunDirectory(run or latest_run(of_daemons=True))
-    if directory is not None and directory.run_toml.is_file():  # it says what scores are called
-        scorer = scorer_of(directory.read_run_toml())
-        answers, rows = worded(answers, scorer), worded(rows, scorer)
-        columns = tuple(worded(dict.fromkeys(columns), scorer))
+    answers, rows = worded(answers, scorer), worded(rows, scorer)
+    columns = tuple(worded(dict.fromkeys(columns), scorer))
     _print(answers, columns, as_json=json, rows=rows)
 
 
-def _two_digits(score: float | None) -> str | None:
-    return None if score is None else f"{score:.2f}"
+def _rounded(score: float | None, form: str) -> str | None:
+    return None if score is None else format(score, form)
 
 
 @app.command()

@@ -14,6 +14,7 @@ import msgspec
 from p2pgan.comparison.curves import Curve, Curves, Point
 from p2pgan.comparison.read import GridResults, Group, fits
 from p2pgan.comparison.tables import markdown_table, varied_texts
+from p2pgan.config.scorers import worded
 from p2pgan.inspect.text import bytes_text, number_text
 from p2pgan.text.escaping import markdown_text
 
@@ -106,8 +107,8 @@ def costs_document(comparison: GridResults, curves: Curves) -> list[dict[str, An
             "method": group.name,
             "nodes": group.nodes,
             "vary": dict(group.vary),
-            "centralised_fid": goal,
-            "costs": msgspec.to_builtins(costs),
+            f"centralised_{comparison.column('fid')}": goal,
+            "costs": worded(msgspec.to_builtins(costs), comparison.scorer),
         }
         for group, goal, costs in _rated(comparison, curves)
     ]

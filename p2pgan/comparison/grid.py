@@ -201,7 +201,7 @@ def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
     chosen = algorithm(config.algorithm)
     spared = irrelevant(chosen, config) & given.keys()
     spared -= {"overlay", "allow_disconnected"}  # which may say how many nodes there are
-    spared = {key for key in spared if not key.startswith(chosen.traits.daemons_read)}
+    spared = {key for key in spared if not chosen.daemons_read(key)}
     default = RunConfig()
     return sorted(key for key in spared if value_of(config, key) != value_of(default, key))
 

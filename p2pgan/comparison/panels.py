@@ -33,6 +33,10 @@ COLOR_OF = {
     "ad-psgd": _GREY,
     "md-gan": _PINK,
     "gossip-swap": _INDIGO,
+    "asgd": "#999933",
+    "adacomp": "#661100",
+    "gossipgrad": "#44AA99",
+    "braintorrent": "#AA4499",
 }
 """The same in all figures of all comparisons; variants and later algorithms take what is left."""
 
@@ -46,7 +50,8 @@ harder to tell from others."""
 FEW = 10
 """More methods than this need a larger figure."""
 
-_MARKED = tuple(dict.fromkeys([_BLUE, _RED, _GREEN, *COLOR_OF.values(), *SPARE]))
+_PALETTE = (*(color for color in COLOR_OF.values() if color not in SPARE), *SPARE)
+_MARKED = tuple(dict.fromkeys([_BLUE, _RED, _GREEN, *_PALETTE]))
 """Colors in the order of their markers."""
 
 PANEL_INCHES = (COLUMN_INCHES, 1.7)
@@ -111,7 +116,7 @@ def colors_of(algorithms: Mapping[str, str]) -> dict[str, str]:
         own = COLOR_OF.get(algorithm)
         if name not in found and own is not None and own not in found.values():
             found[name] = own
-    left = [color for color in (*COLOR_OF.values(), *SPARE) if color not in found.values()]
+    left = [color for color in _PALETTE if color not in found.values()]
     more = cycle(left or SPARE)
     return {name: found.get(name) or next(more) for name in algorithms}
 
@@ -186,6 +191,10 @@ def finish_figure(
         columns = min(len(keys), int(width / widest)) or 1
         figure.set_figheight(figure.get_figheight() + LINE_INCHES * -(-len(keys) // columns))
         figure.legend(list(keys.values()), names, loc="outside lower center", ncols=columns)
+    for axes in figure.axes:
+        if drawn.comparison.titled(label := axes.get_ylabel()) != label:  # the names need room
+            axes.set_ylabel(drawn.comparison.titled(re.sub(r" \(\w+ is better\)", "", label)))
+    title = drawn.comparison.titled(title)
     figure.set_label(caption_of(f"{title}; n = {', '.join(map(str, drawn.sizes))}", combination))
     figure.align_ylabels()
     path = drawn.folder / file_name(what, combination)

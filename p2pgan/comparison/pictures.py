@@ -339,13 +339,16 @@ def _traffic(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None
 
 def _consensus(drawn: FigureInputs, combination: Mapping[str, Any]) -> Path | None:
     """Consensus distances of generators and discriminators against iterations."""
-    figure, panels = panels_of(drawn, 2)
+    shown = (
+        {"distance": _g} if drawn.comparison.scorer else {"distance of G": _g, "distance of D": _d}
+    )
+    figure, panels = panels_of(drawn, len(shown))
     zeros = False
-    for nodes, (top, bottom) in zip(drawn.sizes, panels, strict=True):
+    for nodes, column in zip(drawn.sizes, panels, strict=True):
         groups = [group for group in drawn.groups(nodes, combination) if group.nodes > 1]
-        for axes, value, name in ((top, _g, "G"), (bottom, _d, "D")):
+        for axes, (name, value) in zip(column, shown.items(), strict=True):
             zeros |= _distances(axes, drawn, groups, (iterations, value))
-            finish_panel(axes, f"distance of {name}", nodes, groups, log=True)
+            finish_panel(axes, name, nodes, groups, log=True)
     if not any(axes.lines for axes in figure.axes):
         return None
     told = "; hollow markers at the floor: 0, all are equal" if zeros else ""

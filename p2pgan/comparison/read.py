@@ -5,6 +5,7 @@ two runs with the same seed (seconds, speeds) are left out.
 """
 
 import math
+import re
 import statistics
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
@@ -15,6 +16,7 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
+from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
 from p2pgan.errors import ConfigError, RecordError
 from p2pgan.inspect.text import count_text
 
@@ -85,6 +87,9 @@ SOURCES = (
 AGREED = "final.agreed"
 
 TITLES = {source.path: source.title for source in SOURCES}
+
+OF_GANS = ("real.", "consensus.d")
+"""Prefixes of the figures that a single network does not have."""
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True):
@@ -177,6 +182,27 @@ class GridResults(msgspec.Struct, frozen=True, kw_only=True):
         return "quality" if measured else "scores"
 
     @property
+    def scorer(self) -> str:
+        """That of a single network if all runs have one, else empty."""
+        found = {row.settings.get("scorer") for row in self.rows if row.settings}
+        return max(map(str, found), default="") if found <= {*OF_SINGLE} else ""
+
+    def titled(self, text: str) -> str:
+        """A text of ours, with the names that scores have where runs are of single networks."""
+        if not any(row.settings.get("scorer") in OF_SINGLE for row in self.rows):
+            return text
+        titles, also = titles_of(LOSS), "" if self.scorer else "{} or "
+        text = re.sub(r"\b(FID|MS)\b", lambda at: also.format(at[0]) + titles[at[0].lower()], text)
+        text = text.replace("centralised GAN", "centralised run")
+        text = text.replace("consensus G", "consensus") if self.scorer else text
+        return re.sub(r"^(## )?(loss|accuracy) ", lambda at: at[0].title(), text, flags=re.M)
+
+    def column(self, path: str) -> str:
+        """A figure's path in the runs' `summary.json`."""
+        titles = titles_of(self.scorer) if self.scorer else {}
+        return ".".join(titles.get(name, name) for name in path.split("."))
+
+    @property
     def figures(self) -> list[str]:
         """Figures that some run has."""
         return [path for path in TITLES if any(path in row.figures for row in self.rows)]
@@ -264,6 +290,9 @@ def _row(cell: Cell, directory: ComparisonDirectory) -> Row:
     if "messages" in traffic:
         traffic["messages_per_node"] = traffic["messages"] / max(cell.nodes, 1)
     figures = {path: _at(summary, path) for path in TITLES if _has(summary, path)}
+    if summary.get("scorer") in OF_SINGLE:
+        absent = (*OF_GANS, *(["scores.ms"] if summary["scorer"] == LOSS else []))
+        figures = {path: value for path, value in figures.items() if not path.startswith(absent)}
     if figures.get(AGREED, 0.0) is None:
         del figures[AGREED]  # after averaging, no two nodes are exactly equal
     return Row(

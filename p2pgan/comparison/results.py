@@ -52,7 +52,7 @@ def write_results(directory: ComparisonDirectory) -> Results:
     readable = _Readable(comparison, directory)
     costs = costs_text(comparison, readable.curves)
     texts = {
-        "md": to_markdown(comparison, costs),
+        "md": comparison.titled(to_markdown(comparison, costs)),
         "csv": to_csv(comparison),
         "json": to_document(comparison, costs=costs_document(comparison, readable.curves)),
     }
@@ -62,7 +62,7 @@ def write_results(directory: ComparisonDirectory) -> Results:
     figures += _draw_samples(comparison, readable, directory)
     paths = [*(directory.table(suffix) for suffix in texts), *figures]
     damaged = list(readable.damaged.values())
-    told = "\n\n".join(filter(None, (overview(comparison), costs)))
+    told = comparison.titled("\n\n".join(filter(None, (overview(comparison), costs))))
     return Results(texts["json"], told, paths, comparison.mixed, damaged)
 
 
@@ -140,8 +140,8 @@ def _draw_samples(
 
 
 def _samples(row: Row, readable: _Readable) -> list[tuple[str, Any]]:
-    """A label and images of a run; none of one that is damaged."""
-    if row.cell.run not in readable.runs:
+    """A label and images of a run; none of one that is damaged, or of a single network."""
+    if row.cell.run not in readable.runs or readable.runs[row.cell.run][0].is_single:
         return []
     run, curve = readable.runs[row.cell.run]
     cell, fids = row.cell, curve.at_end["fid"]

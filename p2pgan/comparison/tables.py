@@ -14,6 +14,7 @@ from p2pgan.comparison.directory import decides_runs
 from p2pgan.comparison.panels import samples_of
 from p2pgan.comparison.read import TITLES, GridResults, Group, Median, median_of
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import LOSS
 from p2pgan.config.toml import flat, keys, value_of
 from p2pgan.inspect.text import bytes_text, count_text, number_text
 from p2pgan.mixing.algorithms import ALGORITHMS
@@ -56,7 +57,8 @@ def to_csv(comparison: GridResults) -> str:
     file = io.StringIO()
     writer = csv.writer(file, lineterminator="\n")
     keys, figures = comparison.manifest.vary, comparison.figures
-    writer.writerow(["run", "algorithm", "nodes", "seed", *keys, "state", *figures])
+    columns = map(comparison.column, figures)
+    writer.writerow(["run", "algorithm", "nodes", "seed", *keys, "state", *columns])
     for row in comparison.rows:
         cell = row.cell
         varied = [cell.vary.get(key, "") for key in keys]
@@ -74,13 +76,13 @@ def to_document(comparison: GridResults, **more: Any) -> str:
             "base": dict(comparison.manifest.base),
             "vary": {key: comparison.values(key) for key in comparison.manifest.vary},
             "judged_by": comparison.judged,
-            "cells": [_cell(group, comparison.figures) for group in comparison.groups],
+            "cells": [_cell(group, comparison) for group in comparison.groups],
             **more,
         }
     )
 
 
-def _cell(group: Group, figures: Sequence[str]) -> dict[str, Any]:
+def _cell(group: Group, comparison: GridResults) -> dict[str, Any]:
     return {
         "algorithm": group.algorithm,
         "variant": group.variant or None,
@@ -89,8 +91,8 @@ def _cell(group: Group, figures: Sequence[str]) -> dict[str, Any]:
         "finished": len(group.whole),
         "diverged": group.diverged,
         "figures": {
-            path: msgspec.to_builtins(median)
-            for path in figures
+            comparison.column(path): msgspec.to_builtins(median)
+            for path in comparison.figures
             if (median := group.median(path)) is not None
         },
         "runs": [
@@ -98,7 +100,7 @@ def _cell(group: Group, figures: Sequence[str]) -> dict[str, Any]:
                 "run": row.cell.run,
                 "seed": row.cell.seed,
                 "state": row.state,
-                "figures": dict(row.figures),
+                "figures": {comparison.column(path): value for path, value in row.figures.items()},
             }
             for row in group.rows
         ],
@@ -226,6 +228,8 @@ def _reading_words(comparison: GridResults) -> str:
     if found:
         fid = number_text(statistics.median(found))
         words += f" Real training images in place of generated ones: FID {fid}."
+    if comparison.scorer:
+        return words
     return f"{words} What precision, recall, class KL and nearest mean: `docs/reference/scores.md`."
 
 
@@ -334,6 +338,7 @@ def _last_step(comparison: GridResults) -> Iterator[str]:
 def _side_by_side(comparison: GridResults, key: str) -> Iterator[str]:
     """A table per figure: algorithms and nodes against the values of a key."""
     figures = [f"{comparison.judged}.{name}" for name in SIDE_BY_SIDE]
+    figures = [path for path in figures if comparison.scorer != LOSS or ".ms." not in path]
     others = [name for name in comparison.manifest.vary if name != key]
     header = ["algorithm", "nodes", *(f"`{name}`" for name in others)]
     for figure in (*figures, "traffic.bytes_per_node"):

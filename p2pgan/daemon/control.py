@@ -146,6 +146,8 @@ class ScoresAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="scores"):
     fid_all: float | None = None
     nodes_all: int | None = None
     images_all: int | None = None
+    scorer: str = ""
+    """Says what `fid` and `ms` are called."""
 
 
 class Granted(msgspec.Struct, frozen=True, kw_only=True, tag="granted"):
@@ -259,9 +261,9 @@ def peers_answer(
     return PeersAnswer(node=statistics.node, peers=rows)
 
 
-def scores_answer(statistics: PeerMachineStatistics) -> ScoresAnswer:
+def scores_answer(statistics: PeerMachineStatistics, scorer: str = "") -> ScoresAnswer:
     known = {} if statistics.scores is None else asdict(statistics.scores)
-    return ScoresAnswer(node=statistics.node, **known)
+    return ScoresAnswer(node=statistics.node, scorer=scorer, **known)
 
 
 def event_of(wish: Wish) -> ev.Event:

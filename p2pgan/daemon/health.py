@@ -125,6 +125,8 @@ class Health:
     entrance: Entrance = OPEN
     gaps: tuple[Gap, ...] = ()
     """Links that lack a direction."""
+    scorer: str = ""
+    """Says what the scores are called."""
 
     def problem(self, now: float) -> str:
         """Why the node is unhealthy; empty if it is healthy."""

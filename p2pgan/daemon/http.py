@@ -19,6 +19,7 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from prometheus_client.registry import Collector
 
 from p2pgan.config.daemon import http_place
+from p2pgan.config.scorers import titles_of
 from p2pgan.daemon.health import VECTOR, Health
 from p2pgan.errors import TransportError
 
@@ -150,8 +151,10 @@ def _gauges(health: Health) -> Iterator[Metric]:
         ("waiting_vectors", "Vectors received and not yet mixed.", told.waiting),
         ("unacknowledged_vectors", "Vectors sent and not yet acknowledged.", told.unacknowledged),
         ("saved_age_seconds", "Since the last checkpoint; absent before the first.", _age(health)),
-        ("fid", "FID when it was scored last.", told.scores.fid if told.scores else None),
-        ("ms", "MS when it was scored last.", told.scores.ms if told.scores else None),
+        *(
+            (title.lower(), f"{title} when it was scored last.", getattr(told.scores, name, None))
+            for name, title in titles_of(health.scorer).items()
+        ),
         (
             "local_health_score",
             "Lifeguard's score of the node's own senses, from 0, the best, to 8.",

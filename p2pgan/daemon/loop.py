@@ -49,9 +49,11 @@ class NodeLoop:
         record: Recorder,
         *,
         chunk_bytes: int,
+        scorer: str = "",
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._transport, self._trainer, self._clock = transport, trainer, clock
+        self._scorer = scorer
         self._timers: dict[str, float] = {}
         around = Surroundings(
             network=transport,
@@ -177,7 +179,7 @@ class NodeLoop:
         statistics = self._machine.statistics()
         entrance = self._transport.entrance
         health = self._observed.health(statistics, entrance, now=now, begun_s=self._begun_s)
-        self._health = replace(health, gaps=tuple(self._reach.gaps))
+        self._health = replace(health, gaps=tuple(self._reach.gaps), scorer=self._scorer)
         for watcher in self._watchers:
             watcher(self._health)
 
@@ -232,7 +234,7 @@ class NodeLoop:
             case control.ScoresRequest():
                 if question.now and (reason := self._take(ev.ScoresRequested())):
                     return control.encode(control.Declined(node=statistics.node, reason=reason))
-                return control.encode(control.scores_answer(statistics))
+                return control.encode(control.scores_answer(statistics, self._scorer))
             case control.Refused():
                 return control.encode(question)
             case _:

@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from p2pgan.comparison.read import Group, median_of, read
+from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
 from p2pgan.dashboard.state.timeline import Timeline
@@ -50,6 +51,8 @@ class RunRow(msgspec.Struct, kw_only=True):
     iterations: int | None = None
     total: int = 0
     fid: float | None = None
+    is_single: bool = False
+    """Whether `fid` is the loss of a single network."""
 
 
 class _Settings(msgspec.Struct):
@@ -58,6 +61,7 @@ class _Settings(msgspec.Struct):
     partition: str = ""
     nodes: int = 0
     iterations: int = 0
+    score: dict[str, Any] = {}
 
 
 class _Spread(msgspec.Struct):
@@ -125,6 +129,7 @@ class _Entry:
         row = self.row
         row.about = " · ".join(filter(None, (told.algorithm, told.dataset, told.partition)))
         row.nodes, row.total = told.nodes, told.iterations
+        row.is_single = told.score.get("scorer") in OF_SINGLE
 
     def _take_summary(self, summary: _Summary) -> None:
         row, fid = self.row, (summary.scores or {}).get("fid")

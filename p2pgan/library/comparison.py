@@ -61,7 +61,7 @@ class Comparison:
             | {"nodes": row.cell.nodes, "seed": row.cell.seed}
             | {key: row.cell.vary.get(key) for key in found.manifest.vary}
             | {"state": row.state}
-            | {name: row.figures.get(name) for name in found.figures}
+            | {found.column(name): row.figures.get(name) for name in found.figures}
             for row in found.rows
         ]
 

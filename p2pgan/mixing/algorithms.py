@@ -204,15 +204,22 @@ class Algorithm:
             return False
         return key.startswith(self.traits.reads) or not key.startswith(OPTIONAL)
 
+    def daemons_read(self, key: str) -> bool:
+        """Whether a key can matter to daemons, although it does not in lockstep."""
+        others = ("fl.",) if self.staleness else _OF_PUSHES
+        return key.startswith(self.traits.daemons_read) and not key.startswith(others)
+
     def unread(self, config: RunConfig) -> set[str]:
         """Keys that cannot change what a simulation of this configuration comes to."""
         last = self.traits.last_step_reads if config.final != "none" else ()
         read = (*last, *(HOSTILE if config.final == "average" else ()))
+        has_copies = self.sparse(config) is not None and not self.has_coordinator
         switched_off = {
             "judges.sharpness": config.judges.rule != "forgiving",
             "replay.images": not (config.replay.share or self.sends_images),
             "codec.bits": self.sparse(config) is None,
-            "codec.copies": self.sparse(config) is None or self.has_coordinator,
+            "codec.copies": not has_copies,
+            "codec.feedback": has_copies and config.final == "none",
             "attack.": config.attack.kind == "none",
         }
         idle = tuple(key for key, is_off in switched_off.items() if is_off)

@@ -43,6 +43,7 @@ from p2pgan.run.images import (
 from p2pgan.run.plan import classes_of, model_of, overlay_of
 from p2pgan.run.systems import system_of
 from p2pgan.run.validation import (
+    check_buffer,
     check_enough,
     check_fits,
     check_privacy,
@@ -104,6 +105,7 @@ def prepare(
         device=device_of(config),
         train=train,
     )
+    check_buffer(resolved, chosen)
     if config.privacy.is_on:
         check_privacy(resolved, pair)
         if shards:  # a coordinator without images adds no noise

@@ -68,6 +68,18 @@ def check_settings(
     check_tracking(config, chosen)
 
 
+def check_buffer(config: RunConfig, chosen: Algorithm) -> None:
+    """Refuses a resolved configuration in which the coordinator would never make a step."""
+    updates = (config.nodes or 1) * -(-config.iterations // (config.exchange_every or 1))
+    if chosen.staleness and 0 < updates < config.fl.buffer:
+        raise ConfigError(
+            expected=f"at most the {updates} updates of the whole run",
+            got=f"`{config.fl.buffer}`",
+            at="fl.buffer",
+            hint="the coordinator steps only when it has so many",
+        )
+
+
 def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int) -> None:
     if pair.objective is not None:
         check_examples(pair, dataset)

@@ -408,3 +408,11 @@ def test_faults_are_told_where_there_are_any(capsys: pytest.CaptureFixture[str])
     _tell_faults("node `C`", {"error": "gone"})
     told = capsys.readouterr().err
     assert told == "node `A`: vectors that cannot be used: 1 `digest`, 2 `norm`\n"
+
+
+def test_a_daemon_tells_that_its_score_is_a_loss(monkeypatch, run_of_dead_nodes):
+    scored = control.ScoresAnswer(node="B", fid=0.001234, ms=0.5, scorer="loss and accuracy")
+    monkeypatch.setattr(control, "request", lambda address, question: scored)
+    words = ("scores", "--run", str(run_of_dead_nodes))
+    assert {"loss", "accuracy", "0.00123"} <= {*p2pgan(*words).stdout.split()}
+    assert json.loads(p2pgan(*words, "--json").stdout)["nodes"][0]["loss"] == 0.001234

@@ -346,3 +346,18 @@ def test_a_total_batch_size_is_shared_among_the_nodes() -> None:
 def test_a_total_batch_size_that_cannot_be_shared_is_refused(grid: Grid, told: str) -> None:
     with pytest.raises(ConfigError, match=told):
         plan(BASE, grid)
+
+
+@pytest.mark.parametrize(
+    ("given", "idle"),
+    [
+        ({"algorithm": "fl-gan", "fl.buffer": 4, "fl.over_selection": 1.5}, ["fl.buffer"]),
+        ({"algorithm": "asgd", "fl.buffer": 4, "fl.weighting": "uniform"}, ["fl.weighting"]),
+        ({"algorithm": "adacomp", "codec.feedback": True, "codec.copies": 2}, ["codec.copies"]),
+        ({"codec.sparse": "top:0.1", "codec.feedback": True}, ["codec.feedback"]),
+        ({"algorithm": "gossipgrad", "exchange.fanout": 2}, ["exchange.fanout"]),
+        ({"algorithm": "braintorrent", "exchange.fanout": 2}, ["exchange.fanout"]),
+    ],
+)
+def test_keys_of_a_related_algorithm_are_told_to_be_without_effect(given, idle):
+    assert unread(varied(BASE, given), given) == idle

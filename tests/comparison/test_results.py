@@ -1,5 +1,6 @@
 """What a comparison leaves, from run directories alone, and the same each time."""
 
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -149,3 +150,17 @@ def test_a_log_that_was_cut_is_a_damaged_one(damaged: ComparisonDirectory, kept:
     assert len(results.damaged) == 4
     assert all("expected the log of 4 iterations, got one of" in told for told in results.damaged)
     assert {path.parent.name for path in results.paths} == {"damaged"}
+
+
+def test_single_networks_are_compared_by_loss_and_accuracy(tmp_path):
+    directory = ComparisonDirectory(tmp_path / "c")
+    base = RunConfig(model="classifier-digits", iterations=4, exchange_every=2, device="cpu")
+    grid = Grid(algorithms=("asgd", "centralised"), nodes=(2,))
+    compare(base, grid, directory, Path("no-data-needed"), Silent())
+    results = write_results(directory)
+    assert not results.damaged
+    assert not list(directory.figures.glob("samples*"))
+    assert results.overview.startswith("## Loss at the end")
+    for path in [*map(directory.table, TABLES), directory.figures / "scores.txt"]:
+        assert "accuracy" in path.read_text().lower()
+        assert not re.search(r"(?i)(\b|_)(fid|ms|gan|real)\b", path.read_text()), path

@@ -1,5 +1,6 @@
 """Health and metrics, asked for over real sockets."""
 
+import dataclasses
 import http.client
 import socket
 from collections.abc import Callable, Iterator
@@ -187,3 +188,10 @@ def test_a_missing_way_is_named(server, is_one_way, status):
     found, text = get(server, "/readyz")
     assert (found, text.splitlines()[1:]) == (status, ["peer `b`"])
     assert get(server, "/healthz") == (200, "ok\n")
+
+
+def test_a_single_network_has_a_loss(server: HealthServer) -> None:
+    server.tell(dataclasses.replace(health_of(), scorer="loss"))
+    told = samples(server)
+    assert told["p2pgan_loss", ""] == 9.5
+    assert ("p2pgan_fid", "") not in told

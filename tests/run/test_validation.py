@@ -444,3 +444,13 @@ def test_own_networks_are_no_further_discriminators_and_have_no_dropout_with_pri
         ConfigError, match=rf"with dropout.*{Path(__file__).name}:\d+, with `privacy`"
     ):
         check_privacy(RunConfig(), model(name))
+
+
+def test_a_buffer_that_never_fills_is_refused():
+    def config(buffer):
+        fl = FederatedConfig(buffer=buffer)
+        return RunConfig(algorithm="asgd", nodes=2, iterations=5, exchange_every=2, fl=fl)
+
+    assert prepare(config(6), Path()).config.fl.buffer == 6
+    with pytest.raises(ConfigError, match="at most the 6 updates"):
+        prepare(config(7), Path())

@@ -7,7 +7,7 @@ import { linkTo } from "./place.js";
 import { standing } from "./runs.js";
 import { offer } from "./save.js";
 import { reporter } from "./trouble.js";
-import { bytes, count, many, number } from "./words.js";
+import { bytes, count, many, nameScoresBy, number } from "./words.js";
 
 const LINES = 6; // methods that are drawn until the user ticks others
 
@@ -40,6 +40,7 @@ function show(told) {
   const [done, running] = [are("finished", "diverged"), are("running")];
   Object.assign(host.querySelector("progress"), { max: states.length || 1, value: done });
   byId("done").textContent = `${count(done)} of ${many(states.length, "run")} done${running ? `, ${running} running` : ""}`;
+  nameScoresBy(...groups.flatMap(({ runs }) => runs.flatMap(({ run }) => run ?? [])));
   const best = Math.min(...groups.map(({ fid }) => fid?.median ?? Infinity));
   fill(host.querySelector("tbody"), groups.map((group) => cells(group, group.fid?.median === best)));
   host.querySelectorAll("tbody input").forEach((box, i) => (box.checked = isDrawn(groups[i], i)));

@@ -10,6 +10,7 @@ import { Player } from "./player.js";
 import { Run } from "./run.js";
 import { offer } from "./save.js";
 import { reporter } from "./trouble.js";
+import { nameScoresBy } from "./words.js";
 
 const CALM_MS = 700;
 /** Settings that set the scale of FID and MS. */
@@ -83,7 +84,9 @@ class Half {
     if (!run) return;
     this.map.by = run.nodes.fid.some(Number.isFinite) ? "fid" : "status";
     this.map.refresh();
+    nameScoresBy(run); // its cards have its own names; the common charts those of both
     for (const card of this.cards) card.show(run, -1);
+    nameScoresBy(...halves.map((half) => half.run));
     const settings = this.settings ?? (await get([run.run, "settings"]).catch(() => ({})));
     if (run === this.run && Object.keys(settings).length) this.settings = settings;
     showBoth();

@@ -6,7 +6,7 @@ import { byId, element, fill, small, td, th } from "./dom.js";
 import { go, keep, linkTo } from "./place.js";
 import { offer } from "./save.js";
 import { reporter } from "./trouble.js";
-import { count, many, number } from "./words.js";
+import { count, kindOf, many, nameScoresBy, number } from "./words.js";
 
 const ROWS = 100; // at first, and with each "more"
 const STATES = { stopped: "stopped early", silent: "ended without a word", empty: "no records", unread: "reading…" };
@@ -45,6 +45,7 @@ function show(answer = told) {
   const found = runs.filter((run) => words.every((word) => textOf(run).includes(word))).sort(inOrder);
   const running = runs.filter(({ state }) => state === "running").length;
   picked = picked.filter((name) => runs.some((run) => run.name === name));
+  nameScoresBy(...found);
   fill(host.querySelector("tbody"), found.slice(0, most).map(cells));
   for (const box of host.querySelectorAll("tbody input")) box.checked = picked.includes(box.value);
   byId("list-name").textContent = many(runs.length, "run") + (running ? `, ${count(running)} running` : "");
@@ -71,7 +72,7 @@ function cells(run) {
   return [
     th(box, element("a", { href: linkTo({ run: name }) }, name), small(run.about)),
     td(standing(run), small(run.note)),
-    td(number(run.fid)),
+    td(number(run.fid), small(kindOf(run, "FID"))),
     td(number(iterations), iterations < total ? ` of ${count(total)}` : ""),
     td(number(run.nodes || null)),
     td(date.format(1000 * run.begun_s)),

@@ -54,11 +54,14 @@ export const stateOf = (status) => STATES[status] ?? STATES.waiting;
 const OF_SINGLE = { FID: "test loss", MS: "accuracy" };
 let isSingle = false;
 
-/** Take the names of scores from the run that is shown; `null`: from none. */
-export function nameScoresBy(run) {
-  isSingle = run?.settings?.scorer?.startsWith("loss") ?? false;
+/** Take the names of scores from the runs that are shown, whole or as rows of a list; `null`: from none. */
+export function nameScoresBy(...runs) {
+  isSingle = runs.length > 0 && runs.every((run) => run?.is_single ?? run?.settings?.scorer?.startsWith("loss"));
   for (const place of document.querySelectorAll("[data-title]")) place.textContent = titled(place.dataset.title);
 }
+
+/** What a score is, beside its number, where the column's name does not say so. */
+export const kindOf = (run, name) => (run?.is_single && !isSingle ? OF_SINGLE[name] : "");
 
 /** A text of ours, with the names that scores have in a run of a single network if one is shown. */
 export const titled = (text) => (isSingle ? text.replace(/\b(FID|MS)\b/g, (name) => OF_SINGLE[name]) : text);

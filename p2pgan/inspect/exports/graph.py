@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from p2pgan.config.scorers import LOSS, worded
 from p2pgan.inspect.scores import LatestScores
 from p2pgan.inspect.text import RecordClock
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
@@ -14,6 +15,7 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.layout import positions
 from p2pgan.record.rundir import Log, RunDirectory, skimmed
 from p2pgan.record.schema import (
+    Evaluated,
     FaultInjected,
     NodeStarted,
     Record,
@@ -124,6 +126,7 @@ class _Story:
     def __init__(self) -> None:
         self.run = ""
         self.tally = VectorTally()
+        self._scorer = ""
         self._clock = RecordClock()
         self._latest = LatestScores()
         self._there: dict[str, list[Spell]] = {}
@@ -151,6 +154,7 @@ class _Story:
             case RoundFinished():
                 self._rounds[node] = {"rounds": body.round, "iterations": body.iterations}
             case Scores():
+                self._scorer = LOSS if isinstance(body, Evaluated) else ""
                 self._scores[node].append((now_s, {"fid": body.fid, "ms": body.ms}))
 
     def _be_there(self, node: str, now_s: float, *, begins: bool) -> None:
@@ -175,7 +179,7 @@ class _Story:
             told |= self._rounds.get(row.node, {})
             if scores := self._latest.current.get(row.node):
                 told |= {"fid": scores.fid, "ms": scores.ms}
-            totals[row.node] = _known(told)
+            totals[row.node] = _known(worded(told, self._scorer))
         return totals
 
     def edge_totals(self) -> dict[Pair, dict[str, Any]]:
@@ -200,7 +204,7 @@ class _Story:
                 if (value := found[name]) is not None
             ]
             times |= {name: values} if values else {}
-        return times
+        return dict(worded(times, self._scorer))
 
     def ways(self) -> dict[Pair, list[Spell]]:
         """When vectors were on their way between two nodes."""

@@ -14,6 +14,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
+from p2pgan.config.scorers import LOSS, titles_of, worded
 from p2pgan.inspect.terminal.sentences import weight_of, words
 from p2pgan.inspect.terminal.tail import fields_of
 from p2pgan.inspect.text import RecordClock, natural
@@ -23,6 +24,7 @@ from p2pgan.record.rundir import Log, skimmed
 from p2pgan.record.schema import (
     Agreed,
     Consensus,
+    Evaluated,
     NodeStarted,
     Quality,
     Record,
@@ -90,13 +92,15 @@ class _Timeline:
         self._ways: dict[str, tuple[int, int]] = {}
         """Last mark of a vector that may leave more: its lane, and its middle."""
         self._arrows = count(1)
+        self._scorer = ""
 
     def events(self, records: Iterator[Record]) -> Iterator[Event]:
         """All events, the names of the lanes last."""
         for record in records:
             self._clock.see(record)
             yield from self._of(record, max(0, round(self._clock.since_s(record) * 1e6)))
-        for group, name in GROUPS.items():
+        titles = titles_of(self._scorer)
+        for group, name in {**GROUPS, FID: titles["fid"], MS: titles["ms"]}.items():
             yield _about("process_name", group, {"name": name})
             yield _about("process_sort_index", group, {"sort_index": group})
         for place, node in enumerate(sorted(self._lanes, key=natural)):
@@ -149,14 +153,15 @@ class _Timeline:
 
     def _scores(self, node: str, body: Scores | Quality, now_us: int) -> Iterator[Event]:
         """In virtual time scoring takes none, and is done from outside, while nodes train."""
+        scorer = self._scorer = LOSS if isinstance(body, Evaluated) else self._scorer
         if not self._clock.is_virtual and node in self._busy_us:
             name = "score" if isinstance(body, Scores) else "measure"
             told = {"round": body.round, "fid": body.fid, "ms": body.ms, "samples": body.samples}
-            yield from self._slice(node, name, (self._busy_us[node], now_us), told)
+            yield from self._slice(node, name, (self._busy_us[node], now_us), worded(told, scorer))
             self._busy_us[node] = now_us
         if isinstance(body, Scores):
-            yield from _counters(FID, f"node {node}", {"fid": body.fid}, now_us)
-            yield from _counters(MS, f"node {node}", {"ms": body.ms}, now_us)
+            yield from _counters(FID, f"node {node}", worded({"fid": body.fid}, scorer), now_us)
+            yield from _counters(MS, f"node {node}", worded({"ms": body.ms}, scorer), now_us)
 
     def _slice(
         self, node: str, name: str, span_us: tuple[int, int], args: Mapping[str, Any]
