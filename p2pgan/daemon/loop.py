@@ -49,11 +49,10 @@ class NodeLoop:
         record: Recorder,
         *,
         chunk_bytes: int,
-        scorer: str = "",
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._transport, self._trainer, self._clock = transport, trainer, clock
-        self._scorer = scorer
+        self._scorer = ""
         self._timers: dict[str, float] = {}
         around = Surroundings(
             network=transport,
@@ -92,6 +91,10 @@ class NodeLoop:
     ) -> None:
         """As `Host.provide`."""
         self._host.provide(snapshot, seal, voice, write, differences)
+
+    def name_scores(self, scorer: str) -> None:
+        """Lets answers and metrics tell what the scores are."""
+        self._scorer = scorer
 
     def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
         """As `Host.overhear`."""

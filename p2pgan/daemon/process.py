@@ -134,8 +134,9 @@ def _run_locked(
             writer.part_at(plan.config.log.part_bytes)
             log = Log(writer, directory, say)
             log.begin(plan, experiment, place.resumption)
-            size, scorer = plan.config.daemon.chunk_bytes, experiment.config.scorer
-            loop = NodeLoop(parts.machine, transport, trainer, log, chunk_bytes=size, scorer=scorer)
+            chunk_bytes = plan.config.daemon.chunk_bytes
+            loop = NodeLoop(parts.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
+            loop.name_scores(experiment.config.scorer)
             loop.settle_by(log.settle)
             loop.provide(parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences)
             loop.overhear(tape.through)

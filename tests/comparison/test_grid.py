@@ -98,7 +98,19 @@ SYSTEMS = {"fl", "md", "coordinator", "swap", "judges"}
 @pytest.mark.parametrize(
     ("name", "read"),
     [
-        ("fl-gan", {"fl.fraction", "fl.weighting", "fl.momentum", "fl.step_size"}),
+        (
+            "fl-gan",
+            {
+                "fl.fraction",
+                "fl.weighting",
+                "fl.momentum",
+                "fl.step_size",
+                "fl.elastic",
+                "fl.fairness",
+            },
+        ),
+        ("asgd", {"fl.staleness", "fl.buffer", "fl.step_size"}),
+        ("adacomp", {"fl.staleness", "fl.buffer", "fl.step_size"}),
         (
             "md-gan",
             {key for key in keys() if key.startswith(("md.", "coordinator."))}
@@ -125,7 +137,7 @@ def test_a_period_of_moves_matters() -> None:
 def test_a_last_step_makes_the_overlay_matter_to_all_who_have_peers() -> None:
     agree = varied(BASE, {"final": "agree"})
     spared = {key.partition(".")[0] for key in irrelevant(algorithm("standalone"), agree)}
-    assert spared == SYSTEMS | {"attack", "robust", "replay"}
+    assert spared == SYSTEMS | {"attack", "robust", "replay", "codec"}
     assert "overlay" in irrelevant(algorithm("centralised"), agree)
     [alone] = plan(agree, Grid(algorithms=("centralised",)))
     assert alone.config.final == "none"
@@ -133,7 +145,8 @@ def test_a_last_step_makes_the_overlay_matter_to_all_who_have_peers() -> None:
 
 def test_gossip_and_moments_of_the_coordinators_algorithm_matter() -> None:
     spared = irrelevant(algorithm("gossip"), BASE)
-    assert {key.partition(".")[0] for key in spared} == SYSTEMS | {"attack", "replay"}
+    assert {key.partition(".")[0] for key in spared} == SYSTEMS | {"attack", "replay", "codec"}
+    assert {key for key in spared if key.startswith("codec.")} == {"codec.bits", "codec.copies"}
     assert "exchange.moments" not in irrelevant(algorithm("fl-gan"), BASE)
     assert "exchange_every" not in irrelevant(algorithm("fl-gan"), BASE)
 
