@@ -52,6 +52,7 @@ class NodeLoop:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._transport, self._trainer, self._clock = transport, trainer, clock
+        self._scorer = ""
         self._timers: dict[str, float] = {}
         around = Surroundings(
             network=transport,
@@ -90,6 +91,10 @@ class NodeLoop:
     ) -> None:
         """As `Host.provide`."""
         self._host.provide(snapshot, seal, voice, write, differences)
+
+    def name_scores(self, scorer: str) -> None:
+        """Lets answers and metrics tell what the scores are."""
+        self._scorer = scorer
 
     def overhear(self, through: Callable[[EventHandler], EventHandler]) -> None:
         """As `Host.overhear`."""
@@ -177,7 +182,7 @@ class NodeLoop:
         statistics = self._machine.statistics()
         entrance = self._transport.entrance
         health = self._observed.health(statistics, entrance, now=now, begun_s=self._begun_s)
-        self._health = replace(health, gaps=tuple(self._reach.gaps))
+        self._health = replace(health, gaps=tuple(self._reach.gaps), scorer=self._scorer)
         for watcher in self._watchers:
             watcher(self._health)
 
@@ -232,7 +237,7 @@ class NodeLoop:
             case control.ScoresRequest():
                 if question.now and (reason := self._take(ev.ScoresRequested())):
                     return control.encode(control.Declined(node=statistics.node, reason=reason))
-                return control.encode(control.scores_answer(statistics))
+                return control.encode(control.scores_answer(statistics, self._scorer))
             case control.Refused():
                 return control.encode(question)
             case _:

@@ -136,6 +136,7 @@ def _run_locked(
             log.begin(plan, experiment, place.resumption)
             chunk_bytes = plan.config.daemon.chunk_bytes
             loop = NodeLoop(parts.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
+            loop.name_scores(experiment.config.scorer)
             loop.settle_by(log.settle)
             loop.provide(parts.snapshot, parts.seal, parts.attacker, parts.write, parts.differences)
             loop.overhear(tape.through)

@@ -98,7 +98,19 @@ SYSTEMS = {"fl", "md", "coordinator", "swap", "judges"}
 @pytest.mark.parametrize(
     ("name", "read"),
     [
-        ("fl-gan", {"fl.fraction", "fl.weighting", "fl.momentum", "fl.step_size"}),
+        (
+            "fl-gan",
+            {
+                "fl.fraction",
+                "fl.weighting",
+                "fl.momentum",
+                "fl.step_size",
+                "fl.elastic",
+                "fl.fairness",
+            },
+        ),
+        ("asgd", {"fl.staleness", "fl.buffer", "fl.step_size"}),
+        ("adacomp", {"fl.staleness", "fl.buffer", "fl.step_size"}),
         (
             "md-gan",
             {key for key in keys() if key.startswith(("md.", "coordinator."))}
@@ -125,7 +137,7 @@ def test_a_period_of_moves_matters() -> None:
 def test_a_last_step_makes_the_overlay_matter_to_all_who_have_peers() -> None:
     agree = varied(BASE, {"final": "agree"})
     spared = {key.partition(".")[0] for key in irrelevant(algorithm("standalone"), agree)}
-    assert spared == SYSTEMS | {"attack", "robust", "replay"}
+    assert spared == SYSTEMS | {"attack", "robust", "replay", "codec"}
     assert "overlay" in irrelevant(algorithm("centralised"), agree)
     [alone] = plan(agree, Grid(algorithms=("centralised",)))
     assert alone.config.final == "none"
@@ -133,7 +145,8 @@ def test_a_last_step_makes_the_overlay_matter_to_all_who_have_peers() -> None:
 
 def test_gossip_and_moments_of_the_coordinators_algorithm_matter() -> None:
     spared = irrelevant(algorithm("gossip"), BASE)
-    assert {key.partition(".")[0] for key in spared} == SYSTEMS | {"attack", "replay"}
+    assert {key.partition(".")[0] for key in spared} == SYSTEMS | {"attack", "replay", "codec"}
+    assert {key for key in spared if key.startswith("codec.")} == {"codec.bits", "codec.copies"}
     assert "exchange.moments" not in irrelevant(algorithm("fl-gan"), BASE)
     assert "exchange_every" not in irrelevant(algorithm("fl-gan"), BASE)
 
@@ -346,3 +359,18 @@ def test_a_total_batch_size_is_shared_among_the_nodes() -> None:
 def test_a_total_batch_size_that_cannot_be_shared_is_refused(grid: Grid, told: str) -> None:
     with pytest.raises(ConfigError, match=told):
         plan(BASE, grid)
+
+
+@pytest.mark.parametrize(
+    ("given", "idle"),
+    [
+        ({"algorithm": "fl-gan", "fl.buffer": 4, "fl.over_selection": 1.5}, ["fl.buffer"]),
+        ({"algorithm": "asgd", "fl.buffer": 4, "fl.weighting": "uniform"}, ["fl.weighting"]),
+        ({"algorithm": "adacomp", "codec.feedback": True, "codec.copies": 2}, ["codec.copies"]),
+        ({"codec.sparse": "top:0.1", "codec.feedback": True}, ["codec.feedback"]),
+        ({"algorithm": "gossipgrad", "exchange.fanout": 2}, ["exchange.fanout"]),
+        ({"algorithm": "braintorrent", "exchange.fanout": 2}, ["exchange.fanout"]),
+    ],
+)
+def test_keys_of_a_related_algorithm_are_told_to_be_without_effect(given, idle):
+    assert unread(varied(BASE, given), given) == idle
