@@ -5,9 +5,9 @@ gives no figure. The victim holds the digits 0 to 4, the member 5 to 9. They sha
 discriminator that also classifies. The member trains its own generator against it and teaches it
 that the results are fake, so the victim's training keeps showing what real ones look like.
 
-    python examples/thesis/gan_attack.py --mnist DATA/mnist --picture attack.png
+    python examples/thesis/gan_attack.py --picture attack.png
 
-DATA is the folder that `p2pgan data download mnist` fills. ε needs the extra `privacy`.
+It needs `p2pgan data download mnist`, and ε needs the extra `privacy`.
 
 On MNIST at 14 x 14, one seed; a classifier that has learned from other images judges:
 
@@ -22,7 +22,6 @@ A simulation has one ε for all nodes; a member without noise of its own may get
 """
 
 import argparse
-import gzip
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -115,19 +114,15 @@ def main(
     return found
 
 
-def mnist(folder: Path) -> tuple[Tensor, Tensor]:
+def mnist() -> tuple[Tensor, Tensor]:
     """The training images at half their size, and their labels."""
-    x, y = (
-        torch.frombuffer(bytearray(gzip.decompress(path.read_bytes())), dtype=torch.uint8)
-        for path in (folder / "train-images-idx3-ubyte.gz", folder / "train-labels-idx1-ubyte.gz")
-    )
-    parts = x[16:].view(-1, 1, 28, 28).split(500)  # at once they would take 188 MB as floats
-    return torch.cat([avg_pool2d(part.float(), 2) / 127.5 - 1 for part in parts]), y[8:].long()
+    x, y, _, _ = p2pgan.dataset("mnist")
+    levels = x.add_(1).mul_(127.5).round_()  # whole numbers, whose means are exact
+    return avg_pool2d(levels, 2) / 127.5 - 1, y
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--mnist", type=Path, required=True, help="folder of the .gz files")
     parser.add_argument("--epsilons", type=float, nargs="*", default=[10, 1, 0.3])
     parser.add_argument("--iterations", type=int, default=1000)
     parser.add_argument("--picture", type=Path, default=Path("attack.png"))
@@ -138,6 +133,6 @@ if __name__ == "__main__":
     if not all(value > 0 for value in options["epsilons"]):
         parser.error(f"expected --epsilons above 0, got {options['epsilons']}")
     try:
-        main(*mnist(options.pop("mnist")), **options)
+        main(*mnist(), **options)
     except (OSError, p2pgan.P2PGanError) as error:
         parser.error(str(error))

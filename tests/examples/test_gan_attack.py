@@ -1,6 +1,5 @@
 """examples/thesis/gan_attack.py, on the embedded digits."""
 
-import gzip
 import math
 import runpy
 from pathlib import Path
@@ -8,7 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 import torch
-from sklearn.datasets import load_digits
 
 import p2pgan
 
@@ -16,12 +14,10 @@ PATH = Path(__file__).parents[2] / "examples/thesis/gan_attack.py"
 example = SimpleNamespace(**runpy.run_path(str(PATH)))
 
 
-@pytest.mark.slow
 def test_the_member_gets_the_victims_digits_and_fewer_under_noise(tmp_path):
-    digits = load_digits()
-    x, y = torch.tensor(digits.images).float()[:, None] / 8 - 1, torch.tensor(digits.target)
+    x, y, _, _ = p2pgan.dataset("digits")
     with torch.random.fork_rng():
-        found = example.main(x, y, [1], iterations=200, picture=tmp_path / "attack.png")
+        found = example.main(x, y, [1], iterations=120, picture=tmp_path / "attack.png")
     real, alone, attack, private = found.values()
     assert real[0] > 0.9
     assert attack[0] > 0.7
@@ -48,10 +44,9 @@ def test_the_measures_are_those_of_a_naive_loop():
     assert found == (pytest.approx(right / 130), pytest.approx(distance / 130, rel=1e-12))
 
 
-def test_mnist_is_read_at_half_its_size(tmp_path):
-    images = bytes(784) + bytes([255, 255, 255, 0] * 196)
-    (tmp_path / "train-images-idx3-ubyte.gz").write_bytes(gzip.compress(bytes(16) + images))
-    (tmp_path / "train-labels-idx1-ubyte.gz").write_bytes(gzip.compress(bytes(8) + b"\7\3"))
-    x, y = example.mnist(tmp_path)
+def test_mnist_is_read_at_half_its_size(monkeypatch):
+    x = torch.tensor([[-1.0] * 784, [1, 1, 1, -1] * 196]).view(2, 1, 28, 28)
+    monkeypatch.setattr(p2pgan, "dataset", {"mnist": (x, torch.tensor([7, 3]), None, None)}.get)
+    x, y = example.mnist()
     assert x.tolist() == [[[[-1.0] * 14] * 14], [[[1.0, 0.0] * 7] * 14]]
     assert y.tolist() == [7, 3]
