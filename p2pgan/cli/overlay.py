@@ -188,10 +188,20 @@ def stats(
     Example: p2pgan overlay stats ring --nodes 50
     """
     from p2pgan.overlay.analysis import stats as measure
+    from p2pgan.overlay.schedules import consensus, schedule_of
     from p2pgan.seeds import EVERYONE, stream
 
     overlay = _resolve(spec, nodes, seed)
-    measured = measure(overlay, stream(seed, EVERYONE, "draws")).to_dict()
+    schedule, rng = schedule_of(overlay, seed), stream(seed, EVERYONE, "draws")
+    measured = measure(overlay, rng).to_dict()
+    if schedule is not None:
+        found = consensus(schedule, len(overlay.nodes), rng)
+        measured |= {
+            "period": schedule.period,
+            "messages_per_round": found.messages,
+            "consensus_rounds": found.rounds,
+            "consensus_is_exact": found.is_exact,
+        }
     if as_json:
         print_json(measured)
         return
@@ -252,10 +262,11 @@ def _resolve(
 ) -> "Overlay":
     # Disconnected overlays are accepted: they are the ones that need a look.
     from p2pgan.overlay.resolve import resolve
+    from p2pgan.run.own_code.loading import admit
     from p2pgan.seeds import EVERYONE, stream
 
     rng = stream(seed, EVERYONE, "overlay")
-    return resolve(spec, nodes, rng, allow_disconnected=allow_disconnected)
+    return resolve(admit("overlay", spec), nodes, rng, allow_disconnected=allow_disconnected)
 
 
 def _write(overlay: "Overlay", out: Path, format: str | None, *, force: bool) -> None:

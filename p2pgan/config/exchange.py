@@ -92,10 +92,11 @@ class GateConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 class ExchangeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Partners and weights of an exchange."""
 
-    draw: Literal["auto", "permutation", "push"] = "auto"
+    draw: Literal["auto", "permutation", "push", "schedule"] = "auto"
     """`permutation`: each node sends to one and hears from one. `push`: each sends to `fanout`
-    random neighbors. `auto`: permutation in lockstep; push in daemons (which cannot agree on one),
-    where weights travel, or with `probability` below 1. `ad-psgd` always draws pairs."""
+    random neighbors. `auto`: the overlay's `schedule` if it has one; else permutation in lockstep,
+    and push in daemons, where weights travel, or with `probability` below 1. `ad-psgd` always draws
+    pairs."""
     fixed_points: bool = True
     """A permutation may pair a node with itself, as in the thesis."""
     fanout: int = 1

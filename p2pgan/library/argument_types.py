@@ -1,6 +1,6 @@
 """The types of arguments that take objects as well as names."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Protocol, TypeAlias
 
 import numpy.typing as npt
@@ -31,4 +31,4 @@ ModelLike: TypeAlias = str | Pair | Learner | Callable[[], Pair | Learner]
 AlgorithmLike: TypeAlias = str | Algorithm
 LossLike: TypeAlias = str | Loss
 RuleLike: TypeAlias = str | Rule | Callable[..., Tensor]
-OverlayLike: TypeAlias = PathLike | Graph
+OverlayLike: TypeAlias = PathLike | Graph | Sequence[Graph] | Callable[[], Iterable[Graph]]

@@ -55,10 +55,11 @@ class TrainSettings(TypedDict, total=False):
 class ExchangeSettings(TypedDict, total=False):
     """Partners and weights of an exchange."""
 
-    draw: Literal["auto", "permutation", "push"]
+    draw: Literal["auto", "permutation", "push", "schedule"]
     """`permutation`: each node sends to one and hears from one. `push`: each sends to `fanout`
-    random neighbors. `auto`: permutation in lockstep; push in daemons (which cannot agree on one),
-    where weights travel, or with `probability` below 1. `ad-psgd` always draws pairs."""
+    random neighbors. `auto`: the overlay's `schedule` if it has one; else permutation in lockstep,
+    and push in daemons, where weights travel, or with `probability` below 1. `ad-psgd` always draws
+    pairs."""
     fixed_points: bool
     """A permutation may pair a node with itself, as in the thesis."""
     fanout: int

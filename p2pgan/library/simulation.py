@@ -54,7 +54,8 @@ def simulate(
         recipe: named settings, or a file of them, which all others refine.
         nodes: their number. Left out: those of `overlay` or of `data`, else 10.
         algorithm: a name such as `gossip`, the default, or `fl-gan`; or your own.
-        overlay: a family such as `watts-strogatz:4,0.2`, a file, or a networkx graph.
+        overlay: a family such as `watts-strogatz:4,0.2`, a file, a networkx graph, or one for
+            each round of a schedule.
         data: an array, a tensor, `(images, labels)`, a torch `Dataset`, a path, or a name such as
             `mnist`, which is cut into shards; or a list with the images of each node.
         model: a name, `(generator, discriminator)`, a `Model`, or a function that returns either.

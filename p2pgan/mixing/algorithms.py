@@ -327,7 +327,7 @@ class Algorithm:
             return everyone
         if self.merging == "pairwise" and lockstep:
             return matching(config.probability)
-        kind = config.draw
+        kind = "auto" if config.draw == "schedule" else config.draw  # that of a last step
         if kind == "permutation" and not lockstep:
             raise ConfigError(
                 expected="`push` or `auto`",

@@ -49,6 +49,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import without_images
 from p2pgan.run.plan import model_of
+from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.start import versions
 from p2pgan.run.systems import system_of
 
@@ -284,7 +285,9 @@ def _experiment(birth: TapeHeader, overlay: Overlay) -> Experiment:
     pair, chosen = model_of(config), algorithm(config.algorithm)
     data = without_images(birth.data, pair.image_shape).dataset
     workers = system_of(config, chosen).without_hubs(overlay)
-    run = Experiment(config, chosen, workers, pair, data, shards={}, whole=data)
+    run = Experiment(
+        *with_schedule(config, chosen, workers), workers, pair, data, shards={}, whole=data
+    )
     if birth.gives_sums is None:
         return run
     images = images_min(run.scoring.scorer.features) if birth.gives_sums else 1

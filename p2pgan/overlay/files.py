@@ -143,7 +143,7 @@ def write(overlay: Overlay, path: str | os.PathLike[str], format: str | None = N
             file that cannot be written.
     """
     path = Path(path)
-    data = render(overlay, format) if format else _format_of(path).render(overlay)
+    data = render(overlay, format) if format else _rendered(overlay, _format_of(path))
     write_atomic(path, data, OverlayError)
 
 
@@ -155,7 +155,14 @@ def render(overlay: Overlay, format: str) -> bytes:
     """
     if format not in FORMATS:
         raise unknown_name(OverlayError, "a format", format, FORMATS, "--format")
-    return FORMATS[format].render(overlay)
+    return _rendered(overlay, FORMATS[format])
+
+
+def _rendered(overlay: Overlay, format: Format) -> bytes:
+    if format is FORMATS["gexf"] and "schedule" in overlay.graph.graph:
+        expected, hint = "a format that holds the overlay's schedule", "write `.json`"
+        raise OverlayError(expected=expected, got="GEXF", at=f"overlay `{overlay.name}`", hint=hint)
+    return format.render(overlay)
 
 
 def from_node_link(tables: object, at: str = "overlay") -> Overlay:

@@ -12,7 +12,9 @@ import networkx as nx
 import numpy as np
 
 from p2pgan.errors import OverlayError, unknown_name
+from p2pgan.overlay.base_graph import Rounds, base_graph
 from p2pgan.overlay.graph import DEFAULT_NODES, Overlay
+from p2pgan.overlay.schedules import SCHEDULE, exponential
 
 # --------------------------------------------------------------------------------------------------
 # Specifications: `family`, `family:A` or `family:A,B`.
@@ -148,6 +150,8 @@ def generate(spec: str, nodes: int, rng: np.random.Generator) -> Overlay:
     graph = nx.empty_graph(nodes)
     graph.add_edges_from(sorted(tuple(sorted(edge)) for edge in drawn.edges))
     graph.graph["description"] = family.description
+    if SCHEDULE in drawn.graph:
+        graph.graph[SCHEDULE] = drawn.graph[SCHEDULE]
     graph.graph["family"] = family.name + (":" + ",".join(map(str, values)) if values else "")
     return Overlay(f"{family.name}-{nodes}", graph)
 
@@ -276,6 +280,48 @@ def _barabasi_albert(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     return nx.barabasi_albert_graph(spec.nodes, edges, seed=_seed(rng)), (edges,)
 
 
+def _exponential(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
+    return _union(spec.nodes, exponential(spec.nodes), spec.family), ()
+
+
+def _base(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
+    most = spec.whole(0, "K, the most partners in a round", least=1, most=1000) or 1
+    return _union(spec.nodes, base_graph(spec.nodes, most), f"base:{most}"), (most,)
+
+
+def _union(nodes: int, rounds: Rounds, schedule: str) -> nx.Graph:
+    graph = nx.empty_graph(nodes)
+    graph.add_edges_from(message[:2] for messages in rounds for message in messages)
+    graph.graph[SCHEDULE] = schedule
+    return graph
+
+
+def _matchings(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
+    graph, degree = _candidates(spec, 0, rng)
+    graph.graph[SCHEDULE] = "matchings"
+    return graph, degree
+
+
+def _epidemic(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
+    graph, degree = _candidates(spec, 1, rng)
+    count = spec.whole(0, "S, the receivers in a round", least=1, most=max(1, *degree)) or 1
+    graph.graph[SCHEDULE] = f"epidemic:{count}"
+    return graph, (count, *degree)
+
+
+CANDIDATES = 32
+"""Default degree of random schedules: they then average nearly as on a complete graph."""
+
+
+def _candidates(spec: FamilySpec, position: int, rng: np.random.Generator) -> Drawn:
+    """The graph from which a random schedule draws, and its degree."""
+    degree = spec.whole(position, "DEGREE", least=min(1, spec.nodes - 1), most=spec.nodes - 1)
+    degree = min(CANDIDATES, spec.nodes - 1) if degree is None else degree
+    if degree == spec.nodes - 1:
+        return nx.complete_graph(spec.nodes), (degree,)
+    return _random_regular(FamilySpec(f"random-regular:{degree}", spec.nodes), rng)
+
+
 def _seed(rng: np.random.Generator) -> int:
     return int(rng.integers(2**32))
 
@@ -320,5 +366,29 @@ _FAMILIES = (
         ("M",),
         "Scale free: each new node joins M others (2), likelier those with many neighbors.",
         _barabasi_albert,
+    ),
+    OverlayFamily(
+        "one-peer-exponential",
+        (),
+        "A schedule: in round t each node sends to the one 2^t places on.",
+        _exponential,
+    ),
+    OverlayFamily(
+        "base",
+        ("K",),
+        "A schedule: the exact mean of any number of nodes, with K partners a round (1).",
+        _base,
+    ),
+    OverlayFamily(
+        "matchings",
+        ("DEGREE",),
+        "A schedule: new random pairs in every round, among DEGREE neighbors (32).",
+        _matchings,
+    ),
+    OverlayFamily(
+        "epidemic",
+        ("S", "DEGREE"),
+        "A schedule: in every round each node draws S receivers (1) of DEGREE neighbors (32).",
+        _epidemic,
     ),
 )

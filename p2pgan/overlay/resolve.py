@@ -3,8 +3,9 @@
 import hashlib
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,8 @@ from p2pgan.files import write_atomic
 from p2pgan.overlay import files, generate
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.schedules import ROUNDS_MAX, SCHEDULE, schedule_of
+from p2pgan.user_code import blamed, defined_at
 
 # Overlays from networkx graphs that a Python program passes in.
 #
@@ -25,15 +28,23 @@ from p2pgan.overlay.graph import Overlay
 
 
 def overlay_of_graph(graph: object) -> Overlay:
-    """A serializable copy of a graph.
+    """A serializable copy of a graph; or a schedule, of a list of graphs or a function for them.
 
     The grid node `(0, 1)` becomes `0-1`. Attributes without a JSON form, such as sets, are dropped.
 
     Raises:
         OverlayError: if it is no graph, two nodes get one id, or as `Overlay`.
     """
+    if callable(graph):
+        with blamed("a function that makes graphs", defined_at(graph) or "overlay"):
+            graph = graph()
+            graph = list(islice(graph, ROUNDS_MAX + 1)) if isinstance(graph, Iterator) else graph
+    if isinstance(graph, list | tuple) and graph and all(isinstance(g, nx.Graph) for g in graph):
+        scheduled = overlay_of_graph(_union(graph))
+        schedule_of(scheduled, 0)
+        return scheduled
     if not isinstance(graph, nx.Graph):
-        expected = "a networkx graph, a family or a path"
+        expected = "a networkx graph, a list of them, a family or a path"
         raise OverlayError(expected=expected, got=f"`{type(graph).__name__}`", at="overlay")
     copy = type(graph)()
     copy.graph.update(_plain(graph.graph))
@@ -44,6 +55,21 @@ def overlay_of_graph(graph: object) -> Overlay:
         copy.add_nodes_from([(_id(node), _plain(about))])
     copy.add_edges_from((_id(a), _id(b), _plain(about)) for a, b, about in graph.edges(data=True))
     return Overlay(str(graph.name or "graph"), copy)
+
+
+def _union(rounds: Sequence[nx.Graph]) -> nx.Graph:
+    """The graph of all rounds. An undirected edge is a message each way, with its `share`."""
+    union = nx.Graph(name="schedule", **{SCHEDULE: []})
+    for graph in rounds:
+        union.add_nodes_from(graph.nodes(data=True))
+        union.add_edges_from(graph.edges())
+        union.graph[SCHEDULE].append(
+            [
+                [_id(a), _id(b), *([] if share is None else [float(share)])]
+                for a, b, share in graph.to_directed().edges(data="share")
+            ]
+        )
+    return union
 
 
 def keep(overlay: Overlay) -> str:

@@ -324,6 +324,20 @@ PRIVACY: Final = (
             "`clipped-gossip` looks at none"),
 )
 
+_FIXED: Final = "`exchange.draw=push` uses the overlay's edges without its schedule"
+SCHEDULE: Final = (
+    Refusal({"own draw", "own mixer", *_HEARING - _COORDINATED - {"average"}}, _ALWAYS,
+            "`gossip` or `gossip-ind` on an overlay with a schedule", _FIXED),
+    Refusal({"average"},
+            "exchange.fanout or exchange.probability or exchange.fixed_points or train.tracking",
+            "`{default}` on an overlay with a schedule", _FIXED),
+)
+
+SHARES: Final = (
+    Refusal({"average"}, f"{_WARY} or exchange.staleness or exchange.weighting=samples",
+            "`{default}` where a schedule gives the shares", "take `one-peer-exponential`"),
+)
+
 ASKING: Final = (
     Refusal({"feedback"}, _ALWAYS,
             "another algorithm: daemons cannot ask each other in every iteration yet",
@@ -445,6 +459,8 @@ TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
                        *CODEC, *CHANGES, *IMAGES,
                        *VOTES, *GATE, *TRACKING, *PRIVACY, *SGD),
     "with a single network": SINGLE,
+    "on an overlay with a schedule": SCHEDULE,
+    "where the schedule gives shares (`base`)": SHARES,
     "in daemons and in virtual time": OWN_PACE,
     "in virtual time": (*LINKS, *PATIENCE),
     "in virtual time without networks (`--train`)": STAND_IN,

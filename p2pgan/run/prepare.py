@@ -41,6 +41,7 @@ from p2pgan.run.images import (
     without_images,
 )
 from p2pgan.run.plan import classes_of, model_of, overlay_of
+from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.systems import system_of
 from p2pgan.run.validation import (
     check_buffer,
@@ -80,6 +81,7 @@ def prepare(
     if is_coordinator and chosen.has_coordinator:
         gather = _for_coordinator
     config, overlay, images = gather(config, chosen, data_dir, say)
+    config, chosen = with_schedule(config, chosen, overlay)
     pair = model_of(config)
     shards = [training for training, _ in images.sites.values()]
     check_settings(config, chosen, pair, overlay, shards)

@@ -114,6 +114,7 @@ def _formulas(config: RunConfig) -> _Formulas:
     chosen, name = algorithm(config.algorithm), config.model
     is_known = name is not None and (not is_own(name) or name in OWN_MODELS)
     varies = chosen.has_own_draw or chosen.sparse(config) or chosen.sends_changes(config)
+    varies = varies or config.exchange.draw == "schedule"
     return _FORMULAS[chosen.family] if is_known and not varies else _Formulas()
 
 

@@ -35,6 +35,7 @@ def test_families_and_the_alias_are_there() -> None:
         "watts-strogatz",
         "small-world",
         "barabasi-albert",
+        *("one-peer-exponential", "base", "matchings", "epidemic"),
     }
 
 

@@ -59,6 +59,10 @@ def admit(key: str, value: Any) -> Any:
     Raises:
         ConfigError: with file and line, if the code cannot be loaded or is of another kind.
     """
+    if key == "overlay" and isinstance(value, str) and ".py:" in value:
+        from p2pgan.overlay.resolve import keep, overlay_of_graph
+
+        return keep(overlay_of_graph(brought(value, "--overlay").value))  # data from here on
     is_code = is_source(value) if isinstance(value, str) else value is not None
     if key not in REGISTRARS or not is_code:
         return value

@@ -26,6 +26,7 @@ from p2pgan.mixing.common_sum import WORD
 from p2pgan.run import compatibility
 from p2pgan.run.compatibility import refuse
 from p2pgan.run.plan import DISTANCE, RunPlan, overlay_of
+from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.validation import (
     check_arrivals,
     check_members,
@@ -207,6 +208,7 @@ def stand_in(config: RunConfig) -> StandIn:
     chosen = algorithm(config.algorithm)
     refuse(compatibility.STAND_IN, config, chosen)
     overlay = overlay_of(config, chosen)
+    config, chosen = with_schedule(config, chosen, overlay)
     check_rules(config, chosen, len(overlay.nodes))
     check_weighting(config, chosen)
     check_members(config, chosen, overlay.nodes)

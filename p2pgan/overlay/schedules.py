@@ -1,0 +1,184 @@
+"""Overlays that change by the round.
+
+The graph has every edge that is ever used. Its attribute `schedule` says who sends to whom in each
+round: a name, or a list of rounds that repeats. So a schedule travels with its overlay, as data.
+
+Shape letters: N nodes, M messages of a round, T trials.
+"""
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
+
+import numpy as np
+
+from p2pgan.errors import OverlayError
+from p2pgan.overlay.base_graph import Rounds, base_graph
+from p2pgan.overlay.graph import Overlay
+from p2pgan.seeds import EVERYONE, stream
+
+SCHEDULE: Final = "schedule"
+
+EQUAL: Final = 0.0
+"""In the place of a share: the receiver takes the plain mean of its own and all that come."""
+
+LEFT: Final = 1e-3
+"""Consensus is reached once this share of the nodes' distance from their mean is left."""
+
+MESSAGES_MAX: Final = 5_000_000
+"""Messages that `consensus` plays before it extrapolates."""
+
+ROUNDS_MAX: Final = 10_000
+"""Rounds of a listed schedule, and those that `consensus` plays."""
+
+Round = Mapping[int, Mapping[int, float]]
+"""By sender and receiver, as indices: the sender's share in the receiver's mean."""
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """Who sends to whom in each round."""
+
+    at: Callable[[int], Round]
+    """The round of that number, from 1."""
+    period: int | None
+    """Rounds until it repeats; `None`: each is drawn anew."""
+    has_shares: bool = False
+
+
+def exponential(count: int) -> Rounds:
+    """In round t every node sends to the one `2^t` places on (Assran et al. 2019)."""
+    hops = (2**t for t in range((count - 1).bit_length()))
+    return [[(i, (i + hop) % count, EQUAL) for i in range(count)] for hop in hops]
+
+
+def schedule_of(overlay: Overlay, seed: int) -> Schedule | None:
+    """The overlay's schedule, if it has one.
+
+    Raises:
+        OverlayError: if it is malformed, or uses an edge that the graph lacks.
+    """
+    given, count = overlay.graph.graph.get(SCHEDULE), len(overlay.nodes)
+    if given is None:
+        return None
+    if isinstance(given, list):
+        return _repeated(overlay, _listed(overlay, given))
+    name, _, text = str(given).partition(":")
+    number = int(text) if text.isascii() and text.isdigit() and len(text) < 7 else 0
+    if given == "one-peer-exponential":
+        return _repeated(overlay, exponential(count))
+    if name == "base" and number:
+        return _repeated(overlay, base_graph(count, number))
+    if given != "matchings" and not (name == "epidemic" and number):
+        names = "`one-peer-exponential`, `base:K`, `matchings`, `epidemic:S` or a list of rounds"
+        raise _wrong(overlay, names, given)
+    neighbors = [np.sort(np.array(around, dtype=np.int64)) for around in overlay.neighbor_indices()]
+
+    @lru_cache(maxsize=32)  # nodes in virtual time are at several rounds
+    def drawn(round_: int) -> Round:
+        rng = stream(seed, EVERYONE, f"schedule {round_}")
+        return _epidemic(neighbors, number, rng) if number else _matching(neighbors, rng)
+
+    return Schedule(drawn, None)
+
+
+def _epidemic(neighbors: Sequence[np.ndarray], count: int, rng: np.random.Generator) -> Round:
+    """Every node sends to `count` random neighbors (EL-Local; de Vos et al. 2023)."""
+    drawn = (rng.permutation(around)[:count].tolist() for around in neighbors)
+    return {node: dict.fromkeys(peers, EQUAL) for node, peers in enumerate(drawn)}
+
+
+def _matching(neighbors: Sequence[np.ndarray], rng: np.random.Generator) -> Round:
+    """In random order, each free node pairs up with a random free neighbor."""
+    is_free_N, pairs = np.ones(len(neighbors), dtype=bool), {}
+    for node in rng.permutation(len(neighbors)).tolist():
+        if is_free_N[node] and len(free := neighbors[node][is_free_N[neighbors[node]]]):
+            other = int(free[rng.integers(len(free))])
+            is_free_N[[node, other]] = False
+            pairs[node], pairs[other] = {other: EQUAL}, {node: EQUAL}
+    return pairs
+
+
+def _listed(overlay: Overlay, given: list[Any]) -> Rounds:
+    if not 0 < len(given) <= ROUNDS_MAX or not all(isinstance(one, list) for one in given):
+        raise _wrong(overlay, f"1 to {ROUNDS_MAX:,} rounds, each a list of messages", given)
+    place = {node: index for index, node in enumerate(overlay.nodes)}
+
+    def read(message: Any, round_: int) -> tuple[int, int, float]:
+        match message:
+            case [sender, receiver, *shares] if {str(sender), str(receiver)} <= place.keys():
+                share = shares[0] if len(shares) == 1 else None
+                if not shares or (isinstance(share, int | float) and 0 < share <= 1):
+                    return place[str(sender)], place[str(receiver)], share or EQUAL
+        expected = "`[SENDER, RECEIVER]` of the overlay's nodes, and perhaps a share in (0, 1]"
+        raise _wrong(overlay, expected, message, round_)
+
+    return [[read(message, r) for message in one] for r, one in enumerate(given, 1)]
+
+
+def _repeated(overlay: Overlay, rounds: Rounds) -> Schedule:
+    nodes, tables = overlay.nodes, []
+    has_shares = any(share for one in rounds for *_, share in one)
+    for round_, messages in enumerate(rounds or [[]], 1):
+        table: dict[int, dict[int, float]] = {}
+        taken_N = np.zeros(len(nodes))
+        for sender, receiver, share in messages:
+            ends = [nodes[sender], nodes[receiver]]
+            taken_N[receiver] += share
+            if not overlay.graph.has_edge(*ends) or receiver in table.get(sender, ()):
+                raise _wrong(overlay, "messages along edges, none twice in a round", ends, round_)
+            if has_shares and not (share and taken_N[receiver] < 1 + 1e-9):
+                expected = "a share for every message or for none, at most 1 for a receiver in all"
+                raise _wrong(overlay, expected, ends, round_)
+            table.setdefault(sender, {})[receiver] = share
+        tables.append(table)
+    return Schedule(lambda round_: tables[(round_ - 1) % len(tables)], len(tables), has_shares)
+
+
+def _wrong(overlay: Overlay, expected: str, got: object, round_: int = 0) -> OverlayError:
+    at = f"`schedule` of overlay `{overlay.name}`" + (f", round {round_}" if round_ else "")
+    return OverlayError(expected=expected, got=f"`{str(got)[:80]}`", at=at)
+
+
+class Consensus(NamedTuple):
+    """How fast a schedule averages."""
+
+    rounds: int | None
+    """Until `LEFT` of the distance is left; `None`: never."""
+    is_exact: bool
+    """Whether nothing is left then."""
+    messages: float
+    """Per node and round."""
+
+
+def consensus(schedule: Schedule, count: int, rng: np.random.Generator) -> Consensus:
+    """Averages random vectors by the schedule. A slow one is extrapolated from its second half."""
+    values_NT = rng.normal(size=(count, 16))
+    distances, messages = [float(np.linalg.norm(values_NT - values_NT.mean(0)))], 0
+    while distances[-1] > LEFT * distances[0] and len(distances) <= ROUNDS_MAX:
+        if messages > MESSAGES_MAX and len(distances) > 2 * (schedule.period or 1):
+            break
+        table = schedule.at(len(distances))
+        values_NT = _averaged(table, values_NT)
+        messages += sum(map(len, table.values()))
+        distances.append(float(np.linalg.norm(values_NT - values_NT.mean(0))))
+    played, last = len(distances) - 1, distances[-1]
+    rounds: int | None = played
+    if last > LEFT * distances[0]:
+        rate = math.log(distances[played // 2] / last) / (played - played // 2)
+        more = math.log(last / (LEFT * distances[0])) / rate if rate > 1e-12 else None
+        rounds = None if more is None else played + math.ceil(more)
+    return Consensus(rounds, last <= 1e-9 * distances[0], messages / count / max(1, played))
+
+
+def _averaged(table: Round, values_NT: np.ndarray) -> np.ndarray:
+    from scipy.sparse import coo_array
+
+    rows = [(to, of, share) for of, shares in table.items() for to, share in shares.items()]
+    receivers_M, senders_M, shares_M = np.array(rows).reshape(-1, 3).T
+    ends = receivers_M.astype(np.int64), senders_M.astype(np.int64)
+    equal_M = 1 / (1 + np.bincount(ends[0])[ends[0]])
+    w_NN = coo_array((np.where(shares_M, shares_M, equal_M), ends), (len(values_NT),) * 2)
+    return np.asarray(values_NT * (1 - w_NN.sum(1))[:, None] + w_NN @ values_NT)
