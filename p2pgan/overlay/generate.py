@@ -304,7 +304,7 @@ def _matchings(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
 
 def _epidemic(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     graph, degree = _candidates(spec, 1, rng)
-    count = spec.whole(0, "S, the receivers in a round", least=1, most=max(1, *degree)) or 1
+    count = spec.whole(0, "S, the receivers in a round", least=1, most=max(1, int(degree[0]))) or 1
     graph.graph[SCHEDULE] = f"epidemic:{count}"
     return graph, (count, *degree)
 

@@ -78,7 +78,7 @@ def schedule_of(overlay: Overlay, seed: int) -> Schedule | None:
 
     @lru_cache(maxsize=32)  # nodes in virtual time are at several rounds
     def drawn(round_: int) -> Round:
-        rng = stream(seed, EVERYONE, f"schedule {round_}")
+        rng = stream(seed, f"{EVERYONE}/{round_}", "overlay")
         return _epidemic(neighbors, number, rng) if number else _matching(neighbors, rng)
 
     return Schedule(drawn, None)
