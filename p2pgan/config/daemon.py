@@ -95,6 +95,13 @@ def http_place(address: str) -> tuple[str, int]:
 Preset = Literal["local", "lan", "wan"]
 
 
+TABLE_NODES_MAX = 1_000
+"""The largest overlay in which `membership.views=auto` keeps a table of all members."""
+
+VIEW_SIZES = {"active": (3, 32), "passive": (1, 256)}
+"""Bounds of partial views. Overlays of two neighbors each fall apart into rings."""
+
+
 class MembershipConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Failure detection in gossip runs; coordinators use deadlines. Unset keys follow the
     preset."""
@@ -117,6 +124,14 @@ class MembershipConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     """Connect the neighbors of a lost member."""
     joins: bool = True
     """Admit members that the overlay file lacks."""
+    views: Literal["auto", "table", "partial"] = "auto"
+    """`table`: every node knows all members. `partial`: each knows a few (HyParView), and the
+    overlay gives only its first neighbors. `auto`: `partial` above 1,000 nodes, if all other
+    settings go with it. The same at all nodes."""
+    active: int = 5
+    """Most neighbors under partial views."""
+    passive: int = 30
+    """Most members known besides, from which lost neighbors are replaced."""
 
     def __post_init__(self) -> None:
         for name in ("probe_s", "timeout_s", "suspicion", "rumor_s"):
@@ -125,6 +140,9 @@ class MembershipConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
             check(ok, f"membership.{name}", "more than 0", value)
         if self.helpers is not None:
             check_least("membership.helpers", self.helpers, 0)
+        for name, (least, most) in VIEW_SIZES.items():
+            size = getattr(self, name)
+            check(least <= size <= most, f"membership.{name}", f"{least} to {most} members", size)
 
 
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -11,6 +11,7 @@ from typing import Any, Final, Literal, get_args, get_origin
 import msgspec
 import tomli_w
 
+from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
 from p2pgan.errors import ConfigError, nearest
@@ -20,7 +21,11 @@ from p2pgan.user_code import OWN, identity, is_own
 
 
 def as_continued(tables: Mapping[str, Any]) -> dict[str, Any]:
-    """The settings by which a stored run goes on: MD-GAN keeps its number of batches."""
+    """The settings by which a stored run goes on: MD-GAN keeps its number of batches, and a large
+    run its table of members."""
+    nodes, members = tables.get("nodes"), tables.get("membership")
+    if isinstance(nodes, int) and nodes > TABLE_NODES_MAX and isinstance(members, Mapping):
+        tables = {**tables, "membership": {"views": "table", **members}}
     split = tables.get("md")
     if tables.get("algorithm") != "md-gan" or not isinstance(split, Mapping):
         return dict(tables)
@@ -103,6 +108,7 @@ ADDED: Final = (
     "train.optimizer",
     "train.learning_rate",
     "md.images",
+    *("membership.views", "membership.active", "membership.passive"),
 )
 """Keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""

@@ -6,7 +6,7 @@ Only the user who runs the node can reach the socket.
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import asdict
-from typing import Annotated, Final, get_args
+from typing import Annotated, Any, Final, get_args
 
 import msgspec
 
@@ -14,7 +14,7 @@ from p2pgan.daemon.control_socket import ask
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.protocol import events as ev
-from p2pgan.protocol.statistics import PeerMachineStatistics, PeerStatistics
+from p2pgan.protocol.statistics import MemberStatistics, PeerMachineStatistics, PeerStatistics
 from p2pgan.record.schema import LinkChanged
 
 ANSWER_TIMEOUT_S: Final = 3.0
@@ -105,6 +105,9 @@ class StatusAnswer(msgspec.Struct, frozen=True, kw_only=True, tag="status"):
     relayed: int = 0
     """Circuits relayed for other nodes."""
     relayed_bytes: int = 0
+    active_view: int | None = None
+    passive_view: int | None = None
+    """Sizes of partial views. A node that has those cannot count the members."""
 
 
 class PeerRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -248,8 +251,14 @@ def status_answer(
         is_paused=statistics.is_paused,
         is_degraded=statistics.is_degraded,
         **asdict(entrance),
-        **(asdict(statistics.members) if statistics.members is not None else {}),
+        **_of_members(statistics.members),
     )
+
+
+def _of_members(members: MemberStatistics | None) -> dict[str, Any]:
+    if members is not None and members.active_view is not None:
+        return {"active_view": members.active_view, "passive_view": members.passive_view}
+    return {} if members is None else asdict(members)
 
 
 def peers_answer(

@@ -128,6 +128,11 @@ def settings_of(charter: Charter) -> dict[str, Any]:
     score = tables.get("score")
     if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:
         common["score"] = {"scorer": score["scorer"]}  # the handshake refuses any other
+    members = tables.get("membership")
+    if isinstance(members, dict) and members.get("views") == "partial":
+        shared = ("views", "active", "passive")
+        common["membership"] = {key: members[key] for key in shared if key in members}
+        common["score"] = {**common.get("score", {}), "shared": False}
     return common
 
 

@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final, Literal
 
 import msgspec
+import numpy as np
 
 from p2pgan.config.daemon import MembershipConfig
 from p2pgan.node.saving import NodePlace
@@ -90,9 +91,10 @@ def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) ->
     """The failure detector's timing; `None` if it is off.
 
     Args:
-        auto: the preset that `auto` stands for in this shell.
+        auto: the preset that `auto` stands for in this shell; partial views are never `off`.
     """
-    preset = auto if config.preset == "auto" else config.preset
+    usual = "lan" if auto == "off" and config.views == "partial" else auto
+    preset = usual if config.preset == "auto" else config.preset
     if preset == "off":
         return None
     changes = {
@@ -103,22 +105,21 @@ def timing_of(config: MembershipConfig, auto: Literal["off", "local", "lan"]) ->
     return replace(PRESETS[preset], **changes)
 
 
+def shuffled(rng: np.random.Generator, peers: Sequence[str]) -> Sequence[str]:
+    return [peers[index] for index in rng.permutation(len(peers))]
+
+
 def around_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers, timing: Timing, views: Views
 ) -> OverlaySettings:
     """A peer's membership settings; `views` must have the members' base overlay."""
-    rng = stream(design.config.seed, seat.node, "probes")
-
-    def shuffled(peers: Sequence[str]) -> Sequence[str]:
-        return [peers[index] for index in rng.permutation(len(peers))]
-
     has_last_step = design.config.final != "none"
     settings = MembershipSettings(
         members=_rows(seat, company),
         timing=timing,
-        order=shuffled,
+        order=partial(shuffled, stream(design.config.seed, seat.node, "probes")),
         admits=design.config.membership.joins and not has_last_step,
-        knows=_known_to(seat),
+        knows=known_to(seat),
     )
     told = {"charter": _charter_of(seat, company)} if company.config and settings.admits else {}
     return OverlaySettings(
@@ -145,7 +146,7 @@ def arrivals_of(
     return JoinSettings(
         workers=tuple(workers),
         charter=_charter_of(seat, company),
-        knows=_known_to(seat),
+        knows=known_to(seat),
         are_told=links_workers(design),
     )
 
@@ -168,7 +169,7 @@ def _charter_of(place: NodePlace, known: KnownMembers) -> Callable[[Sequence[Mem
     return lambda members: charter_of(tuple(members))
 
 
-def _known_to(place: NodePlace) -> Callable[[str], bool]:
+def known_to(place: NodePlace) -> Callable[[str], bool]:
     """A test of whether a node's key is known; always true without keys."""
     return lambda node: place.keys is None or place.keys.public_of(node) is not None
 

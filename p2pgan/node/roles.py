@@ -31,6 +31,7 @@ from p2pgan.node.members import (
     links_workers,
     timing_of,
 )
+from p2pgan.node.partial_views import has_partial_views, with_partial_views
 from p2pgan.node.saving import NodePlace, Resumption, SealedState, positions, set_positions
 from p2pgan.node.vectors import (
     Attacker,
@@ -204,9 +205,10 @@ def check_algorithm(experiment: Experiment) -> None:
     """Refuses settings that nodes at their own pace cannot run.
 
     Raises:
-        ConfigError: for what `compatibility.OWN_PACE` lists, and for a user's draw that is wrong.
+        ConfigError: for what `compatibility.OWN_PACE` and `VIEWS` list, and for a wrong own draw.
     """
     refuse(compatibility.OWN_PACE, experiment.config, experiment.algorithm)
+    refuse(compatibility.VIEWS, experiment.config, experiment.algorithm)
     check_own_draw(experiment)
     if experiment.config.score.patience and experiment.config.final != "none":
         raise ConfigError(
@@ -248,7 +250,9 @@ def _peer(
     draws = peer_draws(experiment, place)
     settings = peer_settings(experiment, overlay, place, draws)
     timing = timing_of(experiment.config.membership, "lan")
-    if known is not None and timing is not None and settings.neighbors:
+    if known is not None and timing is not None and has_partial_views(experiment):
+        settings = with_partial_views(settings, experiment, place, known, timing)
+    elif known is not None and timing is not None and settings.neighbors:
         views = known.views or Views(known.base, mend=experiment.config.membership.mend)
         around = around_of(experiment, place, known, timing, views)
         now = views.of(around.membership.members).neighbors[place.node]

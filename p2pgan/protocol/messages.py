@@ -12,7 +12,10 @@ and number has a bound, each bound a name and a reason.
     Leave, LeaveAck                    ->
                                        <-       Welcome, Refuse, Credit, VectorAck, Invitation,
                                                 Leave, LeaveAck
-    Ping, Pong, Ask, Rumors, Summing  <-->      (either way)
+    Ping, Pong, Ask, Rumors, Summing,
+    Join, ForwardJoin, Neighbor,
+    NeighborReply, Disconnect,
+    Shuffle, ShuffleReply             <-->      (either way)
 """
 
 from typing import Annotated, Final, Literal, get_args
@@ -63,6 +66,12 @@ MAX_RUMORS: Final = 8
 
 MAX_DOUBTERS: Final = 3
 """Suspecting nodes listed in a row: the first, and two confirmations."""
+
+MAX_CONTACTS: Final = 8
+"""Members in a shuffle or its answer; so many of the longest fit into a header."""
+
+MAX_WALK: Final = 6
+"""Steps of a random walk over active views: HyParView's ARWL for 10,000 nodes."""
 
 MAX_TRAIL: Final = 64
 """Visited nodes listed for a swapped network: above nearly any degree, and under 400 bytes."""
@@ -408,6 +417,59 @@ class Rumors(_Message, frozen=True, kw_only=True, tag="rumors"):
     """Whether the sender wants the other's table in return."""
 
 
+class Contact(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
+    """A member in a partial view."""
+
+    node: Name
+    address: Address
+
+
+Steps = Annotated[int, msgspec.Meta(ge=0, le=MAX_WALK)]
+"""The steps that a walk has left."""
+
+
+class Join(_Message, frozen=True, kw_only=True, tag="join"):
+    """A newcomer asks to become a neighbor, and to be made known by walks."""
+
+
+class ForwardJoin(_Message, frozen=True, kw_only=True, tag="forward_join"):
+    """A walk, at whose end a newcomer gets a neighbor."""
+
+    newcomer: Contact
+    steps: Steps
+
+
+class Neighbor(_Message, frozen=True, kw_only=True, tag="neighbor"):
+    """Asks for a place in the receiver's active view."""
+
+    is_urgent: bool = False
+    """Whether a full view is to make room."""
+
+
+class NeighborReply(_Message, frozen=True, kw_only=True, tag="neighbor_reply"):
+    """The answer to a `Join` or a `Neighbor`."""
+
+    is_accepted: bool
+
+
+class Disconnect(_Message, frozen=True, kw_only=True, tag="disconnect"):
+    """The receiver is not in the sender's active view."""
+
+
+class Shuffle(_Message, frozen=True, kw_only=True, tag="shuffle"):
+    """A walk, at whose end some members that its origin knows are traded for others."""
+
+    origin: Contact
+    contacts: Annotated[tuple[Contact, ...], msgspec.Meta(max_length=MAX_CONTACTS - 1)]
+    steps: Steps
+
+
+class ShuffleReply(_Message, frozen=True, kw_only=True, tag="shuffle_reply"):
+    """The members that the end of a `Shuffle` gives to its origin."""
+
+    contacts: Annotated[tuple[Contact, ...], msgspec.Meta(max_length=MAX_CONTACTS)]
+
+
 class Summand(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """A node's row in the common sum, forwarded by the others."""
 
@@ -528,7 +590,10 @@ class LeaveAck(_Message, frozen=True, kw_only=True, tag="leave_ack"):
 News = Trained | Waits | Votes
 """The messages of the last step."""
 
-Talk = Ping | Pong | Ask | Rumors
+ViewTalk = Join | ForwardJoin | Neighbor | NeighborReply | Disconnect | Shuffle | ShuffleReply
+"""The messages of partial views. Only nodes that have agreed on those send them."""
+
+Talk = Ping | Pong | Ask | Rumors | ViewTalk
 """The messages of the membership, valid on either connection."""
 
 Orders = Assign | Move | Expect | Release

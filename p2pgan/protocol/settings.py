@@ -14,6 +14,7 @@ from p2pgan.protocol.messages import (
     MAX_VECTOR_BYTES,
     NET_WORD_BYTES,
     Chunk,
+    Contact,
     Member,
     Name,
     Nets,
@@ -66,7 +67,7 @@ class MembershipSettings:
     """The initial members, and how they are watched."""
 
     members: tuple[Member, ...]
-    """The initial table, with our own row."""
+    """The initial table or the initial views, with our own row."""
     timing: Timing
     order: Callable[[Sequence[str]], Sequence[str]]
     """A permutation, drawn from the seed."""
@@ -75,6 +76,20 @@ class MembershipSettings:
     knows: Callable[[str], bool] = lambda node: True
     """Whether a new id may join. With keys, its key must be known; otherwise one member could
     surround a node with invented ones."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ViewSettings:
+    """The settings of partial views."""
+
+    active: int
+    """Most neighbors."""
+    passive: int
+    """Most members known besides."""
+    joins: bool = False
+    """Whether our first neighbor is a contact that does not know us."""
+    is_valid: Callable[[Contact], bool] = lambda contact: bool(contact.address)
+    """Whether the shell can use a member's id and address."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,8 +107,13 @@ class OverlaySettings:
     """The settings for an overlay whose members change."""
 
     membership: MembershipSettings
-    overlay_of: Callable[[Sequence[Member]], OverlayView]
+    overlay_of: Callable[[Sequence[Member]], OverlayView] = lambda members: OverlayView(
+        neighbors={}, edges=0
+    )
     """Computes the overlay from all rows, including dead and departed members."""
+    views: ViewSettings | None = None
+    """`None`: every node has a table of all members. Partial views read neither `overlay_of` nor
+    `anchors`."""
     charter: Callable[[Sequence[Member]], bytes] = lambda members: b""
     """Encodes the charter for newcomers (`links.charter`); empty: the run is closed."""
     is_new: bool = False

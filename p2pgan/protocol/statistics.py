@@ -1,6 +1,6 @@
 """Counters of vectors, and immutable snapshots of a machine for status pages."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Literal
 
@@ -29,6 +29,24 @@ class VectorCounts:
         self.dropped += 1
         known = reason_of(reason)
         self.dropped_reasons[known] = self.dropped_reasons.get(known, 0) + 1
+
+
+class CountsByPeer(dict[str, VectorCounts]):
+    """The counts of each peer. Those of forgotten peers add up, late ones included."""
+
+    def __init__(self, peers: Iterable[str]) -> None:
+        super().__init__({peer: VectorCounts() for peer in peers})
+        self.former = VectorCounts()
+
+    def __missing__(self, peer: str) -> VectorCounts:
+        return self.former
+
+    def forget(self, peer: str) -> None:
+        counts, reasons = asdict(self.pop(peer)), self.former.dropped_reasons
+        for reason, count in counts.pop("dropped_reasons").items():
+            reasons[reason] = reasons.get(reason, 0) + count
+        for name, count in counts.items():
+            setattr(self.former, name, getattr(self.former, name) + count)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,6 +125,10 @@ class MemberStatistics:
     left: int
     local_health: int
     """Lifeguard's local health, from 0 (best) to 8."""
+    active_view: int | None = None
+    passive_view: int | None = None
+    """Sizes of partial views. With them, the counts above are of the node, its neighbors and the
+    silent members that it remembers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

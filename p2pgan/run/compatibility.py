@@ -349,6 +349,26 @@ PERMUTATION: Final = (
     Refusal(ALL - _COORDINATED, "exchange.draw=permutation", "`push` or `auto`", NO_PERMUTATION),
 )
 
+_PARTIAL: Final = "membership.views=partial"
+_TABLE: Final = "`membership.views=table` has it"
+VIEWS: Final = (
+    Refusal({"own draw", "own mixer"}, _PARTIAL,
+            "`table` with a schedule or an own algorithm, which may look at the whole overlay"),
+    Refusal(ALL - {"average", "images"}, f"{_ALWAYS} & {_PARTIAL}",
+            "`gossip`, `gossip-ind` or `gossip-samples`, whose exchanges do not count on lasting "
+            "neighbors", beside=_PARTIAL),
+    Refusal(ALL, f"final & {_PARTIAL}", "`none`: a last step needs all members", _TABLE, _PARTIAL),
+    Refusal(ALL, f"score.shared=true & dataset=own|sites:* & {_PARTIAL}",
+            "`false`: a sum of statistics needs all members", "set `score.shared=false`", _PARTIAL),
+    Refusal(ALL, f"{_RULE} & {_PARTIAL}",
+            "`mean`: robust rules count on few attackers among the neighbors, and here any member "
+            "can become one", _TABLE, _PARTIAL),
+    Refusal(ALL, f"{_SPARSE} & {_PARTIAL}", "`none`: copies are kept for lasting neighbors", _TABLE,
+            _PARTIAL),
+    Refusal(ALL, f"membership.preset=off or membership.mend & {_PARTIAL}",
+            "`{default}`: partial views replace the neighbors that fail", _TABLE, _PARTIAL),
+)
+
 OWN_PACE: Final = (
     Refusal({"pooled"}, _ALWAYS, "an algorithm whose nodes keep their data, such as `gossip`",
             f"{_SIMULATE} runs it"),
@@ -405,6 +425,7 @@ STAND_IN: Final = (
     Refusal(ALL, "replay.share", "0: there are no images to learn from"),
     Refusal(ALL, "score.final_samples", "0: there are no images whose quality could be measured"),
     *PERMUTATION,
+    *VIEWS,
 )
 
 RANKS: Final = (
@@ -462,6 +483,7 @@ TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
     "on an overlay with a schedule": SCHEDULE,
     "where the schedule gives shares (`base`)": SHARES,
     "in daemons and in virtual time": OWN_PACE,
+    "with partial views": VIEWS,
     "in virtual time": (*LINKS, *PATIENCE),
     "in virtual time without networks (`--train`)": STAND_IN,
     "in several processes (`torchrun`)": RANKS,

@@ -38,9 +38,9 @@ class Charter(msgspec.Struct, frozen=True, kw_only=True):
     config: str
     """The shared settings, TOML."""
     overlay: str
-    """The initial overlay, node-link JSON."""
+    """The initial overlay, node-link JSON. With partial views, a star of `members`."""
     members: Annotated[tuple[Member, ...], msgspec.Meta(max_length=MAX_CHARTER_MEMBERS)]
-    """All members, past and present."""
+    """All members, past and present. With partial views, the one asked and those it knows."""
 
     def encode(self) -> bytes:
         return msgspec.msgpack.encode(self)

@@ -44,7 +44,11 @@ LINE_HASH_BYTES: Final = 2
 """Only locates a difference for the error text; `architecture` keeps other networks out."""
 
 OTHER_NETWORKS: Final = "the networks differ"
-"""Begins the text of a refusal that says more than its code, and so goes to the log."""
+OTHER_VIEWS: Final = "`membership.views` differs"
+"""Begin the text of a refusal that says more than its code, and so goes to the log."""
+
+PARTIAL_VIEWS: Final = "+views"
+"""Ends the `architecture` of a node with partial views."""
 
 MAX_FAULTS: Final = 8
 """Faults, less good vectors, at which a peer is refused. On a lossless connection an honest peer
@@ -229,6 +233,9 @@ def disagreement(hello: Hello, us: Identity) -> Refusal | None:
         )
     if (hello.outline or b"") != us.outline_hashes:
         return Refusal(code="architecture", text=_other_networks(hello, us))
+    if hello.architecture.endswith(PARTIAL_VIEWS) != us.architecture.endswith(PARTIAL_VIEWS):
+        ours = "partial" if us.architecture.endswith(PARTIAL_VIEWS) else "table"
+        return Refusal(code="architecture", text=f"{OTHER_VIEWS}: `{us.node}` has `{ours}`")
     if hello.architecture != us.architecture:
         return Refusal(
             code="architecture",

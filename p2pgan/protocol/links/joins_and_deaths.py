@@ -8,7 +8,7 @@ Connections to anchors stay open, and so do those to dead members, in case a par
 
 import math
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from p2pgan.protocol.core import Core
@@ -20,7 +20,7 @@ from p2pgan.protocol.membership.swim import Membership
 from p2pgan.protocol.membership.table import Change
 from p2pgan.protocol.messages import Hello, Inquire, Member, Message, Rumors, Talk, Welcome
 from p2pgan.protocol.settings import OverlaySettings
-from p2pgan.protocol.statistics import MemberStatistics
+from p2pgan.protocol.statistics import MemberStatistics, PeerStatistics
 from p2pgan.protocol.vectors.exchanges import Exchanges
 from p2pgan.record import schema
 
@@ -254,6 +254,10 @@ class Rewiring:
         if peer in self._loose or peer not in self._dialled:
             return "detached"
         return "degraded" if peer in self.membership.degraded else ""
+
+    def shown(self, peers: Iterable[PeerStatistics]) -> Sequence[PeerStatistics]:
+        """The links that a status page lists: all."""
+        return list(peers)
 
     def statistics(self) -> MemberStatistics:
         membership = self.membership

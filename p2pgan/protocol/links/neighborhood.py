@@ -13,6 +13,7 @@ from p2pgan.protocol.links.charter import closed
 from p2pgan.protocol.links.handshake import (
     MAX_FAULTS,
     OTHER_NETWORKS,
+    OTHER_VIEWS,
     Link,
     Outward,
     Refusal,
@@ -79,8 +80,8 @@ class Neighborhood:
     """
 
     __slots__ = ("_changed", "_core", "_greetings", "_ready", "_recorded", "_sorted", "_unsettled",
-                 "invitation", "is_disputed", "knocks", "links", "own", "refusals", "routes",
-                 "routes_lost", "strangers")  # fmt: skip
+                 "invitation", "is_disputed", "is_open", "is_witness", "knocks", "links", "own",
+                 "refusals", "routes", "routes_lost", "strangers")  # fmt: skip
 
     def __init__(self, core: Core) -> None:
         self._core = core
@@ -108,11 +109,22 @@ class Neighborhood:
         """Answers an `Inquire`."""
         self.knocks: Callable[[Hello], bool] = lambda hello: True
         """Sees each `Hello` first, and may add a link. `False` leaves it unanswered for now."""
+        self.is_open = False
+        """Whether links to others than neighbors come and go. The log then leaves those out."""
+        self.is_witness: Callable[[str], bool] = lambda peer: True
+        """Whether a peer counts if it says that our id is taken."""
 
     def add(self, peer: str) -> None:
         """Adds a link for a new neighbor."""
         link = self.links[peer] = Link(peer=peer)
         self._note(link)
+
+    def forget(self, peer: str) -> None:
+        """Removes a link that is neither attached nor dialled."""
+        self._unbind(self.links[peer])
+        self._greetings.drop(peer)
+        self._changed.discard(peer)
+        del self.links[peer]
 
     def attach(self, peer: str, is_attached: bool) -> None:
         """Sets whether the overlay has the edge to a linked peer."""
@@ -222,13 +234,16 @@ class Neighborhood:
     def lose(self, peer: str, reason: str = "disconnected") -> None:
         """Marks our connection as down. The peer's connection to us stays."""
         link = self.link_of(peer)
-        if link.outward is Outward.READY:
+        if link.outward is Outward.READY and self._is_logged(link):
             told = "left" if link.left else reason
             self._core.log(schema.PeerLost(peer=peer, reason=told))
         link.outward = Outward.DOWN
         self._note(link)
         if link.faults < MAX_FAULTS:
             self._greetings.drop(peer)
+
+    def _is_logged(self, link: Link) -> bool:
+        return link.is_attached or not self.is_open
 
     def answer_hello(
         self, route: bytes, hello: Hello, *, round: int, is_leaving: bool
@@ -246,7 +261,8 @@ class Neighborhood:
         if link is not None and link.is_gone(hello.boot):
             self.strangers += 1
             return None
-        refusal = check_hello(hello, self._core.us, link)
+        guest = Link(peer=hello.node) if self.is_open and is_leaving else None
+        refusal = check_hello(hello, self._core.us, link or guest)
         if refusal is None and is_leaving:
             refusal = leaving(self._core.us.node)
         if refusal is not None or link is None:
@@ -292,7 +308,8 @@ class Neighborhood:
         self._note(link)
         if is_taken:
             self._greetings.drop(link.peer)
-            self._core.log(schema.PeerJoined(peer=link.peer))
+            if self._is_logged(link):
+                self._core.log(schema.PeerJoined(peer=link.peer))
         return is_taken
 
     def refused(self, link: Link, refuse: Refuse, *, is_new: bool = False) -> None:
@@ -322,6 +339,7 @@ class Neighborhood:
         self.is_disputed = any(link.outward in awaited and not link.is_settled for link in links)
         refused = [link for link in links if link.outward is Outward.REFUSED]
         deny = [link.peer for link in refused if link.refusal == "identity_taken"]
+        deny = [peer for peer in deny if self.is_witness(peer)]
         return deny[-1] if not self.is_disputed and len(deny) > len(self._ready) else ""
 
     def forgive(self, link: Link) -> None:
@@ -357,7 +375,7 @@ class Neighborhood:
         """Counts a fault for the sender of undecodable bytes."""
         link = None
         if event.peer is not None:
-            link = self.link_of(event.peer)
+            link = self.links.get(event.peer) if self.is_open else self.link_of(event.peer)
         elif event.route is not None and self._has_kept(event.route, event.caller):
             link = self.caller(event.route)
         if link is not None:
@@ -422,7 +440,7 @@ class Neighborhood:
         key = (node, code, by)
         if key not in self._recorded and len(self._recorded) < MAX_REFUSALS_RECORDED:
             self._recorded.add(key)
-            detail = text if text.startswith(OTHER_NETWORKS) else None
+            detail = text if text.startswith((OTHER_NETWORKS, OTHER_VIEWS)) else None
             self._core.log(schema.PeerRefused(peer=node, reason=code, by=by, detail=detail))
 
     def validate(self) -> None:

@@ -31,7 +31,7 @@ from p2pgan.protocol.membership.table import (
     Suspicions,
     joined,
 )
-from p2pgan.protocol.messages import MAX_COUNT, Ask, Member, Ping, Pong, Rumors, Talk
+from p2pgan.protocol.messages import MAX_COUNT, Ask, Member, Ping, Pong, Rumors, Talk, ViewTalk
 from p2pgan.protocol.settings import MembershipSettings
 from p2pgan.record import schema
 
@@ -211,7 +211,7 @@ class Membership:
         """Handles a member's message, and ignores a stranger's."""
         if not self._is_running or peer == self._core.us.node:
             return
-        if self._table.row(peer) is None:
+        if self._table.row(peer) is None or isinstance(message, ViewTalk):
             self.refused += 1
             return
         self._probes.heard(peer)

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from p2pgan.gan.cohort import Trainees
 from p2pgan.node.members import KnownMembers, Views, timing_of
@@ -19,10 +20,15 @@ from p2pgan.types import COORDINATOR
 
 Write = Callable[[Path, bytes], None]
 
+PORTS: Final = 65_535
+
 
 def addresses_of(nodes: Iterable[str]) -> dict[str, str]:
     """Placeholder addresses, which give membership messages their real length."""
-    return {node: f"tcp://10.0.0.1:{1 + number}" for number, node in enumerate(nodes)}
+    return {
+        node: f"tcp://10.0.0.{1 + number // PORTS}:{1 + number % PORTS}"
+        for number, node in enumerate(nodes)
+    }
 
 
 class CohortNodes:

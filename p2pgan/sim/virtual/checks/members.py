@@ -1,16 +1,21 @@
 """Invariants of membership: after the last fault, links and member tables match reality."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final
 
+import networkx as nx
+
 from p2pgan.node.members import timing_of
+from p2pgan.node.partial_views import has_partial_views
 from p2pgan.overlay.mending import adjacency_now
 from p2pgan.protocol.links.joins_and_deaths import GONE
 from p2pgan.protocol.links.neighborhood import GREET_AGAIN_MAX_S, REFUSED_S
+from p2pgan.protocol.membership.hyparview import SHUFFLE_TURNS
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.settings import Timing
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S
+from p2pgan.sim.virtual.world import World
 
 HANDSHAKE_S: Final = 10.0
 """For the dialling, a greeting and its answer, with latencies of seconds."""
@@ -26,13 +31,14 @@ LEAVES: Final = frozenset({Phase.SAVING, Phase.LEAVING, Phase.CLOSED})
 class LinksHeal(Invariant):
     """Between long undisturbed neighbors, a link is ready exactly if the peer is awake.
 
-    Nodes that are about to leave are exempt.
+    Nodes that are about to leave are exempt, and partial views do not keep the overlay's edges.
     """
 
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         neighbors = ground.world.neighbors
-        self._pairs = [(node, peer) for node, peers in neighbors.items() for peer in peers]
+        pairs = ((node, peer) for node, peers in neighbors.items() for peer in peers)
+        self._pairs = [] if _has_views(ground) else list(pairs)
 
     def sweep(self) -> None:
         ground = self.ground
@@ -81,7 +87,7 @@ class MemberTablesHeal(Invariant):
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         timing = timing_of(ground.design.config.membership, "off")
-        self._settled_s = settled_s(timing) if timing is not None else None
+        self._settled_s = None if timing is None or _has_views(ground) else settled_s(timing)
         self._components = [
             frozenset(component) for component in ground.design.overlay.components()
         ]
@@ -129,3 +135,75 @@ class MemberTablesHeal(Invariant):
 def settled_s(timing: Timing) -> float:
     """How long it may take until all agree, after the links have healed."""
     return HEALED_S + SUSPICIONS * timing.suspicion * timing.probe_s + NEWS_S
+
+
+def _has_views(ground: Ground) -> bool:
+    is_watched = timing_of(ground.design.config.membership, "off") is not None
+    return is_watched and has_partial_views(ground.design)
+
+
+def active_views(world: World) -> dict[str, set[str]]:
+    """The neighbors of each awake node, whatever the state of their links."""
+    views = {}
+    for node in world.living:
+        if not world.is_suspended(node):
+            peers = world.members[node].statistics().peers
+            views[node] = {one.peer for one in peers if one.state not in ("detached", "left")}
+    return views
+
+
+def pieces(views: Mapping[str, Collection[str]]) -> int:
+    """The connected components of these nodes, by the edges that both ends have."""
+    graph = nx.Graph()
+    graph.add_nodes_from(views)
+    graph.add_edges_from((a, b) for a in views for b in views[a] if a in views.get(b, ()))
+    return int(nx.number_connected_components(graph))
+
+
+class PartialViewsHeal(Invariant):
+    """Partial views stay within their sizes. After calm they are symmetric, hold only awake nodes,
+    and connect all of those.
+
+    Views go on changing, so a flaw counts only if two sweeps in a row see it.
+    """
+
+    def __init__(self, ground: Ground) -> None:
+        super().__init__(ground)
+        self._config = config = ground.design.config.membership
+        timing = timing_of(config, "off")
+        self._settled_s = None
+        if timing is not None and _has_views(ground):
+            self._settled_s = HEALED_S + config.active * SHUFFLE_TURNS * timing.probe_s
+        self._flaws: set[tuple[str, str, str]] = set()
+
+    def sweep(self) -> None:
+        ground, settled_s = self.ground, self._settled_s
+        if settled_s is None:
+            return
+        for node in ground.world.living:
+            known, most = len(ground.peer(node).members()) - 1, self._config
+            if known > most.active + most.passive:
+                expected = f"views of {most.active} and {most.passive} members"
+                ground.fail(node, expected=expected, got=f"{known}")
+        before, self._flaws = self._flaws, self._found() if self._is_calm(settled_s) else set()
+        for node, expected, got in sorted(before & self._flaws):
+            ground.fail(node, expected=f"{expected} after {settled_s:.0f} s", got=got)
+
+    def _is_calm(self, settled_s: float) -> bool:
+        ground = self.ground
+        return ground.calm_s() > settled_s and not any(
+            ground.now - ground.weather.last_s(node) <= settled_s or is_leaving(ground, node)
+            for node in ground.design.nodes
+        )
+
+    def _found(self) -> set[tuple[str, str, str]]:
+        views = active_views(self.ground.world)
+        flaws = {
+            (node, "symmetric views of awake nodes", f"`{peer}` in this one alone")
+            for node, peers in views.items()
+            for peer in peers
+            if node not in views.get(peer, ())
+        }
+        if (count := pieces(views)) > 1:
+            flaws.add((min(views), "connected views", f"{count} pieces"))
+        return flaws

@@ -1,0 +1,126 @@
+"""Which runs have partial views, and what a node's views and charter begin with."""
+
+import hashlib
+import heapq
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import lru_cache, partial
+from typing import Final
+
+import msgspec
+import networkx as nx
+import tomli_w
+
+from p2pgan.config.daemon import TABLE_NODES_MAX
+from p2pgan.config.toml import merge, nested, tables_of
+from p2pgan.errors import OverlayError
+from p2pgan.node.members import KnownMembers, known_to, shuffled
+from p2pgan.node.saving import NodePlace
+from p2pgan.overlay.addresses import check_address
+from p2pgan.overlay.formats import nodelink
+from p2pgan.overlay.graph import Overlay, is_id
+from p2pgan.protocol.links.charter import Charter
+from p2pgan.protocol.links.handshake import PARTIAL_VIEWS
+from p2pgan.protocol.messages import Contact, Member
+from p2pgan.protocol.settings import (
+    MembershipSettings,
+    OverlaySettings,
+    PeerSettings,
+    Timing,
+    ViewSettings,
+)
+from p2pgan.run.compatibility import VIEWS, refuse
+from p2pgan.run.plan import RunPlan
+from p2pgan.seeds import stream
+
+INVITED: Final = 8
+"""Members in a charter: the one that is asked, and some to fall back on."""
+
+
+def has_partial_views(plan: RunPlan) -> bool:
+    """Whether a run's membership, if it has one, is by partial views.
+
+    Raises:
+        ConfigError: if they are asked for, and other settings do not go with them.
+    """
+    config, chosen = plan.config, plan.algorithm
+    if config.membership.views == "partial":
+        refuse(VIEWS, config, chosen)
+        return True
+    if config.membership.views == "table" or len(plan.nodes) <= TABLE_NODES_MAX:
+        return False
+    # So many nodes share no statistics, whatever `score.shared` says.
+    tried = msgspec.structs.replace(
+        config,
+        membership=msgspec.structs.replace(config.membership, views="partial"),
+        score=msgspec.structs.replace(config.score, shared=False),
+    )
+    return not any(row.concerns(chosen) and row.refused(tried) for row in VIEWS)
+
+
+def with_partial_views(
+    settings: PeerSettings, plan: RunPlan, place: NodePlace, known: KnownMembers, timing: Timing
+) -> PeerSettings:
+    """A peer's settings with its first views.
+
+    A founder begins with its neighbors in the overlay, and random founders as its passive view. A
+    newcomer begins with the members of its charter, the first of which is its contact.
+    """
+    config, base, us = plan.config.membership, known.base, place.node
+    rng = stream(plan.config.seed, us, "probes")
+    if known.members:
+        others = {row.node: row.address for row in known.members if row.node != us}
+        neighbors, address = tuple(others)[:1], known.address
+    else:
+        ranked = heapq.nlargest(config.active, settings.neighbors, key=partial(_rank, us))
+        neighbors = tuple(peer for peer in settings.neighbors if peer in ranked)
+        count = len(base.nodes)
+        drawn = (base.nodes[i] for i in rng.choice(count, min(count, config.passive), False))
+        others = {node: base.address(node) or "" for node in (*neighbors, *drawn) if node != us}
+        address = known.address or base.address(us) or ""
+    has_key = known_to(place)
+    rows = (Member(node=node, address=at) for node, at in others.items())
+    membership = MembershipSettings(
+        members=(Member(node=us, boot=place.boot, address=address), *rows),
+        timing=timing,
+        order=partial(shuffled, rng),
+        admits=config.joins,
+        knows=has_key if config.joins else lambda node: node in base.graph and has_key(node),
+    )
+    sizes = ViewSettings(
+        active=config.active, passive=config.passive, joins=bool(known.members), is_valid=_is_valid
+    )
+    around = OverlaySettings(membership=membership, views=sizes, is_new=known.is_new)
+    if known.config and config.joins:
+        around = replace(around, charter=_charter_of(place.run, known.config))
+    architecture = settings.identity.architecture + PARTIAL_VIEWS
+    identity = replace(settings.identity, architecture=architecture)
+    return replace(settings, identity=identity, neighbors=neighbors, around=around)
+
+
+def _rank(node: str, other: str) -> bytes:
+    """A hash of an edge, so that both ends tend to keep the same ones of too many."""
+    return hashlib.blake2b("\x1f".join(sorted((node, other))).encode(), digest_size=8).digest()
+
+
+def _is_valid(contact: Contact) -> bool:
+    try:
+        check_address(contact.address, contact.node)
+    except OverlayError:
+        return False
+    return is_id(contact.node)
+
+
+def _charter_of(run: str, config: str) -> Callable[[Sequence[Member]], bytes]:
+    """A function that encodes the charter for a node's rows, its own first."""
+    # A newcomer sees too few members for `auto` to decide.
+    told = merge(tables_of(config, "the run's settings"), nested("membership.views", "partial"))
+    settings = tomli_w.dumps(told)
+
+    @lru_cache(maxsize=1)
+    def charter_of(members: tuple[Member, ...]) -> bytes:
+        star = Overlay("contacts", nx.star_graph([row.node for row in members]))
+        overlay = nodelink.render(star).decode()
+        return Charter(run=run, config=settings, overlay=overlay, members=members).encode()
+
+    return lambda members: charter_of(tuple(members[:INVITED]))

@@ -1,0 +1,264 @@
+"""Keeps a node's links equal to its active view, where no node knows all members.
+
+Any caller of the run gets a link, over which it may ask to become a neighbor. Vectors are taken
+from neighbors alone, and from former ones for `handshake.DETACHED_S`. Our connection to a member
+that the views no longer need closes once its vectors are answered, and the link is then forgotten
+with all that was kept for it.
+"""
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.instructions import Dial, HangUp
+from p2pgan.protocol.links.charter import answer, closed
+from p2pgan.protocol.links.handshake import DETACHED_S, Link, Outward, check_hello
+from p2pgan.protocol.links.joins_and_deaths import NEVER_MET_S, Rewiring
+from p2pgan.protocol.links.neighborhood import Neighborhood
+from p2pgan.protocol.membership.hyparview import HyParView
+from p2pgan.protocol.messages import Contact, Hello, Inquire, Message, Talk, Welcome
+from p2pgan.protocol.settings import OverlaySettings, ViewSettings
+from p2pgan.protocol.statistics import MemberStatistics, PeerStatistics, VectorCounts
+from p2pgan.protocol.vectors.exchanges import Exchanges
+from p2pgan.record import schema
+
+MAX_SPARE_LINKS: Final = 32
+"""Links that the views do not need: to callers and former neighbors. The oldest gives way."""
+
+FORMER: Final = "(former)"
+"""Stands for all forgotten peers in the counts of vectors."""
+
+
+class ViewLinks:
+    """Takes the place of `Rewiring` under partial views.
+
+    Invariants: exactly the neighbors are attached, and they are dialled; every link is either
+    needed by the views or spare.
+    """
+
+    __slots__ = ("_addresses", "_around", "_charter", "_core", "_dialled", "_exchanges",
+                 "_has_left", "_neighborhood", "_spare", "membership")  # fmt: skip
+
+    def __init__(
+        self,
+        core: Core,
+        around: OverlaySettings,
+        sizes: ViewSettings,
+        neighborhood: Neighborhood,
+        exchanges: Exchanges,
+    ) -> None:
+        self._core, self._around = core, around
+        self._neighborhood, self._exchanges = neighborhood, exchanges
+        self.membership = HyParView(core, around.membership, sizes, self)
+        self._addresses: dict[str, str] = {}
+        """Where each linked peer listens."""
+        self._dialled: dict[str, str] = {}
+        self._spare: dict[str, float] = {}
+        """Since when each link that the views do not need is idle, the oldest first."""
+        self._charter = b""
+        self._has_left = False
+        neighborhood.is_open = True
+        neighborhood.own = lambda: self.membership.own
+        neighborhood.invitation = self._invitation
+        neighborhood.is_witness = self.membership.is_first
+
+    # -- what the views ask ------------------------------------------------------------------------
+
+    def say(self, peer: str, message: Talk) -> bool:
+        link = self._neighborhood.links.get(peer)
+        return link is not None and self._neighborhood.say(link, message)
+
+    def is_up(self, peer: str) -> bool:
+        link = self._neighborhood.links.get(peer)
+        return link is not None and link.outward is Outward.READY
+
+    def has_left(self, peer: str) -> bool:
+        return self._neighborhood.links[peer].left
+
+    def contact(self, peer: str) -> Contact | None:
+        address = self._addresses.get(peer)
+        return Contact(node=peer, address=address) if address else None
+
+    def call(self, contact: Contact) -> None:
+        peer = contact.node
+        self._meet(peer)
+        self._spare.pop(peer, None)
+        if self._dialled.get(peer) != contact.address and not self.is_up(peer):
+            self._neighborhood.lose(peer)
+            self._dialled[peer] = self._addresses[peer] = contact.address
+            self._core.emit(Dial(peer=peer, address=contact.address))
+
+    def attach(self, contact: Contact) -> None:
+        self.call(contact)
+        self._neighborhood.attach(contact.node, True)
+        if self.is_up(contact.node):
+            self._core.log(schema.PeerJoined(peer=contact.node))
+
+    def detach(self, peer: str, reason: str) -> None:
+        if reason == "silent" or self.is_up(peer):
+            self._core.log(schema.PeerLost(peer=peer, reason=reason))
+        self._neighborhood.attach(peer, False)
+        self._idle(peer)
+
+    def sweep(self) -> None:
+        """Closes the connections that have been idle for a turn, and forgets old links."""
+        now, turn_s = self._core.now, self._around.membership.timing.probe_s
+        for peer in self._dialled:
+            if peer not in self._spare and not self.membership.needs(peer):
+                self._idle(peer)
+        for peer, since_s in list(self._spare.items()):
+            if now >= since_s + max(DETACHED_S, turn_s):
+                self._forget(peer)
+            elif peer in self._dialled and now > since_s and not self._exchanges.owes(peer):
+                self._hang_up(peer)
+
+    # -- what happens ------------------------------------------------------------------------------
+
+    def start(self, address: str) -> None:
+        """Starts the views. An advertised address overrides `address`."""
+        is_founder = self._around.views is not None and not self._around.views.joins
+        wait_s = max(NEVER_MET_S, self._core.settings.wait_s) if is_founder else 0.0
+        self.membership.start(self.membership.own.address or address, wait_s)
+
+    def begin(self) -> None:
+        """Training begins, which changes nothing here."""
+
+    def follow(self) -> None:
+        """Links follow the views at once, so nothing is left to do."""
+
+    def tidy(self) -> None:
+        """Forgets the oldest spare links, if there are too many."""
+        while len(self._spare) > MAX_SPARE_LINKS:
+            self._forget(next(iter(self._spare)))
+
+    def called(self, route: bytes, hello: Hello) -> None:
+        """Gives a compatible caller a link, and follows a change of its address."""
+        del route
+        peer, link = hello.node, self._neighborhood.links.get(hello.node)
+        if check_hello(hello, self._core.us, link or Link(peer=peer)) is not None:
+            return
+        contact = Contact(node=peer, address=hello.address)
+        if (link is not None and link.is_gone(hello.boot)) or not self.membership.admits(contact):
+            return
+        self._meet(peer)
+        if not self.membership.needs(peer):
+            self._idle(peer)
+        if self._addresses.get(peer) != hello.address and not self.is_up(peer):
+            self._addresses[peer] = hello.address
+            self.membership.views.moved(contact)
+            if peer in self.membership.views.active:
+                self.call(contact)
+
+    def welcomed(self, link: Link, welcome: Welcome) -> None:
+        del welcome
+        self.membership.connected(link.peer)
+
+    def hear(self, peer: str, message: Talk) -> None:
+        self.membership.hear(peer, message)
+
+    def lost(self, peer: str) -> None:
+        self.membership.lost(peer)
+
+    def leave(self) -> None:
+        """The neighbors have our `Leave`, and replace us."""
+        self._has_left = True
+        self.membership.stop()
+
+    def is_dialled(self, peer: str) -> bool:
+        """Whether our shell keeps a connection to a peer, or tries to."""
+        return peer in self._dialled
+
+    def _invitation(self, inquire: Inquire) -> Message:
+        """The charter is made anew for its first part alone, since the views keep changing."""
+        if not inquire.part or not self._charter:
+            self._charter = self._around.charter(self.membership.rows())
+        if not self._charter:
+            return closed(self._core)
+        return answer(inquire, self._charter, self._core.tick())
+
+    # -- links -------------------------------------------------------------------------------------
+
+    def _meet(self, peer: str) -> None:
+        if peer not in self._neighborhood.links:
+            self._neighborhood.add(peer)
+            self._neighborhood.attach(peer, False)
+            self._neighborhood.links[peer].detached_s = -math.inf  # it never was a neighbor
+            self._exchanges.meet(peer)
+
+    def _idle(self, peer: str) -> None:
+        self._spare.pop(peer, None)
+        self._spare[peer] = self._core.now
+
+    def _hang_up(self, peer: str) -> None:
+        del self._dialled[peer]
+        self._core.emit(HangUp(peer=peer))
+        self._neighborhood.lose(peer)
+        self._exchanges.lose(peer)
+
+    def _forget(self, peer: str) -> None:
+        if peer in self._dialled:
+            self._hang_up(peer)
+        del self._spare[peer]
+        self._addresses.pop(peer, None)
+        self._neighborhood.forget(peer)
+        self._exchanges.forget(peer, self._neighborhood.routes)
+
+    # -- looking in --------------------------------------------------------------------------------
+
+    def believed(self, peer: str) -> str:
+        """A peer's unusual state (`suspect`, `degraded`, `detached`), or empty."""
+        pulse = self.membership.beats.pulses.get(peer)
+        if pulse is None:
+            return "detached"
+        return "suspect" if pulse.is_suspect else "degraded" if pulse.is_degraded else ""
+
+    def shown(self, peers: Iterable[PeerStatistics]) -> Sequence[PeerStatistics]:
+        """The neighbors, others with which vectors were exchanged, and the sum of the forgotten."""
+        active, traffic = self.membership.views.active, self._exchanges.traffic
+        none = VectorCounts()
+        rows = [one for one in peers if one.peer in active or traffic[one.peer] != none]
+        if traffic.former != none:
+            rows.append(PeerStatistics.of(Link(peer=FORMER), traffic.former, "detached"))
+        return rows
+
+    def statistics(self) -> MemberStatistics:
+        views, pulses = self.membership.views, self.membership.beats.pulses
+        suspects = sum(pulse.is_suspect for pulse in pulses.values())
+        return MemberStatistics(
+            alive=1 + len(views.active) - suspects,
+            suspects=suspects,
+            dead=len(views.lost),
+            left=0,
+            local_health=0,
+            active_view=len(views.active),
+            passive_view=len(views.passive),
+        )
+
+    def validate(self) -> None:
+        self.membership.validate()
+
+    def validate_all(self) -> None:
+        self.membership.validate_all()
+        links, active = self._neighborhood.links, self.membership.views.active.keys()
+        attached = {peer for peer, link in links.items() if link.is_attached}
+        is_idle = not (self._dialled or self._spare)  # as before the start
+        assert is_idle or attached == active, (
+            f"joined with {sorted(attached)}, not {sorted(active)}"
+        )
+        assert active <= self._dialled.keys() <= links.keys(), "a neighbor that is not called"
+        assert is_idle or links.keys() == {*self._dialled, *self._spare}, "a link that stays"
+        assert active.isdisjoint(self._spare), "a spare neighbor"
+        assert self._has_left or len(self._spare) <= MAX_SPARE_LINKS, "too many links"
+
+
+Attachment = Rewiring | ViewLinks
+
+
+def attachment_of(
+    core: Core, around: OverlaySettings, neighborhood: Neighborhood, exchanges: Exchanges
+) -> Attachment:
+    """What keeps a machine's links: the table of all members, or partial views."""
+    if around.views is None:
+        return Rewiring(core, around, neighborhood, exchanges)
+    return ViewLinks(core, around, around.views, neighborhood, exchanges)

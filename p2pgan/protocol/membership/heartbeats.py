@@ -1,0 +1,118 @@
+"""Detects failed neighbors of an active view, by broken connections and unanswered pings.
+
+Time counts in turns of `probe_s`, so that a node that was itself suspended suspects nobody for it.
+Each turn pings the neighbor whose last ping or answer is the oldest, and all that owe an answer.
+Only neighbors ping and answer each other, so this also finds a view that is not symmetric.
+
+There are no indirect probes: a neighbor that we cannot reach is of no use, dead or not.
+"""
+
+import math
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.membership.probes import HELP_TIMES
+from p2pgan.protocol.messages import Ping, Talk
+from p2pgan.protocol.settings import Timing
+from p2pgan.record import schema
+
+BROKEN_TURNS: Final = 2
+"""Turns for a sign of life after our connection broke: one whole turn at least."""
+
+
+class Lines(Protocol):
+    """Access to the connections."""
+
+    def say(self, peer: str, message: Talk) -> bool:
+        """Sends over any open connection; `False` if there is none."""
+
+    def is_up(self, peer: str) -> bool:
+        """Whether a peer has welcomed our own connection."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Pulse:
+    """The signs of life of one neighbor."""
+
+    down_left: int
+    """Turns left for our connection to come up."""
+    silent_left: int | None = None
+    """Turns left for an answer; `None`: it owes none."""
+    confirmed_s: float = -math.inf
+    """When it last showed that we are in its view."""
+    was_up: bool = False
+    is_suspect: bool = False
+    is_degraded: bool = False
+
+
+class Heartbeats:
+    """The pulses of all neighbors."""
+
+    __slots__ = ("_core", "_lines", "_refute", "call_turns", "patience", "pulses")
+
+    def __init__(self, core: Core, timing: Timing, lines: Lines) -> None:
+        self._core, self._lines = core, lines
+        self._refute = math.ceil(timing.suspicion)
+        answer = math.ceil((1 + HELP_TIMES) * timing.timeout_s / timing.probe_s)
+        self.patience = answer + self._refute
+        """Turns from an unanswered ping to the neighbor's end."""
+        self.call_turns = 2 * self.patience
+        """Turns for a connection, a circuit in its place, and the handshake."""
+        self.pulses: dict[str, Pulse] = {}
+
+    def watch(self, peer: str, turns: int = 0) -> None:
+        """Watches a new neighbor, which has at least `turns` to be connected."""
+        self.pulses[peer] = Pulse(down_left=max(turns, self.call_turns))
+
+    def heard(self, peer: str) -> None:
+        """Counts any message as a sign of life."""
+        pulse = self.pulses.get(peer)
+        if pulse is not None:
+            pulse.silent_left = None
+            if pulse.is_suspect:
+                pulse.is_suspect = False
+                self._core.log(schema.PeerRecovered(peer=peer, state="suspect"))
+
+    def confirmed(self, peer: str, is_degraded: bool | None = None) -> None:
+        """A neighbor has us in its view; `is_degraded`: what it says of its training."""
+        pulse = self.pulses[peer]
+        pulse.confirmed_s = self._core.now
+        if is_degraded is not None and is_degraded != pulse.is_degraded:
+            pulse.is_degraded = is_degraded
+            self._core.log(schema.PeerDegraded(peer=peer, is_degraded=is_degraded))
+
+    def broken(self, peer: str) -> None:
+        """Our connection is down: the neighbor must soon answer over its own."""
+        pulse = self.pulses.get(peer)
+        if pulse is not None and pulse.was_up:
+            pulse.silent_left = min(pulse.silent_left or BROKEN_TURNS, BROKEN_TURNS)
+            self._ping(peer)
+
+    def turn(self) -> list[str]:
+        """Pings, and returns the neighbors whose time is up."""
+        failed = [peer for peer, pulse in self.pulses.items() if self._fails(peer, pulse)]
+        pulses = self.pulses
+        idle = [p for p, pulse in pulses.items() if pulse.was_up and pulse.silent_left is None]
+        if idle:
+            oldest = min(idle, key=lambda peer: pulses[peer].confirmed_s)
+            pulses[oldest].silent_left = self.patience
+        for peer, pulse in pulses.items():
+            if pulse.silent_left:
+                self._ping(peer)
+        return failed
+
+    def _fails(self, peer: str, pulse: Pulse) -> bool:
+        if self._lines.is_up(peer):
+            pulse.was_up, pulse.down_left = True, self.call_turns
+        else:
+            pulse.down_left -= 1
+        if pulse.silent_left is not None:
+            pulse.silent_left -= 1
+            if pulse.silent_left <= self._refute and not pulse.is_suspect:
+                pulse.is_suspect = True
+                self._core.log(schema.PeerSuspected(peer=peer, by=self._core.us.node))
+        return pulse.silent_left == 0 or pulse.down_left <= 0
+
+    def _ping(self, peer: str) -> None:
+        self._lines.say(peer, Ping(clock=self._core.tick(), number=0, digest=b""))

@@ -1,0 +1,476 @@
+"""Membership by partial views: HyParView (Leitão, Pereira, Rodrigues 2007).
+
+A node keeps a small, symmetric active view of neighbors, and a larger passive view of replacements.
+
+- A newcomer sends `Join` to a contact, which takes it and starts a `ForwardJoin` walk at each other
+  neighbor. The node where a walk ends takes it too, and one on the way notes it.
+- A node with a free place sends `Neighbor` to members of its passive view. A full node declines,
+  unless the request is urgent: then it drops a random neighbor with `Disconnect`.
+- A periodic `Shuffle` walks to a random node, which trades passive members with its origin.
+
+Deviations: a request is urgent while under half of the view is filled, and not only when it is
+empty, so that a few nodes do not stay among themselves. Several members are called at once, since a
+call to a dead one ends only by a timeout. A ping from outside the view is answered by `Disconnect`,
+which restores symmetry after lost messages. Members that fell silent are called again in turn, and
+asked urgently if they answer: both sides of a partition fill their views, and would stay apart.
+"""
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final, Literal, Protocol
+
+from msgspec.structs import replace
+
+from p2pgan.protocol.core import Core
+from p2pgan.protocol.instructions import CancelTimer, SetTimer
+from p2pgan.protocol.membership.heartbeats import Heartbeats, Lines
+from p2pgan.protocol.membership.probes import PROBE_TIMER
+from p2pgan.protocol.membership.views import PartialViews
+from p2pgan.protocol.messages import (
+    MAX_WALK,
+    Contact,
+    Disconnect,
+    ForwardJoin,
+    Join,
+    Member,
+    Neighbor,
+    NeighborReply,
+    Ping,
+    Pong,
+    Shuffle,
+    ShuffleReply,
+    Talk,
+)
+from p2pgan.protocol.settings import MembershipSettings, ViewSettings
+
+PASSIVE_AT: Final = 3
+"""Steps left at which a join's walk enters a passive view: the paper's PRWL."""
+
+SHUFFLED_ACTIVE: Final = 3
+SHUFFLED_PASSIVE: Final = 4
+"""Members of each view in a shuffle, beside its origin, as in the paper."""
+
+SHUFFLE_TURNS: Final = 10
+"""Turns between two shuffles, and between two calls to lost members."""
+
+JOIN_TURNS: Final = 2
+"""Turns that a newcomer leaves to the walks before it fills its view itself."""
+
+MAX_REST_TURNS: Final = 32
+"""The longest pause between requests that are not urgent; all other views may be full."""
+
+MAX_ERRANDS: Final = 32
+"""Concurrent calls to members outside the active view. A quarter is kept for other nodes' walks."""
+
+MAX_WALKS: Final = 32
+"""Walks handled in a turn. Honest nodes cause about one, and a few for each join."""
+
+MAX_EVICTIONS: Final = 2
+"""Neighbors dropped in a turn at the request of others."""
+
+
+class Connections(Lines, Protocol):
+    """The links, as the views need them."""
+
+    def call(self, contact: Contact) -> None:
+        """Connects to a member, unless that is under way. It lasts while `HyParView.needs` it."""
+
+    def attach(self, contact: Contact) -> None:
+        """Makes a member a neighbor, and connects to it."""
+
+    def detach(self, peer: str, reason: str) -> None:
+        """Ends that, for a reason of `peer_lost`."""
+
+    def contact(self, peer: str) -> Contact | None:
+        """Where a linked peer listens, if that is known."""
+
+    def has_left(self, peer: str) -> bool:
+        """Whether a peer has said `Leave`."""
+
+    def sweep(self) -> None:
+        """A turn is over."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Errand:
+    """A call to a member outside the active view."""
+
+    contact: Contact
+    purpose: Literal["fill", "insist", "reply"]
+    """To ask for a free place of ours; to ask urgently, and make room; or to answer a shuffle."""
+    turns_left: int
+    contacts: tuple[Contact, ...] = ()
+    """The answer to the shuffle."""
+    is_asked: bool = False
+
+
+class HyParView:
+    """Keeps the views.
+
+    Invariants: exactly the neighbors have pulses; errands are bounded, and none is to a neighbor;
+    those of `PartialViews`.
+    """
+
+    __slots__ = ("_core", "_errands", "_evictions", "_first", "_has_joined", "_is_degraded",
+                 "_is_running", "_links", "_pause", "_rest", "_settings", "_shuffled", "_sizes",
+                 "_turns", "_walks", "beats", "own", "views")  # fmt: skip
+
+    def __init__(
+        self, core: Core, settings: MembershipSettings, sizes: ViewSettings, links: Connections
+    ) -> None:
+        self._core, self._settings, self._sizes, self._links = core, settings, sizes, links
+        self.own = next(row for row in settings.members if row.node == core.us.node)
+        self.views = PartialViews(core.us.node, sizes, settings.order)
+        self.beats = Heartbeats(core, settings.timing, links)
+        self._errands: dict[str, Errand] = {}
+        self._first: set[str] = set()
+        """Neighbors of the start that have not confirmed it yet."""
+        self._has_joined = False
+        """Whether any member has taken us since our start."""
+        self._shuffled: Sequence[Contact] | None = None
+        """What our unanswered shuffle has offered."""
+        self._is_running = self._is_degraded = False
+        self._turns = self._walks = self._evictions = 0
+        self._rest = self._pause = 0
+        """Turns until the next request that is not urgent, and after that."""
+
+    # -- what others see ---------------------------------------------------------------------------
+
+    def rows(self) -> Sequence[Member]:
+        """Ourselves, the active view and the passive one, in this order."""
+        known = (*self.views.active.values(), *self.views.passive.values())
+        return [self.own, *(Member(node=one.node, address=one.address) for one in known)]
+
+    def needs(self, peer: str) -> bool:
+        """Whether our connection to a peer must stay."""
+        return peer in self.views.active or peer in self._errands
+
+    def is_first(self, peer: str) -> bool:
+        """Whether we began with this neighbor, and no member has taken us yet."""
+        return not self._has_joined and peer in self._first
+
+    def admits(self, contact: Contact) -> bool:
+        """Whether a member may enter a view."""
+        is_other = contact.node != self.own.node
+        return is_other and self._sizes.is_valid(contact) and self._settings.knows(contact.node)
+
+    # -- what the machine tells --------------------------------------------------------------------
+
+    def start(self, address: str, wait_s: float) -> None:
+        """Begins with the neighbors of the settings, which have `wait_s` to appear."""
+        self._is_running = True
+        self.own = Member(node=self.own.node, boot=self._core.us.boot, address=address)
+        known = {r.node: Contact(node=r.node, address=r.address) for r in self._settings.members}
+        for peer in self._core.settings.neighbors:
+            self._add(known[peer], math.ceil(wait_s / self._settings.timing.probe_s))
+            self._first.add(peer)
+        self._learn(known.values())
+        # Nodes that start together do not shuffle together.
+        self._turns = int(self._settings.order([str(turn) for turn in range(SHUFFLE_TURNS)])[0])
+        self._set_timer()
+
+    def fired(self, name: str) -> None:
+        if name != PROBE_TIMER or not self._is_running:
+            return
+        self._turns += 1
+        self._walks = self._evictions = 0
+        for peer in [peer for peer in self.views.active if self._links.has_left(peer)]:
+            self._drop(peer, "left")
+        for peer in self.beats.turn():
+            self._give_up(peer)
+        self._age_errands()
+        self._fill()
+        is_due = self._turns % SHUFFLE_TURNS == 0
+        if is_due:
+            self._shuffle()
+        if (is_due or not self.views.active) and (lost := self.views.next_lost()) is not None:
+            self._begin(lost, "insist")
+        self._links.sweep()
+        self._set_timer()
+
+    def set_degraded(self, is_degraded: bool) -> None:
+        """Sets whether our answers to pings report stalled training."""
+        self._is_degraded = is_degraded
+
+    def heard(self, peer: str) -> None:
+        """Counts any message of a peer as a sign of life."""
+        self.beats.heard(peer)
+
+    def lost(self, peer: str) -> None:
+        """Our connection to a peer broke."""
+        if not self._is_running:
+            return
+        if peer in self.views.active and self._links.has_left(peer):
+            self._drop(peer, "left")
+        self.beats.broken(peer)
+
+    def connected(self, peer: str) -> None:
+        """A peer has welcomed us: says what we have called for."""
+        if not self._is_running:
+            return
+        if peer in self.views.active:
+            self.beats.pulses[peer].was_up = True
+        if peer in self._first and self._sizes.joins and not self._has_joined:
+            self._join(peer)
+        elif peer in self._first:  # it may have replaced us by now
+            self._links.say(peer, Neighbor(clock=self._core.tick()))
+        elif peer in self._errands:
+            self._carry_out(self._errands[peer])
+
+    def stop(self) -> None:
+        """Ends all but the answers to pings."""
+        if self._is_running:
+            self._is_running = False
+            self._core.emit(CancelTimer(name=PROBE_TIMER))
+
+    def _set_timer(self) -> None:
+        at_s = self._core.now + self._settings.timing.probe_s
+        self._core.emit(SetTimer(name=PROBE_TIMER, at_s=at_s))
+
+    # -- the active view ---------------------------------------------------------------------------
+
+    def _add(self, contact: Contact, turns: int = 0) -> None:
+        """Takes a neighbor, in the place of a random one if the view is full."""
+        if not self.views.room:
+            self._part(self.views.sample(self.views.active, 1)[0].node)
+        self._errands.pop(contact.node, None)
+        self.views.promote(contact)
+        self.beats.watch(contact.node, turns)
+        self._links.attach(contact)
+        self.beats.pulses[contact.node].was_up = self._links.is_up(contact.node)
+
+    def _drop(self, peer: str, reason: str) -> Contact:
+        self._first.discard(peer)
+        del self.beats.pulses[peer]
+        self._links.detach(peer, reason)
+        self._rest = self._pause = 0
+        return self.views.active.pop(peer)
+
+    def _part(self, peer: str) -> None:
+        """Moves a neighbor to the passive view, and tells it."""
+        self._links.say(peer, Disconnect(clock=self._core.tick()))
+        self.views.learn([self._drop(peer, "detached")])
+
+    def _give_up(self, peer: str) -> None:
+        """Drops a neighbor that is silent, or that we cannot call."""
+        pulse = self.beats.pulses[peer]
+        is_silent = pulse.is_suspect or (peer in self._first and not pulse.was_up)
+        self._links.say(peer, Disconnect(clock=self._core.tick()))
+        self.views.miss(self._drop(peer, "silent" if is_silent else "detached"), displaces=True)
+
+    def _confirm(self, peer: str, is_degraded: bool | None = None) -> None:
+        self._first.discard(peer)
+        self._has_joined = True
+        self.beats.confirmed(peer, is_degraded)
+
+    def _learn(self, contacts: Iterable[Contact], sent: Iterable[Contact] = ()) -> None:
+        self.views.learn([contact for contact in contacts if self.admits(contact)], sent)
+
+    # -- calls to others ---------------------------------------------------------------------------
+
+    @property
+    def _free(self) -> int:
+        """Places that are neither taken nor promised."""
+        return self.views.room - sum(errand.is_asked for errand in self._errands.values())
+
+    @property
+    def _is_urgent(self) -> bool:
+        return 2 * self._free > self._sizes.active
+
+    def _fill(self) -> None:
+        """Calls a passive member for each free place; ever more rarely, unless it is urgent."""
+        self._rest -= 1
+        is_joining = not self._has_joined and self._sizes.joins and bool(self._first)
+        if is_joining or self._free <= 0 or (self._rest > 0 and not self._is_hurried()):
+            return
+        self._rest = self._pause = min(MAX_REST_TURNS, max(1, 2 * self._pause))
+        count = min(self._free, MAX_ERRANDS * 3 // 4 - len(self._errands))
+        for contact in self.views.sample(self.views.passive, count, self._errands):
+            self._begin(contact, "fill")
+
+    def _is_hurried(self) -> bool:
+        """Whether requests are urgent, and no walks of our join are awaited."""
+        return self._is_urgent and self._pause > 0
+
+    def _begin(
+        self,
+        contact: Contact,
+        purpose: Literal["fill", "insist", "reply"],
+        contacts: tuple[Contact, ...] = (),
+    ) -> None:
+        if self.needs(contact.node) or len(self._errands) >= MAX_ERRANDS:
+            return
+        errand = self._errands[contact.node] = Errand(
+            contact=contact, purpose=purpose, turns_left=self.beats.call_turns, contacts=contacts
+        )
+        self._links.call(contact)
+        if self._links.is_up(contact.node):
+            self._carry_out(errand)
+
+    def _carry_out(self, errand: Errand) -> None:
+        peer = errand.contact.node
+        if errand.purpose == "reply":
+            self._links.say(peer, ShuffleReply(clock=self._core.tick(), contacts=errand.contacts))
+            del self._errands[peer]
+        elif not self._has_joined and not self.views.active:
+            self._add(errand.contact)
+            self._join(peer)
+        elif errand.purpose == "insist" or errand.is_asked or self._may_ask():
+            is_urgent = errand.purpose == "insist" or self._is_urgent
+            self._links.say(peer, Neighbor(clock=self._core.tick(), is_urgent=is_urgent))
+            errand.is_asked = True
+        else:
+            del self._errands[peer]
+
+    def _may_ask(self) -> bool:
+        """Whether a place is free that the walks of our join are not about to fill."""
+        return self._free > 0 and (self._pause > 0 or self._rest <= 0)
+
+    def _join(self, peer: str) -> None:
+        self._links.say(peer, Join(clock=self._core.tick()))
+        self._rest, self._pause = JOIN_TURNS, 0
+
+    def _age_errands(self) -> None:
+        """Ends the calls that got no answer. A node without neighbors may itself be cut off, and
+        forgets nobody."""
+        for peer, errand in list(self._errands.items()):
+            errand.turns_left -= 1
+            if errand.turns_left > 0:
+                continue
+            del self._errands[peer]
+            is_connected = any(pulse.was_up for pulse in self.beats.pulses.values())
+            if is_connected and self.views.passive.pop(peer, None) is not None:
+                self.views.miss(errand.contact, displaces=False)
+
+    def _shuffle(self) -> None:
+        views = self.views
+        offered = views.sample(views.passive, SHUFFLED_PASSIVE)
+        contacts = (*views.sample(views.active, SHUFFLED_ACTIVE), *offered)
+        if (peer := self._next_step(())) is not None:
+            self._shuffled = offered
+            origin = Contact(node=self.own.node, address=self.own.address)
+            clock = self._core.tick()
+            self._links.say(
+                peer, Shuffle(clock=clock, origin=origin, contacts=contacts, steps=MAX_WALK)
+            )
+
+    def _next_step(self, but: Sequence[str]) -> str | None:
+        """A random neighbor that is connected."""
+        peers = [peer for peer in self.views.active if peer not in but and self._links.is_up(peer)]
+        return self._settings.order(peers)[0] if peers else None
+
+    # -- what members say --------------------------------------------------------------------------
+
+    def hear(self, peer: str, message: Talk) -> None:
+        """Handles a welcomed peer's message. The table's messages mean nothing here."""
+        match message:
+            case Ping():
+                self._pinged(peer)
+            case Join() | Neighbor():
+                self._asked(peer, message)
+            case _ if not self._is_running:
+                pass
+            case Pong() if peer in self.views.active:
+                self._confirm(peer, message.is_degraded)
+            case NeighborReply(is_accepted=True):
+                if not self._accepted(peer):
+                    self._links.say(peer, Disconnect(clock=self._core.tick()))
+            case NeighborReply() | Disconnect():
+                self._declined(peer, message)
+            case ForwardJoin() | Shuffle() if peer in self.views.active:
+                self._walk(peer, message)
+            case ShuffleReply() if self._shuffled is not None:
+                self._learn(message.contacts, self._shuffled)
+                self._shuffled = None
+
+    def _pinged(self, peer: str) -> None:
+        answer: Talk = Disconnect(clock=self._core.tick())
+        if self._accepted(peer):
+            answer = Pong(clock=answer.clock, number=0, is_degraded=self._is_degraded)
+        self._links.say(peer, answer)
+
+    def _accepted(self, peer: str) -> bool:
+        """A peer has us in its view. Returns whether it is in ours, if only now as we asked."""
+        errand = self._errands.get(peer)
+        if errand is not None and errand.is_asked and self._is_running:
+            if errand.purpose == "insist" or self.views.room:
+                self._add(errand.contact)
+            else:
+                del self._errands[peer]
+        if peer in self.views.active:
+            self._confirm(peer)
+        return peer in self.views.active
+
+    def _declined(self, peer: str, message: NeighborReply | Disconnect) -> None:
+        if peer in self.views.active:
+            self.views.learn([self._drop(peer, "detached")])
+        elif isinstance(message, NeighborReply) and peer in self._errands:
+            del self._errands[peer]
+
+    def _asked(self, peer: str, request: Join | Neighbor) -> None:
+        contact, was_neighbor = self._links.contact(peer), peer in self.views.active
+        is_urgent = isinstance(request, Join) or request.is_urgent
+        if not was_neighbor and contact is not None and self._lets_in(contact, is_urgent):
+            self._add(contact)
+        is_accepted = peer in self.views.active
+        self._links.say(peer, NeighborReply(clock=self._core.tick(), is_accepted=is_accepted))
+        if is_accepted:
+            self._confirm(peer)
+        if isinstance(request, Join) and is_accepted and not was_neighbor and contact is not None:
+            for other in self.views.active:
+                if other != peer:
+                    walk = ForwardJoin(clock=self._core.tick(), newcomer=contact, steps=MAX_WALK)
+                    self._links.say(other, walk)
+
+    def _lets_in(self, contact: Contact, is_urgent: bool) -> bool:
+        if not self._is_running or not self.admits(contact):
+            return False
+        if self.views.room:
+            errand = self._errands.get(contact.node)
+            return is_urgent or self._free > 0 or (errand is not None and errand.is_asked)
+        return is_urgent and self._may_evict()
+
+    def _may_evict(self) -> bool:
+        self._evictions += 1
+        return self._evictions <= MAX_EVICTIONS
+
+    def _walk(self, peer: str, walk: ForwardJoin | Shuffle) -> None:
+        """Passes a walk on, or ends it here."""
+        origin = walk.newcomer if isinstance(walk, ForwardJoin) else walk.origin
+        self._walks += 1
+        if self._walks > MAX_WALKS or not self.admits(origin):
+            return
+        onward = self._next_step((peer, origin.node)) if walk.steps else None
+        if onward is not None:
+            if isinstance(walk, ForwardJoin) and walk.steps == PASSIVE_AT:
+                self.views.learn([origin])
+            self._links.say(onward, replace(walk, clock=self._core.tick(), steps=walk.steps - 1))
+        elif isinstance(walk, Shuffle):
+            self._trade(walk)
+        elif self.views.room or self._may_evict():
+            self._begin(origin, "insist")
+
+    def _trade(self, shuffle: Shuffle) -> None:
+        """Answers a shuffle with as many passive members as it has brought."""
+        came, peer = (shuffle.origin, *shuffle.contacts), shuffle.origin.node
+        sent = tuple(self.views.sample(self.views.passive, len(came), (peer,)))
+        if self._links.is_up(peer):
+            self._links.say(peer, ShuffleReply(clock=self._core.tick(), contacts=sent))
+        elif sent:
+            self._begin(shuffle.origin, "reply", sent)
+        self._learn(came, sent)
+
+    # -- checks ------------------------------------------------------------------------------------
+
+    def validate(self) -> None:
+        self.views.validate()
+        assert len(self._errands) <= MAX_ERRANDS, "too many calls"
+
+    def validate_all(self) -> None:
+        self.validate()
+        self.views.validate_all()
+        active = self.views.active.keys()
+        assert self.beats.pulses.keys() == active, "neighbors and pulses differ"
+        assert self._first <= active, "a first neighbor that is none"
+        assert active.isdisjoint(self._errands), "an errand to a neighbor"

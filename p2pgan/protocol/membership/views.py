@@ -1,0 +1,95 @@
+"""What a node knows of a large overlay: a few neighbors, and a few more to replace them."""
+
+from collections.abc import Callable, Container, Iterable, Sequence
+
+from p2pgan.protocol.messages import Contact
+from p2pgan.protocol.settings import ViewSettings
+
+Contacts = dict[str, Contact]
+
+
+class PartialViews:
+    """Three bounded sets of members.
+
+    Invariants: each is within its size; none holds us; no neighbor is in another set.
+    """
+
+    __slots__ = ("_order", "_sizes", "_us", "active", "lost", "passive")
+
+    def __init__(
+        self, us: str, sizes: ViewSettings, order: Callable[[Sequence[str]], Sequence[str]]
+    ) -> None:
+        self._us, self._sizes, self._order = us, sizes, order
+        self.active: Contacts = {}
+        """Our neighbors."""
+        self.passive: Contacts = {}
+        """Members that we have heard of. They may be gone."""
+        self.lost: Contacts = {}
+        """Members that fell silent, and may be beyond a partition; the next to call first."""
+
+    @property
+    def room(self) -> int:
+        """Free places in the active view."""
+        return self._sizes.active - len(self.active)
+
+    def sample(self, view: Contacts, count: int, but: Container[str] = ()) -> list[Contact]:
+        """Up to so many random members of a view."""
+        nodes = [node for node in view if node not in but] if count > 0 else []
+        return [view[node] for node in self._order(nodes)[:count]] if nodes else []
+
+    def promote(self, contact: Contact) -> None:
+        """Adds a neighbor, for which there must be room."""
+        self.passive.pop(contact.node, None)
+        self.lost.pop(contact.node, None)
+        self.active[contact.node] = contact
+
+    def learn(self, contacts: Iterable[Contact], sent: Iterable[Contact] = ()) -> None:
+        """Adds to the passive view, in the place of those that were `sent`, or else of any.
+
+        Hearsay never changes an address that we have.
+        """
+        spare = [contact.node for contact in sent]
+        for contact in contacts:
+            node = contact.node
+            if node == self._us or node in self.active or node in self.passive:
+                continue
+            while len(self.passive) >= self._sizes.passive:
+                self.passive.pop(spare.pop() if spare else self._any(self.passive), None)
+            self.passive[node] = contact
+
+    def miss(self, contact: Contact, *, displaces: bool) -> None:
+        """Remembers a silent member; `displaces`: even if another must be forgotten for it."""
+        if contact.node in self.active or contact.node in self.lost:
+            return
+        if len(self.lost) >= self._sizes.active:
+            if not displaces:
+                return
+            del self.lost[self._any(self.lost)]
+        self.lost[contact.node] = contact
+
+    def next_lost(self) -> Contact | None:
+        """The silent members in turn."""
+        contact = next(iter(self.lost.values()), None)
+        if contact is not None:
+            self.lost[contact.node] = self.lost.pop(contact.node)
+        return contact
+
+    def moved(self, contact: Contact) -> None:
+        """Takes the address that a member gives itself."""
+        for view in (self.active, self.passive, self.lost):
+            if contact.node in view:
+                view[contact.node] = contact
+
+    def _any(self, view: Contacts) -> str:
+        return self._order([*view])[0]
+
+    def validate(self) -> None:
+        assert self.room >= 0, "too many neighbors"
+        assert len(self.passive) <= self._sizes.passive, "too large a passive view"
+        assert len(self.lost) <= self._sizes.active, "too many lost members"
+
+    def validate_all(self) -> None:
+        self.validate()
+        others = self.passive.keys() | self.lost.keys()
+        assert self._us not in others | self.active.keys(), "we are in our own view"
+        assert others.isdisjoint(self.active), "a neighbor is in two views"
