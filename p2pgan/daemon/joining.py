@@ -26,6 +26,7 @@ from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay, assemble
 from p2pgan.overlay.mending import overlay_now, star_now
 from p2pgan.overlay.resolve import file_of
+from p2pgan.overlay.schedules import SCHEDULE
 from p2pgan.protocol.links.charter import Charter, read
 from p2pgan.protocol.messages import Inquire, Invitation, Member, Refuse
 from p2pgan.record.rundir import RunDirectory, check_node_id
@@ -177,6 +178,8 @@ def grown(newcomer: Newcomer) -> Overlay:
         overlay = star_now(newcomer.base, COORDINATOR, order)
     else:
         overlay = overlay_now(newcomer.base, order, ())
+        if SCHEDULE in newcomer.base.graph.graph:  # which has no place for newcomers
+            overlay.graph.graph[SCHEDULE] = "epidemic:1"
     return overlay.with_addresses(_usable(rows.values(), overlay))
 
 

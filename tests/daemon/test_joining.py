@@ -20,6 +20,7 @@ from p2pgan.errors import ConfigError, OverlayError, TransportError
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.generate import generate
+from p2pgan.overlay.schedules import schedule_of
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
 from p2pgan.record.rundir import RunDirectory
@@ -69,6 +70,12 @@ def test_who_comes_is_the_last_of_those_who_came() -> None:
     new = joining.newcomer(charter(Member(node="x", since=3, state="dead")), "y")
     assert (new.node, new.since) == ("y", 4)
     assert joining.grown(new).nodes == ("0", "1", "2", "3", "x", "y")
+
+
+def test_a_newcomer_to_a_schedule_sends_at_random():
+    overlay = nodelink.render(generate("base:1", 4, np.random.default_rng(0))).decode()
+    new = joining.newcomer(Charter(run="run", config="", overlay=overlay, members=()), "y")
+    assert len(schedule_of(joining.grown(new), 0).at(1)[4]) == 1
 
 
 def test_who_has_been_there_keeps_its_place() -> None:
