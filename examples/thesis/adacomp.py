@@ -26,7 +26,7 @@ CLASSES = "classes:0.3x100,0.4x10,0.3x1"  # section 3.3.5
 class Curve(NamedTuple):
     updates: np.ndarray
     accuracy: np.ndarray  # in %, a row per seed
-    update_bytes: float  # the mean, with headers; NaN after a crash, which loses their count
+    update_bytes: float  # the mean, with headers; NaN if a crash has lost their count
     failed: int  # workers, of the last seed
 
 
@@ -75,7 +75,7 @@ def draw(curves: dict[str, Curve], out: Path) -> None:
     by_bytes.set(xlabel="bytes into the coordinator", xscale="log", title="Traffic")
     hindered.set(xlabel="updates", title="AdaComp with faults")
     for axes in figure.axes:
-        axes.legend(loc="lower right") if axes.lines else axes.remove()
+        axes.legend() if axes.lines else axes.remove()
     out.parent.mkdir(parents=True, exist_ok=True)
     figure.savefig(out, dpi=90)
 
