@@ -8,6 +8,7 @@ import msgspec
 import numpy as np
 import pytest
 
+from p2pgan.config.daemon import MembershipConfig
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
 from p2pgan.config.training import ScoreConfig
@@ -28,6 +29,7 @@ from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
     OverlayChanged,
+    PeerLost,
     RoundFinished,
     VectorMixed,
     VectorReceived,
@@ -188,6 +190,24 @@ def test_a_node_comes_to_daemons_that_run(
         process.terminate()
         assert process.wait(30) == 0
         assert bodies(own, NodeStopped)[0].reason == "terminated"
+
+
+@pytest.mark.timeout(180)
+def test_a_node_comes_to_daemons_with_partial_views(tmp_path: Path, until: Until) -> None:
+    """It learns from its contact that views are partial, meets the others by walks, and is missed
+    when it dies."""
+    config = msgspec.structs.replace(CONFIG, membership=MembershipConfig(views="partial"))
+    with gathered(config, tmp_path, tmp_path / "run", UpOptions()) as family:
+        family.start()
+        run, own = family.directory, RunDirectory(tmp_path / "new")
+        until(lambda: run.event_files() and len(bodies(run, RoundFinished)) > 6)
+        create(run.keys, "new")
+        with newcomer(bodies(run, NodeStarted)[0].address, run, own.path) as process:
+            until(lambda: own.node_events("new").exists() and bodies(own, RoundFinished))
+            assert bodies(own, VectorReceived)[0].purpose == "gift"
+            until(lambda: {body.peer for body in bodies(own, VectorMixed)} == {*"012"})
+            process.kill()
+        until(lambda: PeerLost(peer="new", reason="silent") in bodies(run, PeerLost))
 
 
 @pytest.mark.timeout(240)

@@ -186,7 +186,7 @@ class PartialViewsHeal(Invariant):
                 expected = f"views of {most.active} and {most.passive} members"
                 ground.fail(node, expected=expected, got=f"{known}")
         before, self._flaws = self._flaws, self._found() if self._is_calm(settled_s) else set()
-        for node, expected, got in sorted(before & self._flaws):
+        for node, expected, got in sorted(before & self._flaws, reverse=True):
             ground.fail(node, expected=f"{expected} after {settled_s:.0f} s", got=got)
 
     def _is_calm(self, settled_s: float) -> bool:

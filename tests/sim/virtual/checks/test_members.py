@@ -4,9 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan.config.daemon import MembershipConfig
 from p2pgan.errors import CheckFailed
 from p2pgan.protocol.links.handshake import Outward
-from p2pgan.sim.virtual.checks.members import HEALED_S
+from p2pgan.sim.virtual.checks.members import HEALED_S, active_views, pieces
 from tests.sim.virtual.trials import Recorded
 
 CALM = {"duration_s": 600.0, "calm_s": 590.0}
@@ -31,4 +32,29 @@ def test_a_peer_that_is_gone_is_not_ready(tmp_path: Path) -> None:
     assert machine is not None
     machine._neighborhood.links["2"].outward = Outward.READY
     with pytest.raises(CheckFailed, match="`2` to be gone"):
+        recorded.checkers._look()
+
+
+VIEWS = MembershipConfig(views="partial", probe_s=2.0, suspicion=1.5, active=3, passive=8)
+
+
+def test_partial_views_outlast_crashes_late_joins_and_partitions(tmp_path: Path) -> None:
+    faults = {"crash": 0.004, "restart_s": 10.0, "joins": 0.3, "partitions": 40.0, "loss": 0.02}
+    virtual = {**faults, "duration_s": 400.0, "calm_s": 230.0, "partition_s": 40.0}
+    recorded = Recorded(tmp_path, nodes=12, overlay="ring", membership=VIEWS, virtual=virtual)
+    views = active_views(recorded.until(399.0).world)
+    assert recorded.run.faults.keys() == {"crash", "late", "partition"}
+    assert (len(views), pieces(views)) == (12, 1)
+    assert all(node in views[peer] for node, peers in views.items() for peer in peers)
+    recorded.play()
+
+
+@pytest.mark.parametrize(("forget", "flaw"), [("01", "connected"), ("0", "symmetric")])
+def test_partial_views_that_stay_wrong_are_found(tmp_path: Path, forget: str, flaw: str) -> None:
+    recorded = Recorded(tmp_path, nodes=2, overlay="complete", membership=VIEWS, virtual=CALM)
+    recorded.until(200.0)
+    for node in forget:
+        recorded.world.members[node].machine._attachment.membership.beats.pulses.clear()
+    recorded.checkers._look()
+    with pytest.raises(CheckFailed, match=flaw):
         recorded.checkers._look()

@@ -1,0 +1,93 @@
+"""Which runs have partial views, and what their nodes begin with."""
+
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from p2pgan.config.daemon import TABLE_NODES_MAX
+from p2pgan.config.toml import as_continued, config_from, merge, nested, told_settings
+from p2pgan.daemon import joining
+from p2pgan.errors import ConfigError
+from p2pgan.node.members import KnownMembers
+from p2pgan.node.partial_views import INVITED, has_partial_views
+from p2pgan.node.roles import machine_inputs
+from p2pgan.node.saving import NodePlace
+from p2pgan.protocol.links.charter import Charter
+from p2pgan.protocol.links.handshake import disagreement
+from p2pgan.protocol.messages import PROTOCOL_VERSION, Contact, Hello
+from p2pgan.sim.virtual.roles import addresses_of
+from p2pgan.sim.virtual.standin import stand_in
+
+LARGE = TABLE_NODES_MAX + 1
+PARTIAL = {"membership.views": "partial"}
+
+
+def plan_of(nodes: int, changes: dict[str, Any]):
+    tables = merge({"nodes": nodes, "overlay": "ring"}, *map(nested, changes, changes.values()))
+    return stand_in(config_from(tables, at="test"))
+
+
+def settings_of(nodes: int, changes: dict[str, Any]):
+    plan = plan_of(nodes, changes)
+    base = plan.overlay.with_addresses(addresses_of(plan.nodes))
+    known = KnownMembers(base=base, config=told_settings(plan.config))
+    place = NodePlace(node="0", run="run", checkpoint=Path(), boot="boot")
+    return machine_inputs(plan, base, place, known).settings
+
+
+def test_auto_takes_partial_views_for_large_runs_that_need_no_table() -> None:
+    assert has_partial_views(plan_of(LARGE, {}))
+    assert not has_partial_views(plan_of(TABLE_NODES_MAX, {}))
+    assert not has_partial_views(plan_of(LARGE, {"final": "average"}))
+    assert not has_partial_views(plan_of(LARGE, {"membership.views": "table"}))
+
+
+def test_a_large_stored_run_keeps_its_table() -> None:
+    stored = {"nodes": LARGE, "membership": {"preset": "lan"}}
+    assert as_continued(stored)["membership"] == {"preset": "lan", "views": "table"}
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("final", "agree"),
+        ("algorithm", "push-sum"),
+        ("overlay", "one-peer-exponential"),
+        ("robust.generator", "clipped-gossip"),
+        ("membership.preset", "off"),
+        ("membership.active", 2),
+    ],
+)
+def test_what_needs_a_table_is_refused(key: str, value: Any) -> None:
+    with pytest.raises(ConfigError, match=r"membership\.(views|active)"):
+        has_partial_views(plan_of(8, {**PARTIAL, key: value}))
+
+
+def test_a_hub_begins_with_as_many_neighbors_as_fit() -> None:
+    assert len(settings_of(20, {**PARTIAL, "overlay": "star"}).neighbors) == 5
+
+
+def test_a_charter_lists_few_members_and_makes_a_newcomer_agree() -> None:
+    around = settings_of(LARGE, {}).around
+    charter = msgspec.msgpack.decode(around.charter(around.membership.members), type=Charter)
+    assert len(joining.grown(joining.newcomer(charter, "new")).nodes) == INVITED + 1
+    assert joining.settings_of(charter)["membership"] == {"views": "partial"}
+
+
+def test_ids_and_addresses_that_a_shell_would_refuse_are_invalid() -> None:
+    is_valid = settings_of(4, PARTIAL).around.views.is_valid
+    assert is_valid(Contact(node="a", address="tcp://10.0.0.1:5550"))
+    assert not is_valid(Contact(node="../a", address="tcp://10.0.0.1:5550"))
+    assert not is_valid(Contact(node="a", address="tcp://10.0.0.1:99999"))
+    assert not is_valid(Contact(node="a", address=""))
+
+
+def test_a_table_and_partial_views_refuse_each_other() -> None:
+    table, views = (settings_of(4, changes).identity for changes in ({}, PARTIAL))
+    assert table.architecture == plan_of(4, {}).architecture
+    for us, them in ((table, views), (views, table)):
+        told = {"run": "run", "node": "1", "boot": "b", "architecture": them.architecture}
+        refusal = disagreement(Hello(clock=0, protocol=PROTOCOL_VERSION, **told), us)
+        assert "`membership.views` differs" in refusal.text
