@@ -184,7 +184,7 @@ class PeerRefused(Body, frozen=True, kw_only=True):
     by: Literal["us", "them"]
     """Who refused: the node of this record (`us`) or the peer (`them`)."""
     detail: str | None = None
-    """Where users' own networks first differ, in the words of the node that refused."""
+    """Where users' own networks or the views differ, in the words of the node that refused."""
 
 
 class OverlayChanged(Body, frozen=True, kw_only=True):

@@ -21,10 +21,14 @@ from statistics import mean, median
 from types import FunctionType, MethodType, ModuleType
 from typing import Annotated, Any
 
+import networkx as nx
 import typer
 
 from p2pgan.config.toml import config_from
+from p2pgan.node.members import KnownMembers
+from p2pgan.node.partial_views import INVITED
 from p2pgan.node.wire import kind_of
+from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import encode
 from p2pgan.record import schema
@@ -32,9 +36,10 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.virtual.checks.members import active_views, pieces
 from p2pgan.sim.virtual.faults import Outage
+from p2pgan.sim.virtual.roles import Write, addresses_of
 from p2pgan.sim.virtual.run import VirtualRun, physics_of
 from p2pgan.sim.virtual.standin import stand_in
-from p2pgan.sim.virtual.world import MachineStep
+from p2pgan.sim.virtual.world import MachineStep, Role, World
 
 START_S = 3.0
 """Handshakes are over by then."""
@@ -56,7 +61,7 @@ Sizes = Annotated[list[int], typer.Option("--nodes")]
 def playing(
     nodes: int, views: str, seed: int, outages: Sequence[Outage] = ()
 ) -> Iterator[VirtualRun]:
-    """A run whose first round never ends."""
+    """A run whose first round never ends. Nodes that are `late` come on top of `nodes`."""
     tables = {
         "nodes": nodes,
         "overlay": "random-regular:5",
@@ -65,10 +70,38 @@ def playing(
         "virtual": {"train": "none", "iteration_s": 1000.0, "latency_s": "0.01", "check": False},
     }
     design = stand_in(config_from(tables, at="the study"))
+    late = [node for outage in outages if outage.kind == "late" for node in outage.nodes]
+    founders = design.overlay.with_addresses(addresses_of(design.nodes))
+    if late:
+        graph = nx.Graph(design.overlay.graph)
+        graph.add_nodes_from(late)
+        design = replace(design, overlay=Overlay("grown", graph))
     physics = replace(physics_of(design, design.overlay), outages=outages)
     with tempfile.TemporaryDirectory() as folder:
         directory = RunDirectory(Path(folder))
-        yield VirtualRun(design, design.overlay, physics, directory, "views", replay="")
+        run = VirtualRun(design, design.overlay, physics, directory, "views", replay="")
+        if late:
+            run.world._factory = Newcomers(run.world, founders, addresses_of(design.nodes))
+        yield run
+
+
+class Newcomers:
+    """Lets nodes that no founder knows begin as `--join` does, with what a founder tells them."""
+
+    def __init__(self, world: World, founders: Overlay, addresses: dict[str, str]) -> None:
+        self._world, self._founders, self._addresses = world, founders, addresses
+        self._factory: Any = world._factory
+
+    def role(self, node: str, boot: str, write: Write) -> Role:
+        known = KnownMembers(base=self._founders)
+        if node not in self._founders.graph:
+            contact = self._world.members[str(int(node) % len(self._founders.nodes))].machine
+            assert contact is not None
+            told = tuple(contact.members()[:INVITED])
+            known = replace(known, members=told, address=self._addresses[node])
+        self._factory._members = known
+        role: Role = self._factory.role(node, boot, write)
+        return role
 
 
 def counted(run: VirtualRun) -> tuple[Counter[str], Counter[str]]:
@@ -172,11 +205,16 @@ def half(sizes: Sizes, share: float = 0.5, seed: int = 0, most_s: float = 120.0)
 
 @app.command()
 def join(sizes: Sizes, seed: int = 0) -> None:
-    """Messages of all nodes for a late node, beyond those of as long a time without one."""
+    """Messages of all nodes for a newcomer, beyond those of as long a time without one."""
     for nodes in sizes:
-        begin_s, count = 90.0, SAMPLED // 2
+        begin_s, count = APART_S, SAMPLED // 2
         outages = [
-            Outage(kind="late", nodes=frozenset({str(i)}), from_s=0.0, to_s=begin_s + APART_S * i)
+            Outage(
+                kind="late",
+                nodes=frozenset({str(nodes + i)}),
+                from_s=0.0,
+                to_s=begin_s + APART_S * i,
+            )
             for i in range(count)
         ]
         never = [replace(outage, to_s=1e6) for outage in outages]

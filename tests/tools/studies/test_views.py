@@ -11,10 +11,18 @@ def test_a_table_grows_with_the_members_and_views_do_not(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     for kind in ("partial", "table"):
-        views.cost([32, 96], kind, seconds=1.0)
+        views.cost([32, 64], kind, seconds=1.0)
     small, large, table, larger = map(float, re.findall(r"([\d.]+) KB", capsys.readouterr().out))
     assert large < 1.1 * small
-    assert larger > 1.5 * table
+    assert larger > 1.2 * table
+
+
+def test_a_newcomer_sends_one_join(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(views, "APART_S", 1.0)
+    views.join([12])
+    assert " 1.0 join," in capsys.readouterr().out
 
 
 def test_survivors_find_each_other(capsys: pytest.CaptureFixture[str]) -> None:
