@@ -121,14 +121,14 @@ def around_of(
         admits=design.config.membership.joins and not has_last_step,
         knows=known_to(seat),
     )
-    told = {"charter": _charter_of(seat, company)} if company.config and settings.admits else {}
-    return OverlaySettings(
+    around = OverlaySettings(
         membership=settings,
         overlay_of=views.of,
         is_new=company.is_new,
         anchors=company.anchors,
-        **told,
     )
+    is_open = company.config and settings.admits
+    return replace(around, charter=_charter_of(seat, company)) if is_open else around
 
 
 def arrivals_of(
