@@ -10,7 +10,7 @@ import typer
 from p2pgan.cli.completion import built_in, values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.options import OVERLAY_HELP, ForceOption, JsonOption, check_free
-from p2pgan.cli.terminal import print_json
+from p2pgan.cli.terminal import print_columns, print_json
 from p2pgan.errors import OverlayError
 from p2pgan.text.escaping import printable
 
@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from p2pgan.overlay.graph import Overlay
 
 app = group("Make, inspect and convert overlays, the graphs of peers.")
+
+WRAPPED_ROWS_MAX = 1000
+"""Longer tables are not fitted to the terminal, which takes half a second for so many rows."""
 
 SpecArgument = Annotated[
     str,
@@ -193,7 +196,7 @@ def stats(
 
     overlay = _resolve(spec, nodes, seed)
     schedule, rng = schedule_of(overlay, seed), stream(seed, EVERYONE, "draws")
-    measured = measure(overlay, rng).to_dict()
+    measured = measure(overlay, rng).to_dict() | {"is_schedule": schedule is not None}
     if schedule is not None:
         found = consensus(schedule, len(overlay.nodes), rng)
         measured |= {
@@ -202,12 +205,19 @@ def stats(
             "consensus_rounds": found.rounds,
             "consensus_is_exact": found.is_exact,
         }
+        measured["bounds"].pop("consensus_rounds", None)
     if as_json:
         print_json(measured)
         return
-    _echo_table(
-        ("measure", "value"), ((name, _readable(value)) for name, value in measured.items())
-    )
+    bounds, _ = measured.pop("bounds"), measured.pop("is_schedule")
+    texts = {name: _readable(value) for name, value in measured.items()}
+    texts |= {name: f"{bound} {texts[name]}" for name, bound in bounds.items()}
+    if measured["connectivity"] is None:
+        texts["connectivity"] = "skipped"
+    _echo_table(("measure", "value"), texts.items())
+    if schedule is not None:
+        typer.echo("Messages, consensus and period are the schedule's. The other figures are")
+        typer.echo("those of the graph of all its edges together.")
 
 
 @app.command()
@@ -270,10 +280,13 @@ def _resolve(
 
 
 def _write(overlay: "Overlay", out: Path, format: str | None, *, force: bool) -> None:
-    from p2pgan.overlay.files import write
+    from p2pgan.overlay.files import FILE_BYTES_MAX, write
+    from p2pgan.text.notes import note
 
     check_free(out, OverlayError, force=force)
     write(overlay, out, format)
+    if out.stat().st_size > FILE_BYTES_MAX:
+        note(f"p2pgan does not read files of more than {FILE_BYTES_MAX >> 20} MiB", str(out))
 
 
 def _tell_written(overlay: "Overlay", out: Path, *, as_json: bool) -> None:
@@ -316,6 +329,10 @@ def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     from rich.table import Table
     from rich.text import Text
 
+    rows = list(rows)
+    if len(rows) > WRAPPED_ROWS_MAX:
+        print_columns([columns, *rows])
+        return
     table = Table(*columns, box=box.SIMPLE_HEAD, pad_edge=False)
     for row in rows:
         # Ids are the user's: no markup in them.

@@ -5,17 +5,34 @@ Shape letters: N nodes, T trials.
 
 import dataclasses
 import math
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Literal
 
 import networkx as nx
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.overlay import structure
 from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.schedules import LEFT
+from p2pgan.overlay.spectrum import Gap, sparse_gap
+
+if TYPE_CHECKING:
+    from scipy.sparse import csr_array
 
 PUSH_TRIALS = 101
 """Odd, so that the median is a whole number of rounds."""
+
+PUSH_COST_MAX = 25_000_000
+"""Budget for the trials, in arcs and nodes of all (some seconds); larger overlays get fewer."""
+
+PUSH_TRIALS_MIN = 11
+
+PLAYED_NODES_MAX = 200
+"""Up to so many nodes a rumor's rounds are played, in all trials at once."""
+
+DENSE_NODES_MAX = 1000
+"""Up to so many nodes the gap is found among all eigenvalues."""
 
 CONNECTIVITY_COST_MAX = 2_000_000
 """Budget for node connectivity, in flows times edges (some seconds); above, it is skipped."""
@@ -43,6 +60,16 @@ class OverlayStats:
     """Gap of the Metropolis-Hastings matrix: 1 mixes in one round, 0 never."""
     push_rounds: float | None
     """Median rounds for a pushed rumor to reach all nodes."""
+    push_trials: int = PUSH_TRIALS
+    """Rumors of which that is the median."""
+    messages_per_round: float = 0.0
+    """Per node, if all average with all their neighbors."""
+    consensus_rounds: int | None = None
+    """Rounds of that until a thousandth of the distance from the mean is left, from any start."""
+    consensus_is_exact: bool = False
+    """Whether nothing is left then."""
+    bounds: dict[str, Literal["at least", "at most"]] = field(default_factory=dict)
+    """The figures that are only bounds, since the exact ones would take too long."""
 
     def to_dict(self) -> dict[str, Any]:
         return dataclasses.asdict(self)
@@ -54,6 +81,13 @@ def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
     degrees = [degree for _, degree in graph.degree]
     components = nx.number_connected_components(graph)
     connected = components == 1
+    adjacency_NN, gap = structure.adjacency(overlay), overlay_gap(overlay)
+    diameter, is_exact = structure.diameter(adjacency_NN) if connected else (None, True)
+    bounds: dict[str, Literal["at least", "at most"]] = {} if is_exact else {"diameter": "at least"}
+    if not gap.is_exact:
+        bounds |= {"spectral_gap": "at most", "consensus_rounds": "at least"}
+    affordable = PUSH_COST_MAX // (sum(degrees) + 4 * len(degrees))
+    trials = min(PUSH_TRIALS, max(PUSH_TRIALS_MIN, affordable | 1))
     return OverlayStats(
         name=overlay.name,
         nodes=len(overlay.nodes),
@@ -63,12 +97,43 @@ def stats(overlay: Overlay, rng: np.random.Generator) -> OverlayStats:
         degree_max=max(degrees),
         components=components,
         connected=connected,
-        diameter=nx.diameter(graph) if connected else None,
+        diameter=diameter,
         connectivity=_connectivity(graph, connected),
-        clustering=float(nx.average_clustering(graph)),
-        spectral_gap=spectral_gap(metropolis_hastings(overlay)),
-        push_rounds=push_rounds(overlay, rng),
+        clustering=structure.clustering(adjacency_NN),
+        spectral_gap=gap.value,
+        push_rounds=push_rounds(overlay, rng, trials=trials),
+        push_trials=trials if connected else 0,
+        messages_per_round=sum(degrees) / len(degrees),
+        consensus_rounds=consensus_rounds(gap.value) if len(degrees) > 1 else 0,
+        consensus_is_exact=gap.value > 1 - 1e-9,
+        bounds=bounds,
     )
+
+
+def consensus_rounds(gap: float) -> int | None:
+    """The least `r` with `(1 - gap)^r <= LEFT`; `None` if there is none."""
+    if gap <= 0:
+        return None
+    return 1 if gap >= 1 else math.ceil(math.log(LEFT) / math.log1p(-gap))
+
+
+def overlay_gap(overlay: Overlay) -> Gap:
+    """The spectral gap of the Metropolis-Hastings matrix, for an overlay of any size."""
+    if len(overlay.nodes) <= DENSE_NODES_MAX:
+        return Gap(spectral_gap(metropolis_hastings(overlay)))
+    if not nx.is_connected(overlay.graph):
+        return Gap(0.0)
+    return sparse_gap(sparse_metropolis_hastings(overlay))
+
+
+def sparse_metropolis_hastings(overlay: Overlay) -> "csr_array":
+    """As `metropolis_hastings`, in memory that grows with the edges."""
+    from scipy.sparse import diags_array
+
+    w_NN = structure.adjacency(overlay)
+    degree_N = np.diff(w_NN.indptr)
+    w_NN.data /= 1 + np.maximum(np.repeat(degree_N, degree_N), degree_N[w_NN.indices])
+    return w_NN + diags_array(1 - w_NN.sum(1), format="csr")
 
 
 def metropolis_hastings(overlay: Overlay) -> npt.NDArray[np.float64]:
@@ -140,6 +205,8 @@ def push_rounds(
     count = len(overlay.nodes)
     if count == 1:
         return 0.0
+    if count > PLAYED_NODES_MAX:
+        return float(np.median(structure.push_times(structure.adjacency(overlay), rng, trials)))
     peers = overlay.neighbor_indices()
     degree_N = np.array([len(indices) for indices in peers])
     first_N = np.cumsum(degree_N) - degree_N
@@ -167,8 +234,10 @@ def _connectivity(graph: nx.Graph, connected: bool) -> int | None:
     lowest = list(graph)[node]
     degree = graph.degree[lowest]
     strangers = len(graph) - 1 - degree
+    if degree == 1 or not strangers:
+        return int(degree)
     pairs = math.comb(degree, 2) - nx.triangles(graph, lowest)
     if (strangers + pairs) * graph.number_of_edges() > CONNECTIVITY_COST_MAX:
-        return None
+        return 1 if not nx.is_biconnected(graph) else 2 if degree == 2 else None
     value: int = nx.node_connectivity(graph)
     return value

@@ -16,6 +16,11 @@ from p2pgan.overlay.base_graph import Rounds, base_graph
 from p2pgan.overlay.graph import DEFAULT_NODES, Overlay
 from p2pgan.overlay.schedules import SCHEDULE, exponential
 
+NODES_MAX = 1_000_000
+
+EDGES_MAX = 5_000_000
+"""An edge takes about 1 kB while a graph is made; a complete one of 3,162 nodes has so many."""
+
 # --------------------------------------------------------------------------------------------------
 # Specifications: `family`, `family:A` or `family:A,B`.
 #
@@ -52,6 +57,16 @@ class FamilySpec:
         if len(self.arguments) > len(parameters):
             form = self.family + (":" + ",".join(parameters) if parameters else " alone")
             raise self.error(f"`{form}`" if parameters else form, self.text)
+
+    def check_edges(self, edges: float) -> None:
+        """Raises `OverlayError` if the family would have too many edges."""
+        if edges > EDGES_MAX:
+            raise OverlayError(
+                expected=f"at most {EDGES_MAX:,} edges",
+                got=f"about {edges:,.0f}",
+                at=self.at,
+                hint="take fewer nodes, or a sparse family such as `random-regular:8`",
+            )
 
     def whole(self, position: int, name: str, *, least: int, most: int) -> int | None:
         """The value at `position` as a whole number in a range; `None` if it is not given.
@@ -102,6 +117,9 @@ ERDOS_RENYI_FACTOR = 3.0
 """Default edge probability over ln(n)/n. Above 1 a large graph is connected almost surely (Erdős
 and Rényi 1960); 3 leaves about one draw in n² disconnected, at few nodes too."""
 
+PAIRWISE_NODES_MAX = 10_000
+"""Up to so many nodes Erdős-Rényi draws a number for each pair, and beyond for each edge."""
+
 
 @dataclass(frozen=True)
 class OverlayFamily:
@@ -144,6 +162,9 @@ def generate(spec: str, nodes: int, rng: np.random.Generator) -> Overlay:
         raise unknown_name(OverlayError, "a family of overlays", asked.family, names(), "overlay")
     if nodes < 1:
         raise OverlayError(expected="at least 1 node", got=f"`{nodes}`", at=f"overlay `{spec}`")
+    if nodes > NODES_MAX:
+        expected = f"at most {NODES_MAX:,} nodes"
+        raise OverlayError(expected=expected, got=f"{nodes:,}", at=f"overlay `{spec}`")
     asked.check_count(family.parameters)
     drawn, values = family.draw(asked, rng)
     # Generators keep nodes and edges in an order of their own, which must not reach the indices.
@@ -153,6 +174,7 @@ def generate(spec: str, nodes: int, rng: np.random.Generator) -> Overlay:
     if SCHEDULE in drawn.graph:
         graph.graph[SCHEDULE] = drawn.graph[SCHEDULE]
     graph.graph["family"] = family.name + (":" + ",".join(map(str, values)) if values else "")
+    drawn.clear()  # before the overlay makes a third copy
     return Overlay(f"{family.name}-{nodes}", graph)
 
 
@@ -165,6 +187,7 @@ def default_nodes(spec: str) -> int:
 
 
 def _complete(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
+    spec.check_edges(math.comb(spec.nodes, 2))
     return nx.complete_graph(spec.nodes), ()
 
 
@@ -199,7 +222,7 @@ def _torus(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
 
 
 def _torus_sizes_near(nodes: int) -> str:
-    fits = [n for n in range(9, nodes + 10) if _squarest(n)[0] >= TORUS_SIDE_MIN]
+    fits = [n for n in range(max(9, nodes - 10), nodes + 10) if _squarest(n)[0] >= TORUS_SIDE_MIN]
     below, above = [n for n in fits if n < nodes][-1:], [n for n in fits if n > nodes][:1]
     return " or ".join(map(str, below + above))
 
@@ -242,15 +265,19 @@ def _random_regular(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
             f"{degree} x {spec.nodes} = {degree * spec.nodes}",
             f"take a degree of {degree - 1 or 2} or one node more",
         )
+    spec.check_edges(degree * spec.nodes / 2)
     return nx.random_regular_graph(degree, spec.nodes, seed=_seed(rng)), (degree,)
 
 
 def _erdos_renyi(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     probability = spec.probability(0, "P, the probability of an edge")
+    is_few = spec.nodes <= PAIRWISE_NODES_MAX
     if probability is None:
         usual = ERDOS_RENYI_FACTOR * math.log(spec.nodes) / spec.nodes
-        probability = round(min(1.0, usual), 4)
-    return nx.gnp_random_graph(spec.nodes, probability, seed=_seed(rng)), (probability,)
+        probability = round(min(1.0, usual), 4 if is_few else 7)
+    spec.check_edges(probability * math.comb(spec.nodes, 2))
+    draw = nx.gnp_random_graph if is_few else nx.fast_gnp_random_graph
+    return draw(spec.nodes, probability, seed=_seed(rng)), (probability,)
 
 
 def _watts_strogatz(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
@@ -267,6 +294,7 @@ def _watts_strogatz(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
         )
     if spec.nodes <= 2:  # too few for a ring with two sides
         return nx.complete_graph(spec.nodes), (degree, rewiring)
+    spec.check_edges(degree * spec.nodes / 2)
     drawn = nx.watts_strogatz_graph(spec.nodes, degree, rewiring, seed=_seed(rng))
     return drawn, (degree, rewiring)
 
@@ -277,15 +305,19 @@ def _barabasi_albert(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
         edges = min(ATTACHED_EDGES, max(1, spec.nodes - 1))
     if spec.nodes == 1:
         return nx.empty_graph(1), (edges,)
+    spec.check_edges(edges * (spec.nodes - edges))
     return nx.barabasi_albert_graph(spec.nodes, edges, seed=_seed(rng)), (edges,)
 
 
 def _exponential(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
+    spec.check_edges(spec.nodes * (spec.nodes - 1).bit_length())
     return _union(spec.nodes, exponential(spec.nodes), spec.family), ()
 
 
 def _base(spec: FamilySpec, rng: np.random.Generator) -> Drawn:
     most = spec.whole(0, "K, the most partners in a round", least=1, most=1000) or 1
+    partners = min(spec.nodes - 1, most * math.log(spec.nodes, most + 1))
+    spec.check_edges(partners * spec.nodes / 2)
     return _union(spec.nodes, base_graph(spec.nodes, most), f"base:{most}"), (most,)
 
 
@@ -317,6 +349,7 @@ def _candidates(spec: FamilySpec, position: int, rng: np.random.Generator) -> Dr
     """The graph from which a random schedule draws, and its degree."""
     degree = spec.whole(position, "DEGREE", least=min(1, spec.nodes - 1), most=spec.nodes - 1)
     degree = min(CANDIDATES, spec.nodes - 1) if degree is None else degree
+    spec.check_edges(degree * spec.nodes / 2)
     if degree == spec.nodes - 1:
         return nx.complete_graph(spec.nodes), (degree,)
     return _random_regular(FamilySpec(f"random-regular:{degree}", spec.nodes), rng)

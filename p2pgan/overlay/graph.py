@@ -88,10 +88,10 @@ def take_apart(graph: nx.Graph, at: str) -> RawGraph:
     return RawGraph(
         attributes=graph.graph,
         nodes=[RawNode(node, data, f"{at}: node `{node}`") for node, data in graph.nodes.items()],
-        edges=[
+        edges=(
             RawEdge(source, target, data, f"{at}: edge `{source}` - `{target}`")
             for source, target, data in graph.edges(data=True)
-        ],
+        ),
         directed=graph.is_directed(),
     )
 
@@ -192,6 +192,8 @@ def _differ(one: Attributes, other: Attributes) -> bool:
 
 
 def _known_end(graph: nx.Graph, ids: Mapping[str, str], end: object, at: str) -> str:
+    if type(end) in (str, int) and (known := ids.get(str(end))) == str(end):
+        return known
     node = _checked_id(end, at)
     if node in graph:
         return node

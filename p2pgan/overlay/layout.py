@@ -134,6 +134,9 @@ def _dodging(where_N2: Points, ends_E22: Points, radius: float) -> list[Bend]:
 LANDMARKS_MAX: Final = 1000
 """Nodes laid out jointly, at cubic cost; the others are placed between them."""
 
+HOPS_MAX: Final = 2_000_000
+"""Landmarks times nodes: a large graph gets fewer landmarks, down to the pivots."""
+
 PIVOTS_MAX: Final = 50
 """Nodes whose distances give the initial layout."""
 
@@ -157,7 +160,7 @@ def least_stress(adjacency_NN: "csr_array") -> Places:
     count = adjacency_NN.shape[0]
     if count == 1:
         return np.zeros((1, 2))
-    landmarks_K = _spaced(count, LANDMARKS_MAX)
+    landmarks_K = _spaced(count, min(LANDMARKS_MAX, max(PIVOTS_MAX, HOPS_MAX // count)))
     hops_KN = shortest_path(adjacency_NN, unweighted=True, indices=landmarks_K)
     start_N2 = _start(hops_KN[_spaced(len(landmarks_K), PIVOTS_MAX)])
     places_K2 = _majorized(hops_KN[:, landmarks_K], start_N2[landmarks_K])
@@ -243,6 +246,9 @@ def _lengths(one_N2: Places, other_K2: Places) -> npt.NDArray[np.float32]:
 _ROOM = 0.6
 """Gap between components, whose radii grow with the root of their sizes."""
 
+_PUSHES_MAX = 400_000
+"""Steps times nodes in which crowded nodes are pushed apart."""
+
 _GRID = re.compile(r"(?:grid|torus):(\d{1,9}),(\d{1,9})", re.ASCII)
 
 
@@ -309,15 +315,19 @@ def square_around(where_N2: Positions) -> tuple[Positions, float]:
 def shape_of_edges(overlay: Overlay) -> Callable[[Positions], list[Positions]]:
     """A function from an edge's ends to its polylines: straight, a bent chord, or two stubs."""
     form = form_of(overlay)
-    if form not in ("circle", "torus"):
-        return lambda ends: [ends]
-    where_N2 = positions(overlay)
+    where_N2 = positions(overlay) if form == "torus" else np.zeros((0, 2))
+    return lambda ends: edge_lines(form, where_N2, ends[np.newaxis])
 
-    def lines(ends: Positions) -> list[Positions]:
-        (bend,) = bends(form, where_N2, ends[np.newaxis])
-        return [along(curve, 17 if form == "circle" else 2) for curve in curves(ends, bend)]
 
-    return lines
+def edge_lines(form: Form, where_N2: Positions, ends_E22: Positions) -> list[Positions]:
+    """The polylines of many edges with these end points."""
+    if form == "circle" and len(ends_E22):
+        controls_E2 = _inward(ends_E22)
+        return list(along(np.stack([ends_E22[:, 0], controls_E2, ends_E22[:, 1]], axis=1), 17))
+    if form != "torus":
+        return list(ends_E22)
+    routes = zip(ends_E22, bends(form, where_N2, ends_E22), strict=True)
+    return [curve[::2] for ends, bend in routes for curve in curves(ends, bend)]
 
 
 def _apart(where_N2: Positions) -> Positions:
@@ -325,7 +335,7 @@ def _apart(where_N2: Positions) -> Positions:
     count = len(where_N2)
     least = 0.7 * float(np.ptp(where_N2, axis=0).max()) / np.sqrt(count)
     where_N2 = where_N2 + 0.01 * least * _circle(count)
-    for _ in range(STEPS_MAX):
+    for _ in range(min(STEPS_MAX, _PUSHES_MAX // count)):
         away_NK, near_NK = kd_tree(where_N2).query(where_N2, k=range(2, min(count, 7) + 1))
         if away_NK.min() > 0.9 * least:
             break
@@ -362,6 +372,8 @@ def _spread(overlay: Overlay, component: tuple[str, ...]) -> Mapping[str, Positi
     """Positions within the unit square."""
     from scipy.sparse import csr_array
 
+    if len(component) == 1:
+        return {component[0]: np.zeros(2)}
     index = {node: number for number, node in enumerate(component)}
     pairs = [(index[node], index[peer]) for node in component for peer in overlay.graph[node]]
     rows, columns = np.array(pairs, dtype=np.intp).reshape(-1, 2).T

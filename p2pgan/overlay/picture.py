@@ -14,9 +14,9 @@ from matplotlib.lines import Line2D
 
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.files import write_atomic
-from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
+from p2pgan.overlay.analysis import overlay_gap
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.layout import Positions, positions, shape_of_edges, square_around
+from p2pgan.overlay.layout import Positions, edge_lines, form_of, positions, square_around
 from p2pgan.paper import (
     COLUMN_INCHES,
     INK,
@@ -35,8 +35,15 @@ _COLORS = ramp()
 _DEGREES_LISTED_MAX = 6
 """Up to so many different degrees get an entry each in the legend; more get a colour bar."""
 
+EDGES_DRAWN_MAX = 30_000
+"""Of more edges a random sample is drawn, and the title says so."""
+
+_CROWD = 2000
+"""More nodes become dots without outlines, and pixels in SVG and PDF."""
+
 _LABELLED_NODES_MAX = 64
 _LABEL_LENGTH_MAX = 6
+_LINE_MAX = 50
 
 
 @styled()
@@ -53,7 +60,7 @@ def draw(overlay: Overlay, path: str | os.PathLike[str]) -> None:
     if path.suffix.lower() not in SUFFIXES:
         raise unknown_name(OverlayError, "a suffix of pictures", path.suffix, SUFFIXES, str(path))
     figure = overlay_figure(overlay)
-    figure.suptitle("\n".join(str(figure.get_label()).rsplit(": ", 1)), fontsize=9)
+    figure.suptitle("\n".join(_title_lines(str(figure.get_label()))), fontsize=9)
     write_atomic(path, rendered(figure, path.suffix.lower().removeprefix(".")), OverlayError)
 
 
@@ -69,13 +76,19 @@ def overlay_figure(overlay: Overlay) -> Figure:
     (x, y), half = square_around(where_N2)
     axes.set(xlim=(x - half, x + half), ylim=(y - half, y + half), aspect="equal")
     axes.set_axis_off()
-    gap = spectral_gap(metropolis_hastings(overlay))
+    gap = overlay_gap(overlay)
     edges = overlay.graph.number_of_edges()
+    drawn = f" ({EDGES_DRAWN_MAX} drawn)" if edges > EDGES_DRAWN_MAX else ""
     figure.set_label(
-        f"{overlay.name}: {_counted(len(overlay.nodes), 'node')}, {_counted(edges, 'edge')}, "
-        f"spectral gap {gap:.3g}"
+        f"{overlay.name}: {_counted(len(overlay.nodes), 'node')}, {_counted(edges, 'edge')}{drawn}"
+        f", spectral gap {'' if gap.is_exact else 'at most '}{gap.value:.3g}"
     )
     return figure
+
+
+def _title_lines(label: str) -> list[str]:
+    name, figures = label.rsplit(": ", 1)
+    return [name, *(figures.rsplit(", ", 1) if len(figures) > _LINE_MAX else [figures])]
 
 
 def _counted(count: int, what: str) -> str:
@@ -84,16 +97,20 @@ def _counted(count: int, what: str) -> str:
 
 def _paint_edges(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
     pairs = [(i, j) for i, peers in enumerate(overlay.neighbor_indices()) for j in peers if i < j]
-    shape = shape_of_edges(overlay)
-    segments = [line for i, j in pairs for line in shape(where_N2[[i, j]])]
+    pairs_E2 = np.array(pairs, dtype=np.intp).reshape(-1, 2)
+    if len(pairs) > EDGES_DRAWN_MAX:
+        pairs_E2 = np.random.default_rng(0).choice(pairs_E2, EDGES_DRAWN_MAX, replace=False)
+    segments = edge_lines(form_of(overlay), where_N2, where_N2[pairs_E2])
+    is_crowd = len(where_N2) > _CROWD
     # The more edges, the thinner and paler each is drawn.
     share = min(1.0, 400 / max(1, len(segments)))
     axes.add_collection(
         LineCollection(
             segments,
             colors="#556070",
-            linewidths=0.25 + 0.45 * share,
+            linewidths=0.1 if is_crowd else 0.25 + 0.45 * share,
             alpha=0.25 + 0.5 * share,
+            rasterized=is_crowd,
             zorder=1,
         )
     )
@@ -104,6 +121,9 @@ def _paint_nodes(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
     scale = Normalize(min(degrees), max(max(degrees), min(degrees) + 1))
     labelled = _is_labelled(overlay)
     area = float(np.clip(min(2600 / len(degrees), (520 / len(degrees)) ** 2), 3, 190))
+    if len(degrees) > _CROWD:
+        _explain_colors(axes, degrees, scale, _paint_crowd(axes, where_N2, degrees, scale))
+        return
     x_N, y_N = where_N2.T
     marks = axes.scatter(
         x_N, y_N, s=area, c=degrees, cmap=_COLORS, norm=scale, edgecolors=INK, zorder=2
@@ -114,6 +134,16 @@ def _paint_nodes(axes: Axes, overlay: Overlay, where_N2: Positions) -> None:
         for node, (x, y), degree in zip(overlay.nodes, where_N2, degrees, strict=True):
             _label(axes, node, (float(x), float(y)), size, dark=scale(degree) < 0.45)
     _explain_colors(axes, degrees, scale, marks)
+
+
+def _paint_crowd(axes: Axes, where_N2: Positions, degrees: Sequence[int], scale: Normalize) -> Any:
+    """Dots, those of hubs larger and on top."""
+    order_N = np.argsort(degrees, kind="stable")
+    degree_N, (x_N, y_N) = np.array(degrees)[order_N], where_N2[order_N].T
+    area_N = np.minimum(20, 8000 / len(degrees) * np.maximum(1, degree_N / (degree_N.mean() or 1)))
+    return axes.scatter(
+        x_N, y_N, s=area_N, c=degree_N, cmap=_COLORS, norm=scale, lw=0, zorder=2, rasterized=True
+    )
 
 
 def _label(axes: Axes, node: str, at: tuple[float, float], size: float, *, dark: bool) -> None:

@@ -39,7 +39,7 @@ from p2pgan.inspect.text import count_text, figure_text, natural, number_text
 from p2pgan.inspect.troubles import FAILURES
 from p2pgan.inspect.vectors.exchanges import VectorTally
 from p2pgan.overlay import files
-from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
+from p2pgan.overlay.analysis import overlay_gap
 from p2pgan.overlay.graph import Overlay
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.record.schema import (
@@ -417,7 +417,8 @@ def nodes_map(
     told = f"{overlay.name}: {count_text(len(overlay.nodes), 'node')}, {edges:,} "
     told += "edge" if edges == 1 else "edges"
     if overlay.name != EXCHANGES:
-        told += f", spectral gap {number_text(spectral_gap(metropolis_hastings(overlay)))}"
+        gap = overlay_gap(overlay)
+        told += f", spectral gap {'' if gap.is_exact else 'at most '}{number_text(gap.value)}"
     if edges > CROWD:
         told += "; unused edges are left out"
     seen = {mark.state for mark in marks.values()}
