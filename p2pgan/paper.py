@@ -206,6 +206,12 @@ def class_bars(
             for y, (end, count) in enumerate(zip(ends, counts, strict=True))
             if count
         ]
+        if len(nodes) > 50:  # bars touch, and hatching takes a millisecond for each shape
+            y_K = np.add.outer(np.arange(len(nodes)), [-half, half]).ravel()
+            right, left = (
+                zip(np.repeat(x_N, 2), y_K, strict=True) for x_N in (ends, ends - counts)
+            )
+            boxes = [[*right, *reversed([*left])]]
         bars = PolyCollection(boxes, facecolor=_CLASSES[label % len(_CLASSES)], edgecolor=INK)
         bars.set(hatch=_HATCHES[label % len(_HATCHES)], linewidth=0.4 * (len(nodes) <= 50))
         axes.add_collection(bars)

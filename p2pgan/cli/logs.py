@@ -156,21 +156,22 @@ def exchanges(
     import msgspec
 
     from p2pgan.inspect.terminal.tables import exchanges_text
-    from p2pgan.inspect.vectors.exchanges import matrix_of, rounds_of, tally
+    from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, matrix_of, rounds_of, tally
     from p2pgan.record.rundir import open_log
 
     counted = tally(open_log(run), nets, None if rounds is None else rounds_of(rounds))
     if not as_json:
         typer.echo(exchanges_text(counted, what, by))
         return
-    matrix = matrix_of(counted, what)
+    nodes = counted.nodes()
+    matrix = matrix_of(counted, what).values_NN.tolist() if len(nodes) <= DENSE_NODES_MAX else None
     print_json(
         {
             "what": what,
             "nets": nets,
             "rounds": rounds,
-            "nodes": matrix.nodes,
-            "matrix": matrix.values_NN.tolist(),
+            "nodes": nodes,
+            "matrix": matrix,
             "edges": msgspec.to_builtins(counted.edges()),
             "per_node": msgspec.to_builtins(counted.node_traffic()),
             "dropped_reasons": dict(+counted.reasons),

@@ -10,7 +10,7 @@ import typer
 from p2pgan.cli.completion import built_in, values_of
 from p2pgan.cli.group import group
 from p2pgan.cli.options import OVERLAY_HELP, ForceOption, JsonOption, check_free
-from p2pgan.cli.terminal import print_columns, print_json
+from p2pgan.cli.terminal import print_json
 from p2pgan.errors import OverlayError
 from p2pgan.text.escaping import printable
 
@@ -21,6 +21,9 @@ app = group("Make, inspect and convert overlays, the graphs of peers.")
 
 WRAPPED_ROWS_MAX = 1000
 """Longer tables are not fitted to the terminal, which takes half a second for so many rows."""
+
+PADDING_MAX = 120
+"""Their columns are no wider, or a hub's neighbors would lengthen every row."""
 
 SpecArgument = Annotated[
     str,
@@ -331,7 +334,9 @@ def _echo_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
 
     rows = list(rows)
     if len(rows) > WRAPPED_ROWS_MAX:
-        print_columns([columns, *rows])
+        cells = [list(map(printable, row)) for row in (columns, *rows)]
+        widths = [min(PADDING_MAX, max(map(len, column))) for column in zip(*cells, strict=True)]
+        typer.echo("\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in cells))
         return
     table = Table(*columns, box=box.SIMPLE_HEAD, pad_edge=False)
     for row in rows:

@@ -491,10 +491,9 @@ class _Collected:
         yield from gate_warnings(self._too_large)
         if any(node.traffic.sent for node in nodes):
             # MD-GAN's coordinator gets feedback, which is no vector; dead nodes get nothing.
+            writers = self._tally.writers - {COORDINATOR}
             listening = [
-                node.traffic
-                for node in nodes
-                if node.node in self._tally.writers - {COORDINATOR} and node.stopped != "crash"
+                node.traffic for node in nodes if node.node in writers and node.stopped != "crash"
             ]
             if deaf := [of.node for of in listening if not of.received]:
                 yield f"reached by no vector of others: {names_text(deaf)}"

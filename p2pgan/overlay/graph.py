@@ -8,7 +8,7 @@ import json
 import re
 import unicodedata
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 from numbers import Real
@@ -85,6 +85,12 @@ def composed(text: str) -> str:
 
 def take_apart(graph: nx.Graph, at: str) -> RawGraph:
     """The parts of any networkx graph; multigraphs give each parallel edge."""
+    parts = _parts_once(graph, at)
+    return replace(parts, edges=list(parts.edges))
+
+
+def _parts_once(graph: nx.Graph, at: str) -> RawGraph:
+    """As `take_apart`, with edges that are made while they are read, and so only once."""
     return RawGraph(
         attributes=graph.graph,
         nodes=[RawNode(node, data, f"{at}: node `{node}`") for node, data in graph.nodes.items()],
@@ -265,7 +271,7 @@ class Overlay:
 
     def __post_init__(self) -> None:
         at = f"overlay `{self.name}`"
-        graph = assemble(take_apart(self.graph, at), at)
+        graph = assemble(_parts_once(self.graph, at), at)
         graph.graph = {"name": self.name} | graph.graph | {"name": self.name}
         object.__setattr__(self, "graph", graph)
 

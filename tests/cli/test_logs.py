@@ -343,3 +343,14 @@ def test_report_writes_over_nothing_but_pages(run: RunDirectory, tmp_path: Path)
 def test_a_simulation_has_no_daemon_to_track(run):
     result = invoke("track", run.path, "--to", "tensorboard", "--node", "n1")
     assert "a run of daemons" in str(result.exception)
+
+
+def test_too_many_nodes_get_edges_and_no_matrix(
+    run: RunDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("p2pgan.inspect.terminal.tables.MATRIX_NODES_MAX", 1)
+    monkeypatch.setattr("p2pgan.inspect.terminal.tables.DENSE_NODES_MAX", 1)
+    monkeypatch.setattr("p2pgan.inspect.vectors.exchanges.DENSE_NODES_MAX", 1)
+    document = json.loads(output("exchanges", run.path, "--json"))
+    assert (document["matrix"], len(document["edges"])) == (None, 1)
+    assert "at most 1 nodes" in str(invoke("exchanges", run.path, "--by", "matrix").exception)

@@ -216,3 +216,20 @@ def test_the_module_loads_nothing_heavy() -> None:
         [sys.executable, "-c", code], capture_output=True, text=True, check=True
     )
     assert loaded.stdout == "set()\n"
+
+
+def test_a_bound_is_said_to_be_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("p2pgan.overlay.structure.DIAMETER_COST_MAX", 0)
+    assert "at least 10" in done("stats", "torus:10,10")
+    assert json.loads(done("stats", "torus:10,10", "--json"))["bounds"] == {"diameter": "at least"}
+
+
+def test_a_schedule_says_which_figures_are_its_own() -> None:
+    assert "all its edges together" in done("stats", "base:1")
+    assert json.loads(done("stats", "base:1", "--json"))["is_schedule"]
+
+
+def test_a_hub_does_not_widen_a_long_table() -> None:
+    lines = done("show", "star", "--nodes", "1100").splitlines()
+    assert lines[-1].split() == ["1099", "1", "0", "-"]
+    assert len(lines[-1]) < 150

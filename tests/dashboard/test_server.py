@@ -176,3 +176,11 @@ def test_a_taken_port_is_refused_in_words(run: Any) -> None:
         with pytest.raises(TransportError, match="that is free") as refused:
             serve([run.directory.path], "127.0.0.1", port, ready=print)
     assert "--port" in refused.value.hint
+
+
+def test_too_many_nodes_get_a_note_for_a_matrix(
+    ask: Asked, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("p2pgan.dashboard.cards.nodes.DENSE_NODES_MAX", 1)
+    told = ask(f"{RUN}/matrix").json()
+    assert (told["values"], told["note"]) == ([], "The matrix is shown for up to 1 nodes.")

@@ -186,3 +186,24 @@ def test_steady_distance_at_both_ends() -> None:
     assert steady_distance(metropolis_hastings(family("complete", 5))) == 0
     assert steady_distance(np.eye(5)) == math.inf
     assert steady_distance(np.ones((1, 1))) == 0
+
+
+@pytest.mark.parametrize("spec", ["ring", "star", "torus", "complete"])
+def test_consensus_rounds_are_those_of_the_worst_start(spec: str) -> None:
+    overlay = family(spec, 12)
+    w_NN, left_NN, rounds = metropolis_hastings(overlay), np.eye(12) - 1 / 12, 0
+    while np.linalg.norm(left_NN, 2) > 1e-3:
+        left_NN, rounds = w_NN @ left_NN, rounds + 1
+    found = stats(overlay, rng())
+    assert (found.consensus_rounds, found.consensus_is_exact) == (rounds, spec == "complete")
+    assert found.messages_per_round == found.degree_mean
+
+
+def test_a_large_overlay_needs_no_dense_matrix(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr("p2pgan.overlay.analysis.metropolis_hastings")
+    found = stats(family("ring", 1500), rng())
+    assert (found.diameter, found.connectivity, found.bounds) == (750, 2, {})
+    assert found.spectral_gap == pytest.approx(4 / 3 * math.sin(math.pi / 1500) ** 2)
+    assert found.push_rounds == pytest.approx(1500, rel=0.02)
+    apart = stats(Overlay("apart", nx.empty_graph(1500)), rng())
+    assert (apart.spectral_gap, apart.consensus_rounds, apart.push_trials) == (0, None, 0)

@@ -266,3 +266,31 @@ def test_more_values_than_parameters_are_refused() -> None:
         FamilySpec("grid:1,2,3", 2).check_count(("ROWS", "COLS"))
     with pytest.raises(OverlayError, match="expected ring alone, got `ring:3`"):
         FamilySpec("ring:3", 2).check_count(())
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        "complete",
+        "erdos-renyi:0.5",
+        "random-regular:200",
+        "small-world:200",
+        "barabasi-albert:100",
+        "base:999",
+        "matchings:99999",
+        "epidemic:1,200",
+    ],
+)
+def test_too_many_edges_are_refused_before_any_is_made(spec: str) -> None:
+    with pytest.raises(OverlayError, match="at most 5,000,000 edges"):
+        generate(spec, 100_000, np.random.default_rng(0))
+
+
+def test_too_many_nodes_are_refused() -> None:
+    with pytest.raises(OverlayError, match="at most 1,000,000 nodes"):
+        generate("ring", 10**9, np.random.default_rng(0))
+
+
+def test_a_large_erdos_renyi_graph_has_its_share_of_edges() -> None:
+    overlay = generate("erdos-renyi:0.00005", 10_001, np.random.default_rng(0))
+    assert overlay.graph.number_of_edges() == pytest.approx(2500, rel=0.1)

@@ -87,3 +87,14 @@ def test_drawing_warns_of_nothing(tmp_path: Path) -> None:
     with warnings.catch_warnings():
         warnings.simplefilter("error")
         draw(family("erdos-renyi:0.05", 20), tmp_path / "o.png")
+
+
+def test_a_crowd_says_how_many_edges_are_drawn(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("p2pgan.overlay.picture.EDGES_DRAWN_MAX", 20)
+    monkeypatch.setattr("p2pgan.overlay.picture._CROWD", 10)
+    draw(generate("ring", 30, np.random.default_rng(0)), tmp_path / "ring.svg")
+    text = (tmp_path / "ring.svg").read_text()
+    assert "30 edges (20 drawn)" in text
+    assert "<image" in text

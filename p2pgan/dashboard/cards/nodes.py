@@ -8,7 +8,7 @@ from p2pgan.dashboard.state.frames import TOTALS, counted, messages_by_pair, mes
 from p2pgan.dashboard.state.rows import thinned
 from p2pgan.dashboard.state.timeline import DROPPED, MIXED, RECEIVED, SENT, UNKNOWN, Timeline
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.inspect.vectors.exchanges import What
+from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX, What
 
 STORY_MAX: Final = 500
 """Lines of a node's story; the latest stay."""
@@ -85,6 +85,9 @@ def matrix_of(timeline: Timeline, what: What) -> dict[str, Any]:
     """As `inspect.vectors.exchanges.exchange_matrix`, in the order of the page's nodes."""
     vectors, ids = timeline.vectors.between(0, timeline.count), timeline.nodes
     count = len(ids)
+    if count > DENSE_NODES_MAX:
+        note = f"The matrix is shown for up to {DENSE_NODES_MAX:,} nodes."
+        return {"what": what, "ids": [], "values": [], "note": note}
     step = {"sent": SENT, "dropped": DROPPED, "staleness": MIXED}.get(what, RECEIVED)
     if what == "staleness":
         vectors = vectors[vectors["staleness"] != UNKNOWN]

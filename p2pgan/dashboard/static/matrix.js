@@ -37,11 +37,11 @@ export class Matrix {
 
   show() {
     if (!this.told) return;
-    const { ids, values } = this.told;
+    const { ids, values, note = "No exchanges yet." } = this.told;
     let most = 0;
     for (const row of values) for (const value of row) most = Math.max(most, value ?? 0);
     this.most = most;
-    if (!ids.length) this.host.replaceChildren(element("p", { class: "quiet" }, "No exchanges yet."));
+    if (!ids.length) this.host.replaceChildren(element("p", { class: "quiet" }, note));
     else if (ids.length <= NUMBERS_MAX) this._showNumbers(ids, values);
     else this._showPicture(ids, values);
   }

@@ -9,11 +9,13 @@ from markupsafe import Markup
 
 from p2pgan.config.toml import config_from
 from p2pgan.errors import P2PGanError
+from p2pgan.inspect.algorithms import traits_of
 from p2pgan.inspect.drawing.charts import Line, Point, heat_map, line_chart
 from p2pgan.inspect.drawing.svg import Levels
 from p2pgan.inspect.report.figures import ReportFigure, on_both_axes
 from p2pgan.inspect.report.pace import Pace
 from p2pgan.inspect.text import figure_text, names_text, number_text
+from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.inspect.vectors.mixing import Mixing, mixing_of
 from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import Net
@@ -44,6 +46,11 @@ def mixed(log: Log, config: Mapping[str, Any], pace: Pace | None = None) -> list
         return []
     try:
         known = config_from(config, at=str(log))
+        if (known.nodes or 0) > DENSE_NODES_MAX and not traits_of(known.algorithm).unmixed:
+            notes = [f"Mixing is analyzed for up to {DENSE_NODES_MAX:,} nodes."]
+            return [
+                MixingSection(title="networks", facts=[], influence=None, distances=[], notes=notes)
+            ]
         said = config.get("algorithm"), config.get("nodes")
         groups = mixing_of(log) if known.nodes and said == (known.algorithm, known.nodes) else []
     except P2PGanError:

@@ -4,10 +4,19 @@ import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
+from p2pgan.errors import RecordError
 from p2pgan.inspect.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.text import bytes_text, count_text, natural, number_text, printable
-from p2pgan.inspect.vectors.exchanges import By, Edge, NodeTraffic, VectorTally, What, matrix_of
+from p2pgan.inspect.vectors.exchanges import (
+    DENSE_NODES_MAX,
+    By,
+    Edge,
+    NodeTraffic,
+    VectorTally,
+    What,
+    matrix_of,
+)
 from p2pgan.inspect.vectors.traffic import Direction, Prediction, TrafficRow
 
 MATRIX_NODES_MAX = 12
@@ -48,6 +57,13 @@ def exchanges_text(counted: VectorTally, what: What, by: By | None = None) -> st
             body = _nodes_text(counted.node_traffic())
         case "matrix" if nodes <= MATRIX_NODES_MAX:
             body = _matrix_text(counted, what)
+        case "matrix" if nodes > DENSE_NODES_MAX:
+            raise RecordError(
+                expected=f"at most {DENSE_NODES_MAX:,} nodes for a matrix",
+                got=f"{nodes:,}",
+                at="--by",
+                hint="take `--by edge` or `--by node`",
+            )
         case "matrix":
             body = _shaded_text(counted, what)
     reasons = [

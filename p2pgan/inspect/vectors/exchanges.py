@@ -40,6 +40,9 @@ SENT: Final = kind_of(VectorSent)
 RECEIVED: Final = kind_of(VectorReceived)
 MIXED: Final = kind_of(VectorMixed)
 
+DENSE_NODES_MAX: Final = 2000
+"""Nodes of a matrix with a value for every pair, as it is printed or analyzed."""
+
 What = Literal["count", "sent", "dropped", "bytes", "staleness"]
 """What a matrix shows: vectors that arrived, were sent, or were dropped on the way; bytes that
 arrived; or the mean staleness when mixed."""

@@ -17,6 +17,7 @@ from p2pgan.errors import RecordError
 from p2pgan.inspect.algorithms import APART, LOG_TRAITS, traits_of
 from p2pgan.inspect.terminal.tables import MATRIX_NODES_MAX, table
 from p2pgan.inspect.text import count_text, natural, number_text, printable
+from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.inspect.vectors.remix import FOLLOWED, Lineage, Matrix, MixingMode, Remix, Vector
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap, steady_distance
 from p2pgan.overlay.files import read as read_overlay
@@ -208,7 +209,7 @@ def mixing_of(log: Log, window: range = TRAINING, nets: Sequence[Net] = NETS) ->
 
     Raises:
         RecordError: if the log cannot be read, has none of these rounds, or is of a run whose
-            mixing no matrix describes.
+            mixing no matrix describes, or which has more than `DENSE_NODES_MAX` nodes.
         OverlayError: if the run's overlay cannot be read.
     """
     window = range(max(window.start, TRAINING.start), window.stop)
@@ -258,6 +259,13 @@ def _check(config: Mapping[str, Any], at: str) -> None:
             got=f"`{name}`, {UNMIXED[name]}",
             at=at,
             hint="`p2pgan logs exchanges` shows where they go",
+        )
+    if config["nodes"] > DENSE_NODES_MAX:
+        raise RecordError(
+            expected=f"at most {DENSE_NODES_MAX:,} nodes, as each is followed into every other",
+            got=f"{config['nodes']:,}",
+            at=at,
+            hint="`logs summary` has the consensus distance, and `overlay stats` the spectral gap",
         )
     robust = msgspec.convert(config.get("robust", {}), RobustConfig)
     for key, rule in map(robust.rule, NETS):

@@ -164,8 +164,8 @@ class FeedbackRequests:
         self._degrees_N = np.array([len(around) for around in self._neighbors])
         self._sizes_N = np.array([len(experiment.shards[node]) for node in self._nodes])
         self._rng = stream(self._config.seed, EVERYONE, "judges")
-        self._asked_NN = np.zeros((len(self._nodes),) * 2, dtype=np.int64)
-        """How often a node (row) has asked another since the last `traffic`."""
+        self._asked_N, self._answered_N = np.zeros((2, len(self._nodes)), dtype=np.int64)
+        """How often each node has asked and answered others since the last `traffic`."""
 
     @property
     def asking(self) -> Asking:
@@ -177,8 +177,8 @@ class FeedbackRequests:
         own_N = np.arange(len(self._nodes))
         asked_TN = in_turns(self._neighbors, self._config.judges.asked, self._rng)
         is_other_TN = asked_TN != own_N
-        for turn_N in asked_TN:
-            self._asked_NN[own_N, turn_N] += 1
+        self._asked_N += is_other_TN.sum(0)
+        self._answered_N += np.bincount(asked_TN[is_other_TN], minlength=len(own_N))
         represented_N = self._degrees_N / np.maximum(1, is_other_TN.sum(0))
         weights_TN = is_other_TN * represented_N * self._sizes_N[asked_TN]
         return Turns(
@@ -188,11 +188,10 @@ class FeedbackRequests:
 
     def traffic(self, round_: int) -> Iterator[tuple[str, schema.Traffic]]:
         """Each node's traffic since the last call."""
-        np.fill_diagonal(self._asked_NN, 0)
         batch = self._config.batch_size or 0
         values = batch * int(np.prod(self._image_shape))
         sizes = {"batches": values, "feedback": values + batch}
-        asked_N, answered_N = self._asked_NN.sum(1).tolist(), self._asked_NN.sum(0).tolist()
+        asked_N, answered_N = self._asked_N.tolist(), self._answered_N.tolist()
         for node, asked, answered in zip(self._nodes, asked_N, answered_N, strict=True):
             sent, received = (
                 {
@@ -202,4 +201,4 @@ class FeedbackRequests:
                 for counts in ((asked, answered), (answered, asked))
             )
             yield node, schema.Traffic(round=round_, sent=sent, received=received)
-        self._asked_NN[:] = 0
+        self._asked_N[:] = self._answered_N[:] = 0

@@ -7,6 +7,7 @@ Shape letters: N nodes, O nodes of this rank, P parameters, E exchanged values, 
 classes.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -14,6 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
@@ -45,6 +47,24 @@ from p2pgan.sim.lockstep.last_step import Election
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS, Net
+
+ASKING_NODES_MAX = 5000
+"""Nodes of `gossip-feedback`, whose draw weighs all pairs in every iteration."""
+
+VOTERS_MAX = 3000
+"""Nodes of `final=agree`, each of which learns the votes of all."""
+
+
+def check_size(experiment: Experiment) -> None:
+    """Raises `ConfigError` if the run has too many nodes for a step that is quadratic in them."""
+    count = len(experiment.nodes)
+    if experiment.algorithm.asks and count > ASKING_NODES_MAX:
+        expected = f"at most {ASKING_NODES_MAX:,} nodes with `gossip-feedback`"
+        raise ConfigError(expected=expected, got=f"{count:,}", at="nodes", hint="take `gossip`")
+    is_voting = experiment.config.final == "agree" and not experiment.system.hubs
+    if is_voting and count > VOTERS_MAX:
+        expected, hint = f"at most {VOTERS_MAX:,} nodes that vote", "take `--final average`"
+        raise ConfigError(expected=expected, got=f"{count:,}", at="final=agree", hint=hint)
 
 
 class Heard(NamedTuple):
@@ -81,6 +101,7 @@ class Lockstep(Simulation):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         experiment = self.experiment
+        self._index = {node: index for index, node in enumerate(experiment.nodes)}
         self._askings = FeedbackRequests(experiment) if experiment.algorithm.asks else None
         self.cohort = (
             trainees(experiment, [experiment.nodes[i] for i in self.rank.own])
@@ -149,7 +170,7 @@ class Lockstep(Simulation):
             if self.experiment.config.score.discriminators:
                 self.recognition = self._recognition()
         sampled = self.experiment.scoring.sampled_nodes
-        indices = [nodes.index(node) for node in sampled]
+        indices = [self._index[node] for node in sampled]
         rows = self.rank.rows(indices, self.cohort.scored)
         self._finish_scoring(scores, dict(zip(sampled, rows, strict=True)))
 
@@ -195,7 +216,7 @@ class Lockstep(Simulation):
             self.cohort.close()
 
     def _epsilon(self, node: str) -> float | None:
-        made = int(self._iterations_N[self.experiment.nodes.index(node)])
+        made = int(self._iterations_N[self._index[node]])
         return self.experiment.epsilon(made, node)
 
     def _take_last_step(self) -> None:
@@ -273,7 +294,7 @@ class Lockstep(Simulation):
             merit = voter.merit(voter.choice)
             body = schema.Agreed(origin=merit.origin, merit=merit.score, votes=merit.votes)
             self._record(body, voter.node)
-        agreed, origin = max((origins.count(origin), -origin) for origin in set(origins))
+        agreed, origin = max((count, -origin) for origin, count in Counter(origins).items())
         return agreed, experiment.nodes[-origin]
 
     def _average(self) -> None:
@@ -349,7 +370,7 @@ class Lockstep(Simulation):
         """Trains these nodes for a round; returns the losses of this rank's nodes."""
         left = self.experiment.config.iterations - self.iterations
         iterations = min(self.experiment.exchange_every, left)
-        idle = {self.experiment.nodes.index(node) for node in self.experiment.idle}
+        idle = {self._index[node] for node in self.experiment.idle}
         losses = self.cohort.train(iterations, self._places(i for i in trained if i not in idle))
         self.iterations += iterations
         self._iterations_N[trained] += iterations

@@ -29,7 +29,7 @@ from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
 from p2pgan.sim.lockstep import snapshot
-from p2pgan.sim.lockstep.gossip import Lockstep
+from p2pgan.sim.lockstep.gossip import Lockstep, check_size
 from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import (
@@ -191,6 +191,7 @@ class _Run:
 
     def _prepare(self, config: RunConfig, data_dir: Path) -> tuple[Experiment, RankNodes]:
         experiment = prepared(config, data_dir)
+        check_size(experiment)
         if not self.ranks.is_alone:
             self._check_ranks(experiment)
         return experiment, RankNodes(self.ranks, len(experiment.nodes))

@@ -65,3 +65,8 @@ def test_a_configuration_that_is_none_has_no_mixing(
 
 def test_one_log_of_several_does_not_say(pair: RunDirectory) -> None:
     assert mixed(pair.events, CONFIG) == []
+
+
+def test_too_many_nodes_get_a_note(pair: RunDirectory) -> None:
+    (found,) = mixed(pair, CONFIG | {"nodes": 2001})
+    assert found.notes == ["Mixing is analyzed for up to 2,000 nodes."]

@@ -333,3 +333,8 @@ def test_hostile_nodes_are_left_out() -> None:
 def test_without_a_look_nothing_is_said() -> None:
     spreading = follow(iter([finished("a", 1)]))
     assert (spreading.steps, spreading.of("G")) == (None, None)
+
+
+def test_too_many_nodes_are_refused(logged: Logged) -> None:
+    with pytest.raises(RecordError, match="at most 2,000 nodes"):
+        mixing_of(logged(pairs(1), nodes=2001))

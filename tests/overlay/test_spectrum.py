@@ -1,0 +1,57 @@
+import math
+
+import networkx as nx
+import numpy as np
+import pytest
+from scipy.sparse import csr_array
+
+from p2pgan.overlay import spectrum
+from p2pgan.overlay.analysis import metropolis_hastings, sparse_metropolis_hastings, spectral_gap
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.spectrum import sparse_gap
+
+GRAPHS = {
+    "pair": nx.path_graph(2),
+    "path": nx.path_graph(500),
+    "star": nx.star_graph(200),
+    "complete": nx.complete_graph(30),
+    "bipartite, where the least eigenvalue decides": nx.complete_bipartite_graph(20, 20),
+    "lollipop": nx.lollipop_graph(20, 300),
+    "regular": nx.random_regular_graph(10, 300, seed=0),
+    "tree": nx.barabasi_albert_graph(400, 1, seed=0),
+    "scale-free": nx.barabasi_albert_graph(300, 2, seed=0),
+    "small world": nx.connected_watts_strogatz_graph(300, 4, 0.02, seed=0),
+}
+
+
+@pytest.mark.parametrize("name", GRAPHS)
+@pytest.mark.parametrize("is_factored", [True, False])
+def test_the_gap_is_that_of_all_eigenvalues(
+    name: str, is_factored: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not is_factored:
+        monkeypatch.setattr(spectrum, "CYCLES_MAX", -1)
+        monkeypatch.setattr(spectrum, "FACTOR_COST_MAX", -1)
+    overlay = Overlay("graph", GRAPHS[name])
+    w_NN, dense_NN = sparse_metropolis_hastings(overlay), metropolis_hastings(overlay)
+    np.testing.assert_allclose(w_NN.toarray(), dense_NN, atol=1e-14)
+    assert sparse_gap(w_NN) == (pytest.approx(spectral_gap(dense_NN), rel=1e-5), True)
+
+
+def ring(nodes: int) -> tuple[csr_array, float]:
+    w_NN = sparse_metropolis_hastings(Overlay("ring", nx.cycle_graph(nodes)))
+    return w_NN, 4 / 3 * math.sin(math.pi / nodes) ** 2
+
+
+def test_a_long_ring_has_its_closed_form() -> None:
+    w_NN, gap = ring(5000)
+    assert sparse_gap(w_NN) == (pytest.approx(gap, rel=1e-6), True)
+
+
+def test_an_unfinished_iteration_gives_an_upper_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("CYCLES_MAX", "FACTOR_COST_MAX", "LANCZOS_COST_MAX"):
+        monkeypatch.setattr(spectrum, name, -1)
+    w_NN, gap = ring(2000)
+    found = sparse_gap(w_NN)
+    assert not found.is_exact
+    assert gap < found.value < 1e-3

@@ -1,0 +1,43 @@
+import networkx as nx
+import numpy as np
+import pytest
+
+from p2pgan.overlay import structure
+from p2pgan.overlay.graph import Overlay
+from p2pgan.overlay.structure import adjacency, clustering, diameter, push_times
+from tests.overlay.test_analysis import naive_rounds
+
+GRAPHS = [
+    nx.empty_graph(1),
+    nx.path_graph(2),
+    nx.cycle_graph(3),
+    nx.cycle_graph(11),
+    nx.star_graph(9),
+    nx.complete_graph(70),
+    nx.lollipop_graph(3, 9),
+    nx.circulant_graph(90, [1, 9]),
+    *(nx.random_regular_graph(3, 150, seed=seed) for seed in range(4)),
+    *(nx.powerlaw_cluster_graph(120, 2, 0.5, seed=seed) for seed in range(4)),
+]
+
+
+@pytest.mark.parametrize("graph", GRAPHS)
+def test_figures_are_those_of_networkx(graph: nx.Graph, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(structure, "ROWS_AT_ONCE", 50)
+    adjacency_NN, longest = adjacency(Overlay("graph", graph)), nx.diameter(graph)
+    assert clustering(adjacency_NN) == pytest.approx(nx.average_clustering(graph), abs=1e-12)
+    assert diameter(adjacency_NN) == (longest, True)
+    monkeypatch.setattr(structure, "SWEEPS", 1)
+    assert diameter(adjacency_NN) == (longest, True)
+    monkeypatch.setattr(structure, "DIAMETER_COST_MAX", 0)
+    found, is_exact = diameter(adjacency_NN)
+    assert found == longest if is_exact else longest / 2 <= found <= longest
+
+
+@pytest.mark.parametrize("graph", [nx.star_graph(4), nx.cycle_graph(7), nx.lollipop_graph(4, 2)])
+def test_rumors_take_as_long_as_when_rounds_are_played(graph: nx.Graph) -> None:
+    overlay, rng, trials = Overlay("graph", graph), np.random.default_rng(0), 600
+    played = [naive_rounds(overlay, int(rng.integers(len(graph))), rng) for _ in range(trials)]
+    drawn = push_times(adjacency(overlay), rng, trials)
+    assert np.mean(drawn) == pytest.approx(np.mean(played), abs=5 * np.std(played) / trials**0.5)
+    assert np.std(drawn) == pytest.approx(np.std(played), rel=0.2)
