@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 SWEEPS: Final = 16
 """Searches from single nodes, which bound the eccentricities of all others."""
 
-DIAMETER_COST_MAX: Final = 1_000_000_000
+DIAMETER_COST_MAX: Final = 1_500_000_000
 """Values that searches from the remaining nodes may read (some seconds)."""
 
 SOURCES_AT_ONCE: Final = 64
