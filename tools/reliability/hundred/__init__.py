@@ -1,0 +1,1 @@
+"""Many real daemons on one machine, and the same scenario in virtual time."""
