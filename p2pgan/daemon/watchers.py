@@ -39,6 +39,11 @@ class Notifier:
         self._is_ready = self._is_stopping = False
         self._status = ""
 
+    @property
+    def is_heard(self) -> bool:
+        """Whether systemd has given the process a socket."""
+        return bool(self._address)
+
     def tell(self, health: Health) -> None:
         """Sends changes of state, and feeds the watchdog."""
         if not self._address:
@@ -106,7 +111,7 @@ def _status(health: Health) -> str:
 def watchers(
     http: str, environment: Mapping[str, str], say: Callable[[str], None]
 ) -> Iterator[list[Watcher]]:
-    """Yields a loop's watchers and closes them on exit.
+    """Yields a loop's watchers and closes them on exit. Without any, the loop takes no snapshots.
 
     Args:
         http: the health server's address; empty: no server.
@@ -115,16 +120,17 @@ def watchers(
         TransportError: if it cannot be bound.
     """
     notifier = Notifier(environment)
+    systemd: list[Watcher] = [notifier.tell] if notifier.is_heard else []
     try:
         if not http:
-            yield [notifier.tell]
+            yield systemd
             return
         from p2pgan.daemon.http import HealthServer
 
         server = HealthServer(http)
         say(f"health and metrics at {server.url}")
         try:
-            yield [notifier.tell, server.tell]
+            yield [*systemd, server.tell]
         finally:
             server.close()
     finally:

@@ -10,8 +10,13 @@ from tests.daemon.test_health import health_of
 def test_http_is_off_unless_wanted() -> None:
     said: list[str] = []
     with watchers("", {}, said.append) as told:
-        assert len(told) == 1
+        assert told == []
     assert said == []
+
+
+def test_systemd_watches_where_it_listens(tmp_path) -> None:
+    with watchers("", {"NOTIFY_SOCKET": str(tmp_path / "notify")}, print) as told:
+        assert len(told) == 1
 
 
 def test_where_it_answers_is_said() -> None:

@@ -229,10 +229,11 @@ class Keyring:
             return ()
         if stamps == self._stamps:
             return ()
-        for node in self._files.keys() - stamps.keys():
-            del self._files[node]
-        for node in sorted(stamps.keys()):
-            if stamps[node] != self._stamps.get(node):
+        for name in self._stamps.keys() - stamps.keys():
+            self._files.pop(name.removesuffix(PUBLIC), None)
+        for name in sorted(name for name in stamps if stamps[name] != self._stamps.get(name)):
+            node, suffix = os.path.splitext(name)
+            if suffix == PUBLIC and is_id(node):
                 self._read(node)
         self._stamps = stamps
         return self._settle()
@@ -279,15 +280,19 @@ def _public(folder: Path, node: str) -> Path:
 
 
 def _stamps(folder: Path) -> dict[str, Stamp]:
-    """Stamps of a folder's public keys, by node; empty if the folder is missing."""
+    """Stamps of a folder's public keys, by file name; empty if the folder is missing.
+
+    It runs twice a second over all members, so it does nothing for a file but `stat`.
+    """
     found: dict[str, Stamp] = {}
     with suppress(FileNotFoundError), os.scandir(folder) as entries:
         for entry in entries:
-            node, suffix = os.path.splitext(entry.name)
-            if suffix == PUBLIC and is_id(node):
-                with suppress(FileNotFoundError):  # it has just gone
+            if entry.name.endswith(PUBLIC):
+                try:
                     status = entry.stat()
-                    found[node] = status.st_mtime_ns, status.st_size, status.st_ino
+                except FileNotFoundError:  # it has just gone
+                    continue
+                found[entry.name] = status.st_mtime_ns, status.st_size, status.st_ino
     return found
 
 
