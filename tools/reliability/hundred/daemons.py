@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import Final, NamedTuple, NoReturn
 
 from p2pgan.daemon.directory import name_of
 from p2pgan.daemon.network.keys import provide
@@ -20,6 +20,7 @@ from p2pgan.daemon.process import run_node
 from p2pgan.daemon.startup import NodePlan
 from p2pgan.daemon.up.children import PR_SET_PDEATHSIG
 from p2pgan.daemon.up.processes import error_line
+from p2pgan.errors import P2PGanError
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import plan_node
 from p2pgan.library.paths import data_dir
@@ -41,14 +42,22 @@ STOPS: Final = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.S
 say = partial(print, flush=True)
 
 
+class Load(NamedTuple):
+    """The daemons' use of the processors in one phase."""
+
+    cores: float
+    """Processor seconds a second, of all together."""
+    starved: float
+    """Share of the time in which the mean daemon's loop waited for a processor."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Costs:
     """What the daemons took of the machine. Sizes are those at the end."""
 
     start_s: float
     """From the first fork until every founder had finished a round."""
-    cores: Mapping[Phase, float]
-    """Processor seconds a second, of all daemons together."""
+    loads: Mapping[Phase, Load]
     pss_bytes: int
     """Of all daemons and the process that they were forked from."""
     descriptors: int
@@ -66,14 +75,18 @@ class Forks:
         self.pids: dict[str, int] = {}
         self.failed: dict[str, str] = {}
 
-    def start(self, node: str, run: Callable[[], int]) -> None:
-        parent = os.getpid()
-        before = signal.pthread_sigmask(signal.SIG_BLOCK, STOPS)  # no handler runs in the child
+    def start(self, runs: Mapping[str, Callable[[], int]]) -> None:
+        """Forks all before any begins, since running daemons would starve the forking."""
+        parent, gate = os.getpid(), os.pipe()
+        before = signal.pthread_sigmask(signal.SIG_BLOCK, STOPS)  # no handler runs in a child
         try:
-            if (pid := os.fork()) == 0:
-                self._live(node, run, parent)
-            self.pids[node] = pid
+            for node, run in runs.items():
+                if (pid := os.fork()) == 0:
+                    self._live(node, run, parent, gate)
+                self.pids[node] = pid
         finally:
+            for end in gate:
+                os.close(end)
             signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
     def kill(self, nodes: Collection[str]) -> None:
@@ -98,6 +111,10 @@ class Forks:
             for pid in self.pids.values()
         }
 
+    def starved_s(self) -> dict[int, float]:
+        """How long the main thread of each process has waited for a processor so far."""
+        return {pid: int(_proc(pid, "schedstat").split()[1]) / 1e9 for pid in self.pids.values()}
+
     def most(self, folder: str) -> int:
         """The most entries in a folder of `/proc/PID`."""
         counts = (len(list(Path(f"/proc/{pid}/{folder}").iterdir())) for pid in self.pids.values())
@@ -110,7 +127,9 @@ class Forks:
     def _said(self, node: str) -> Path:
         return self._directory.path / f"{node}.said"
 
-    def _live(self, node: str, run: Callable[[], int], parent: int) -> NoReturn:
+    def _live(
+        self, node: str, run: Callable[[], int], parent: int, gate: tuple[int, int]
+    ) -> NoReturn:
         status = 1
         try:
             ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
@@ -125,7 +144,12 @@ class Forks:
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, STOPS)
                 os.environ["XDG_RUNTIME_DIR"] = self._sockets
                 self._switch.move_in(int(node))
+                os.close(gate[1])
+                os.read(gate[0], 1)  # until all have closed the other end
+                os.close(gate[0])
                 status = run()
+        except P2PGanError as error:
+            say(f"p2pgan: {error}")
         except BaseException:  # noqa: BLE001 - a fork must not unwind its parent's stack
             traceback.print_exc()
         finally:
@@ -162,15 +186,15 @@ def play(scenario: Scenario, out: Path) -> tuple[History, Costs]:
             gc.freeze()  # a collection would touch, and so copy, all shared pages
             try:
                 begun_s = time.monotonic()
-                for node in scenario.founders:
-                    forks.start(node, partial(run_node, plan(node=node), say, experiment))
+                run = partial(run_node, say=say, experiment=experiment)
+                forks.start({node: partial(run, plan(node=node)) for node in scenario.founders})
                 _await_rounds(forks, directory)
                 start_s = time.monotonic() - begun_s
-                spans, cores = _phases(scenario, switch, forks, directory)
+                spans, loads = _phases(scenario, switch, forks, directory)
                 forks.reap()
                 costs = Costs(
                     start_s=start_s,
-                    cores=cores,
+                    loads=loads,
                     pss_bytes=forks.pss_bytes(),
                     descriptors=forks.most("fd"),
                     threads=forks.most("task"),
@@ -204,21 +228,21 @@ def _await_rounds(forks: Forks, directory: RunDirectory) -> None:
 
 def _phases(
     scenario: Scenario, switch: Switch, forks: Forks, directory: RunDirectory
-) -> tuple[dict[Phase, tuple[float, float]], dict[Phase, float]]:
-    """The wall times of each phase, and the cores that it kept busy."""
+) -> tuple[dict[Phase, tuple[float, float]], dict[Phase, Load]]:
+    """The wall times of each phase, and its load."""
     cast = scenario.cast
     side, slow = [*map(int, cast.side)], [*map(int, cast.slow)]
     spans: dict[Phase, tuple[float, float]] = {}
-    cores: dict[Phase, float] = {}
+    loads: dict[Phase, Load] = {}
     time.sleep(scenario.settle_s)
     for phase, seconds in scenario.seconds.items():
-        before, from_s = forks.cpu_s(), time.time()
+        cpu_s, starved_s, from_s = forks.cpu_s(), forks.starved_s(), time.time()
         match phase:
             case "kill":
                 forks.kill(cast.killed)
             case "join":
-                for node, contact in cast.contacts.items():
-                    forks.start(node, partial(_join, node, contact, directory))
+                asking = cast.contacts.items()
+                forks.start({node: partial(_join, node, at, directory) for node, at in asking})
             case "partition":
                 switch.part(side)
             case "heal":
@@ -227,12 +251,19 @@ def _phases(
                 switch.slow(slow, scenario.slow_kbit)
         time.sleep(max(0.0, from_s + seconds - time.time()))
         spans[phase] = from_s, time.time()
-        used_s = sum(cpu_s - before.get(pid, 0.0) for pid, cpu_s in forks.cpu_s().items())
-        cores[phase] = used_s / (spans[phase][1] - from_s)
+        took_s = spans[phase][1] - from_s
+        loads[phase] = Load(
+            cores=_growth(cpu_s, forks.cpu_s()) / took_s,
+            starved=_growth(starved_s, forks.starved_s()) / took_s / len(forks.pids),
+        )
     if "slow" in spans:
         switch.restore(slow)
     time.sleep(scenario.settle_s)
-    return spans, cores
+    return spans, loads
+
+
+def _growth(before: Mapping[int, float], after: Mapping[int, float]) -> float:
+    return sum(value - before.get(pid, 0.0) for pid, value in after.items())
 
 
 def _join(node: str, contact: str, directory: RunDirectory) -> int:

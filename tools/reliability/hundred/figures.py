@@ -122,10 +122,17 @@ class History:
         ]
 
     def newcomers_s(self) -> list[float]:
-        """Until each newcomer has mixed a vector."""
+        """Until each newcomer has mixed a vector: the networks that a member gives it."""
         from_s, first = self._spans["join"][0], dict[str, float]()
         for at_s, node, _ in self._of(schema.VectorMixed, from_s):
             first.setdefault(node, at_s - from_s)
+        return [first.get(node, math.inf) for node in self.scenario.cast.contacts]
+
+    def heard_s(self) -> list[float]:
+        """Until a vector of each newcomer has been mixed."""
+        from_s, first = self._spans["join"][0], dict[str, float]()
+        for at_s, _, body in self._of(schema.VectorMixed, from_s):
+            first.setdefault(body.peer, at_s - from_s)
         return [first.get(node, math.inf) for node in self.scenario.cast.contacts]
 
     def crossing_s(self) -> float:

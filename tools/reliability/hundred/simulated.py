@@ -118,8 +118,6 @@ class Simulation:
             plan = replace(
                 plan, newcomer=new, contact=address_of(contact), advertised=address_of(node)
             )
-            for peer in overlay.neighbors(node):
-                self._world.network.connect(node, peer)
         place = NodePlace(
             node=node,
             run=plan.run,
@@ -128,7 +126,10 @@ class Simulation:
             write=write,
         )
         known = replace(known_members(plan, experiment, overlay), views=self._views)
-        return Role.of(assemble(experiment, overlay, place, known))
+        parts = assemble(experiment, overlay, place, known)
+        for peer in parts.neighbors if contact is not None else ():
+            self._world.network.connect(node, peer)
+        return Role.of(parts)
 
     def _ask(self, member: str, inquire: Inquire) -> Invitation:
         machine = self._world.members[member].machine

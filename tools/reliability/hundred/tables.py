@@ -60,9 +60,10 @@ def _phases(played: Played) -> str:
     for phase, seconds in played.real.scenario.seconds.items():
         real, virtual = played.real.rates(phase), played.virtual.rates(phase)
         cells = [f"{cell(real)} ({cell(virtual)})" for cell in RATES.values()]
-        cores = f"{played.costs.cores[phase]:.2f}"
-        rows.append([f"{phase}, {seconds:g} s", str(real.living), *cells, cores])
-    return _table(["phase", "living", *RATES, "cores busy"], rows)
+        load = played.costs.loads[phase]
+        cells += [f"{load.cores:.2f}", f"{100 * load.starved:.0f}"]
+        rows.append([f"{phase}, {seconds:g} s", str(real.living), *cells])
+    return _table(["phase", "living", *RATES, "cores busy", "waiting for a core, %"], rows)
 
 
 def _times(whole: Played, reference: Played | None) -> str:
@@ -75,6 +76,7 @@ def _times(whole: Played, reference: Played | None) -> str:
         "a neighbor declares it dead": [[d.neighbor_s for d in one] for one in deaths],
         "all have declared it dead": [[d.all_s for d in one] for one in deaths],
         "a newcomer has mixed": [history.newcomers_s() for history in histories[:2]],
+        "a newcomer's vector is mixed": [history.heard_s() for history in histories[:2]],
         "healing: a vector crosses": [[history.crossing_s()] for history in histories[:2]],
         "healing: nobody is taken for dead": [[history.whole_s()] for history in histories[:2]],
     }
@@ -88,7 +90,7 @@ def _costs(played: Played) -> str:
         ["until all have made a round", f"{costs.start_s:.1f} s"],
         [
             "processor time of one, steady",
-            f"{1000 * costs.cores['steady'] / nodes:.1f} ms a second",
+            f"{1000 * costs.loads['steady'].cores / nodes:.1f} ms a second",
         ],
         ["most descriptors of one", str(costs.descriptors)],
         ["most threads of one", str(costs.threads)],
