@@ -42,6 +42,15 @@ STOPS: Final = frozenset({signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.S
 say = partial(print, flush=True)
 
 
+class Usage(NamedTuple):
+    """The counters of one process at a wall time."""
+
+    at_s: float
+    cpu_s: float
+    starved_s: float
+    """How long its main thread has waited for a processor."""
+
+
 class Load(NamedTuple):
     """The daemons' use of the processors in one phase."""
 
@@ -96,6 +105,10 @@ class Forks:
         for pid in pids:
             os.waitpid(pid, 0)
 
+    def freeze(self) -> None:
+        for pid in self.pids.values():
+            os.kill(pid, signal.SIGSTOP)
+
     def reap(self) -> None:
         """Notes the processes that have ended by themselves."""
         for node, pid in list(self.pids.items()):
@@ -103,17 +116,8 @@ class Forks:
                 del self.pids[node]
                 self.failed[node] = error_line(self._said(node)) or "no word"
 
-    def cpu_s(self) -> dict[int, float]:
-        """Processor time of each process so far."""
-        tick_s = 1 / os.sysconf("SC_CLK_TCK")
-        return {
-            pid: tick_s * sum(map(int, _proc(pid, "stat").rpartition(")")[2].split()[11:13]))
-            for pid in self.pids.values()
-        }
-
-    def starved_s(self) -> dict[int, float]:
-        """How long the main thread of each process has waited for a processor so far."""
-        return {pid: int(_proc(pid, "schedstat").split()[1]) / 1e9 for pid in self.pids.values()}
+    def usage(self) -> dict[int, Usage]:
+        return {pid: _usage(pid) for pid in self.pids.values()}
 
     def most(self, folder: str) -> int:
         """The most entries in a folder of `/proc/PID`."""
@@ -156,6 +160,12 @@ class Forks:
             os._exit(status)
 
 
+def _usage(pid: int) -> Usage:
+    ticks = sum(map(int, _proc(pid, "stat").rpartition(")")[2].split()[11:13]))
+    starved_ns = int(_proc(pid, "schedstat").split()[1])
+    return Usage(time.time(), ticks / os.sysconf("SC_CLK_TCK"), starved_ns / 1e9)
+
+
 def _proc(pid: int, name: str) -> str:
     try:
         return Path(f"/proc/{pid}/{name}").read_text()
@@ -192,6 +202,7 @@ def play(scenario: Scenario, out: Path) -> tuple[History, Costs]:
                 start_s = time.monotonic() - begun_s
                 spans, loads = _phases(scenario, switch, forks, directory)
                 forks.reap()
+                forks.freeze()  # busy daemons would starve the measuring
                 costs = Costs(
                     start_s=start_s,
                     loads=loads,
@@ -236,7 +247,7 @@ def _phases(
     loads: dict[Phase, Load] = {}
     time.sleep(scenario.settle_s)
     for phase, seconds in scenario.seconds.items():
-        cpu_s, starved_s, from_s = forks.cpu_s(), forks.starved_s(), time.time()
+        before, from_s = forks.usage(), time.time()
         match phase:
             case "kill":
                 forks.kill(cast.killed)
@@ -251,19 +262,22 @@ def _phases(
                 switch.slow(slow, scenario.slow_kbit)
         time.sleep(max(0.0, from_s + seconds - time.time()))
         spans[phase] = from_s, time.time()
-        took_s = spans[phase][1] - from_s
-        loads[phase] = Load(
-            cores=_growth(cpu_s, forks.cpu_s()) / took_s,
-            starved=_growth(starved_s, forks.starved_s()) / took_s / len(forks.pids),
-        )
+        loads[phase] = _load(before, forks.usage(), from_s)
     if "slow" in spans:
         switch.restore(slow)
     time.sleep(scenario.settle_s)
     return spans, loads
 
 
-def _growth(before: Mapping[int, float], after: Mapping[int, float]) -> float:
-    return sum(value - before.get(pid, 0.0) for pid, value in after.items())
+def _load(before: Mapping[int, Usage], after: Mapping[int, Usage], from_s: float) -> Load:
+    """Each process counts over its own interval, since reading them all can take long."""
+    cores = starved = 0.0
+    for pid, last in after.items():
+        first = before.get(pid, Usage(from_s, 0.0, 0.0))
+        took_s = last.at_s - first.at_s
+        cores += (last.cpu_s - first.cpu_s) / took_s
+        starved += (last.starved_s - first.starved_s) / took_s
+    return Load(cores, starved / len(after))
 
 
 def _join(node: str, contact: str, directory: RunDirectory) -> int:

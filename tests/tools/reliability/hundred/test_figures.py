@@ -10,21 +10,8 @@ from tools.reliability.hundred.__main__ import parse
 from tools.reliability.hundred.figures import Death, Entry, History, Rates
 from tools.reliability.hundred.scenario import SECONDS
 
-WORDS = [
-    "--nodes",
-    "4",
-    "--degree",
-    "2",
-    "--kills",
-    "1",
-    "--joins",
-    "1",
-    "--slow",
-    "0",
-    "--reference",
-    "0",
-]
-SCENARIO, _ = parse([*WORDS, *(f"--{phase}-s=10" for phase in SECONDS)])
+WORDS = "--nodes 4 --degree 2 --kills 1 --joins 1 --slow 0 --reference 0"
+SCENARIO, _ = parse([*WORDS.split(), *(f"--{phase}-s=10" for phase in SECONDS)])
 (KILLED,) = SCENARIO.cast.killed
 LEFT, FAR, RIGHT = (str((int(KILLED) + step) % 4) for step in (1, 2, 3))
 
