@@ -60,6 +60,7 @@ ONLY_IN: dict[str, tuple[str, ...]] = {
     "xxhash": ("protocol/frames.py",),
     "Crypto": ("mixing/secure_keys.py", "daemon/network/circuits/sealing.py"),
     "opacus": ("gan/privacy.py",),
+    "submitit": ("comparison/cluster/engines.py",),
     "starlette": ("dashboard/",),
     "uvicorn": ("dashboard/",),
     "jinja2": ("inspect/",),
@@ -258,7 +259,8 @@ def nothing_is_unpickled_or_evaluated(source: Source) -> Breaches:
 
 
 def environment_is_for_the_command_line(source: Source) -> Breaches:
-    may_read = source.part == "cli" or source.inside == "library/paths.py"  # `P2PGAN_DATA_DIR`
+    others = ("library/paths.py", "comparison/cluster/engines.py")  # `P2PGAN_DATA_DIR`; Slurm's
+    may_read = source.part == "cli" or source.inside in others
     for name, line in source.names:
         if not may_read and name in ("os.environ", "os.getenv", "os.putenv", "environ"):
             yield line, f"uses {name}"

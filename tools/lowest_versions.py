@@ -25,6 +25,7 @@ TEST_TOOLS = ("pytest", "pytest-timeout", "hypothesis", "httpx", "pyyaml")
 TESTS = (
     "tests/cli/test_app.py",
     "tests/cli/test_results.py",
+    "tests/comparison/cluster",
     "tests/config",
     "tests/daemon/network/test_auth.py",
     "tests/daemon/test_http.py",

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
 
@@ -14,9 +14,10 @@ from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import JsonOption, Sources, TrackOption, data_dir, with_sources
 from p2pgan.cli.recipes import RecipeArgument, recipe_named
 from p2pgan.cli.terminal import say
+from p2pgan.comparison.cluster.options import Cluster, cluster_from
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import typed_value
-from p2pgan.errors import ConfigError
+from p2pgan.errors import ConfigError, P2PGanError
 from p2pgan.library.grids import DEFAULTS as DEFAULTS
 from p2pgan.library.grids import SEEDS_MAX as SEEDS_MAX
 from p2pgan.library.grids import GivenAxes, base_of, grid_from
@@ -25,6 +26,25 @@ from p2pgan.text.numbers import GROUPED, ambiguous
 if TYPE_CHECKING:
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import Grid
+
+ClusterOption = Annotated[
+    Literal["slurm", "local"] | None,
+    typer.Option(help="Train each run as a job: on Slurm, or in processes on this machine."),
+]
+JobsOption = Annotated[
+    int | None,
+    typer.Option(
+        min=1, help="Jobs at once.  [default: all on Slurm; locally, what the processors allow]"
+    ),
+]
+SbatchOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        metavar="OPTION=VALUE",
+        help="An option of sbatch for each job, such as partition=gpu, time=4:00:00, gpus=1 or "
+        "mem=8G; repeatable.",
+    ),
+]
 
 
 @with_sources("algorithm", "nodes")
@@ -69,6 +89,9 @@ def compare(
         typer.Option("--draw-only", help="Only redo tables and figures."),
     ] = False,
     track: TrackOption = None,
+    cluster: ClusterOption = None,
+    jobs: JobsOption = None,
+    sbatch: SbatchOption = None,
 ) -> None:
     """Train a grid of runs and compare them in tables and figures.
 
@@ -84,17 +107,18 @@ def compare(
 
     named = recipe_named(recipe)
     place = out or Path("runs") / "-".join(["compare", *([named.name] if named else [])])
-    directory, interrupted = ComparisonDirectory(place), False
+    directory, interrupted, failed = ComparisonDirectory(place), False, 0
+    spread = cluster_from(cluster, jobs, _sbatch_options(sbatch or []))
     axes: Axes = (algorithms, nodes, seeds, vary or [])
     if draw_only:
-        _check_nothing_said(sources, axes, track)
+        _check_nothing_said(sources, (*axes, track, cluster))
     else:
         base, usual = base_of(sources, named, directory)
         grid = grid_of(base, sources.given(), usual, axes)
         base = fresh_base(base, grid, sources, directory)
         if left_out := without_a_run(grid):
             say(left_out)
-        interrupted = _train(base, grid, directory, track)
+        interrupted, failed = _train(base, grid, directory, track, spread)
     results = write_results(directory)
     if results.mixed:
         say(f"runs of different code: {'; '.join(results.mixed)}")
@@ -106,18 +130,39 @@ def compare(
         typer.echo("\n".join([results.overview, *map(str, results.paths)]))
     if interrupted:
         raise typer.Exit(EXIT_INTERRUPTED)
+    if failed:
+        raise _unfinished(failed, directory)
+
+
+def _unfinished(failed: int, directory: "ComparisonDirectory") -> P2PGanError:
+    return P2PGanError(
+        expected="every job to finish its run",
+        got=f"{failed} that did not",
+        at=str(directory.jobs),
+        hint="their logs are named above; the same command trains these runs again",
+    )
+
+
+def _sbatch_options(texts: Sequence[str]) -> dict[str, str | bool]:
+    """Each `--sbatch` as key and value; a flag has no `=`."""
+    options: dict[str, str | bool] = {}
+    for key, equals, value in (text.partition("=") for text in texts):
+        if key in options:
+            raise ConfigError(expected="each option once", got="it twice", at=f"--sbatch {key}")
+        options[key] = value if equals else True
+    return options
 
 
 Axes = tuple[str | None, str | None, int | None, Sequence[str]]
 """`--algorithms`, `--nodes`, `--seeds` and each `--vary`, as typed."""
 
 
-def _check_nothing_said(sources: Sources, axes: Axes, track: list[str] | None) -> None:
+def _check_nothing_said(sources: Sources, own: Sequence[object]) -> None:
     """Refuses settings beside `--draw-only`, except those in the environment."""
     told = [f"--{key.replace('_', '-')}" for key, v in sources.options.items() if v is not None]
     told += ["--config"] * (sources.file is not None) + ["--set"] * bool(sources.assignments)
-    names = ("--algorithms", "--nodes", "--seeds", "--vary", "--track")
-    told += [name for name, value in zip(names, (*axes, track), strict=True) if value]
+    names = ("--algorithms", "--nodes", "--seeds", "--vary", "--track", "--cluster")
+    told += [name for name, value in zip(names, own, strict=True) if value]
     if told:
         raise ConfigError(
             expected="no settings, since nothing is trained",
@@ -180,9 +225,13 @@ def _whole(text: str) -> int:
 
 
 def _train(
-    base: RunConfig, grid: "Grid", directory: "ComparisonDirectory", track: list[str] | None
-) -> bool:
-    """Runs what is missing, telling about it on stderr; whether it was interrupted."""
+    base: RunConfig,
+    grid: "Grid",
+    directory: "ComparisonDirectory",
+    track: list[str] | None,
+    cluster: Cluster | None,
+) -> tuple[bool, int]:
+    """Runs what is missing, with progress on stderr; if it was interrupted, and how many failed."""
     from p2pgan.cli.simulate import place_from
     from p2pgan.comparison.play import compare as run
     from p2pgan.library.grid_progress import grid_progress
@@ -196,4 +245,4 @@ def _train(
             hint="share the nodes of single runs: `torchrun … -m p2pgan simulate`",
         )
     with Tracking(track, "--track") as tracking, grid_progress(tracking=tracking) as watcher:
-        return run(base, grid, directory, data_dir(), watcher)
+        return run(base, grid, directory, data_dir(), watcher, cluster), len(watcher.failures)

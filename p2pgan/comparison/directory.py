@@ -2,6 +2,7 @@
 
 DIR/compare.toml    the base configuration, and the cells: which run has which values
 DIR/runs/<name>/    an ordinary run directory per cell
+DIR/jobs/           logs of jobs, if a cluster has run the cells
 DIR/table.md, table.csv, table.json, figures/    what came of them
 """
 
@@ -76,6 +77,11 @@ class ComparisonDirectory:
     def figures(self) -> Path:
         """Folder of the figures."""
         return self.path / "figures"
+
+    @property
+    def jobs(self) -> Path:
+        """Folder of the records and logs of jobs."""
+        return self.path / "jobs"
 
     def table(self, suffix: str) -> Path:
         """The table as `md`, `csv` or `json`."""

@@ -1,14 +1,18 @@
-"""Runs the missing cells of a grid, one after the other, each as an ordinary simulation."""
+"""Runs the missing cells of a grid, in turn or as jobs, each as an ordinary simulation."""
 
 import shutil
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, Any, Protocol
+from typing import Any, Protocol
 
+from msgspec.structs import replace
+
+from p2pgan.comparison.cluster.options import Cluster
+from p2pgan.comparison.cluster.spread import JobWatcher, Spread, check_no_jobs
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest, decides_runs
 from p2pgan.comparison.grid import AXES, Grid, PlannedRun, in_order, plan, varied
+from p2pgan.comparison.locks import try_lock
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -32,7 +36,7 @@ LOCK = ".lock"
 """In the directory; held while cells are run."""
 
 
-class Watcher(Protocol):
+class Watcher(JobWatcher, Protocol):
     """Receives the progress of a comparison."""
 
     def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
@@ -66,6 +70,7 @@ def compare(
     directory: ComparisonDirectory,
     data_dir: Path,
     watcher: Watcher,
+    cluster: Cluster | None = None,
 ) -> bool:
     """Runs the cells that are not there yet; whether an interrupt ended it before the last.
 
@@ -78,14 +83,19 @@ def compare(
         directory: where; new, empty, or of an earlier comparison.
         data_dir: folder of the data sets.
         watcher: is told how it goes.
+        cluster: where the cells run as jobs; `None`: in this process.
     Raises:
         RecordError: for a directory of another comparison, naming a key that differs, or one that
-            another process works on.
+            another process or its jobs work on.
         P2PGanError: for a cell that cannot be run, before anything is written; or a disk error.
     """
-    all_planned = [_resolved(planned, data_dir) for planned in _planned(base, grid, directory)]
+    resolve = _resolved if cluster is None else _resolved_for_job
+    all_planned = [resolve(planned, data_dir) for planned in _planned(base, grid, directory)]
+    spread = cluster and Spread(cluster, all_planned, directory, data_dir, watcher)
     _state(base, grid, all_planned, directory)  # errors come before a file is made
     with _locked(directory):
+        if spread is None:
+            check_no_jobs(directory)
         manifest, todo = _state(base, grid, all_planned, directory)
         directory.write(manifest)
         _sweep(manifest, directory)
@@ -97,6 +107,8 @@ def compare(
         if stale := [p.cell.run for p in all_planned if _is_stale(p, directory) and p not in todo]:
             watcher.stale(stale)
         try:
+            if spread is not None:
+                return spread.run(todo, lambda cell: _clear(cell, directory, watcher))
             for left, planned in zip(range(len(todo) - 1, -1, -1), todo, strict=True):
                 done = _run(planned, directory, data_dir, watcher)
                 if done.summary["interrupted"] or (done.is_stop_wanted and left):
@@ -139,6 +151,12 @@ def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
         raise type(error)(expected=error.expected, got=error.got, at=at, hint=error.hint) from None
 
 
+def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:
+    """As `_resolved`, but the device is left to the job: a login node has no GPU."""
+    on_cpu = _resolved(PlannedRun(planned.cell, replace(planned.config, device="cpu")), data_dir)
+    return PlannedRun(planned.cell, replace(on_cpu.config, device=planned.config.device))
+
+
 def _state(
     base: RunConfig, grid: Grid, all_planned: Sequence[PlannedRun], directory: ComparisonDirectory
 ) -> tuple[Manifest, list[PlannedRun]]:
@@ -166,14 +184,20 @@ def _run(
 ) -> Finished:
     """One cell from its start."""
     path = directory.run(planned.cell).path
-    if path.exists():
-        watcher.replaced(planned.cell)
-        _remove(path, _aside(path))
+    _clear(planned.cell, directory, watcher)
     watcher.started(planned)
     done = simulate(planned.config, data_dir, path, watcher.on_round, watcher.on_interrupt)
     done.directory.state.unlink(missing_ok=True)  # a comparison plays a stopped run anew
     watcher.ended(planned, done.summary)
     return done
+
+
+def _clear(cell: Cell, directory: ComparisonDirectory, watcher: Watcher) -> None:
+    """Removes what there is of an unfinished run."""
+    path = directory.run(cell).path
+    if path.exists():
+        watcher.replaced(cell)
+        _remove(path, _aside(path))
 
 
 def _earlier_manifest(directory: ComparisonDirectory) -> Manifest | None:
@@ -357,18 +381,6 @@ def _sweep(manifest: Manifest, directory: ComparisonDirectory) -> None:
             _remove(aside, aside)
 
 
-def _lock(file: IO[bytes]) -> None:
-    """Locks a file until it is closed, or says at once with an `OSError` that another has it."""
-    if sys.platform == "win32":
-        import msvcrt
-
-        msvcrt.locking(file.fileno(), msvcrt.LK_NBLCK, 1)
-    else:
-        import fcntl  # here, since Windows has none
-
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-
-
 @contextmanager
 def _locked(directory: ComparisonDirectory) -> Iterator[None]:
     """While entered, no other process runs the cells of the directory; the lock ends with us.
@@ -388,13 +400,11 @@ def _locked(directory: ComparisonDirectory) -> Iterator[None]:
             hint="choose another place with `--out`",
         ) from None
     with file:
-        try:
-            _lock(file)
-        except OSError:
+        if not try_lock(file):
             raise RecordError(
                 expected="a directory that no other comparison works on",
                 got="one that is in use",
                 at=str(directory),
                 hint="wait for it, or choose another place with `--out`",
-            ) from None
+            )
         yield

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Unpack
 from msgspec.structs import replace
 
 from p2pgan.comparison import play
+from p2pgan.comparison.cluster.options import EngineName, cluster_from
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import without_a_run
 from p2pgan.comparison.read import read
@@ -44,6 +45,8 @@ class Comparison:
         """The directory, with tables, figures and runs."""
         self.interrupted = interrupted
         """Whether Ctrl-C has left runs out; the same call with `out=path` goes on."""
+        self.failed: dict[str, Path] = {}
+        """The log of each run whose job has failed; the same call trains them again."""
         self.figures = {file.stem: file for file in results.paths if file.suffix == ".png"}
         """The files of its figures, by name."""
         self._directory = ComparisonDirectory(path)
@@ -106,6 +109,9 @@ def compare(
     config: PathLike | None = None,
     progress: bool = True,
     track: Track = None,
+    cluster: EngineName | None = None,
+    jobs: int | None = None,
+    sbatch: Mapping[str, str | int] | None = None,
     **settings: Unpack[Settings],
 ) -> Comparison:
     """Trains a grid of runs and makes tables and figures of them, as `p2pgan compare` does.
@@ -126,10 +132,16 @@ def compare(
         seeds: how many, from `seed` upwards; or each of them.
         vary: more axes, such as `{"train.loss": ["hinge", "lsgan"]}`.
         out: the directory, new or to be continued. Left out: one that is removed when Python ends.
+        cluster: train each run as a job, on `slurm` or in `local` processes. Images and your own
+            code must be files.
+        jobs: how many run at once.
+        sbatch: options of `sbatch`, such as `{"partition": "gpu", "time": "4:00:00", "gpus": 1}`.
         overlay, data, model, config, progress, track, settings: as for `simulate`.
     Raises:
         P2PGanError: for settings that cannot be run, before anything is trained.
     """
+    spread = cluster_from(cluster, plain("jobs", jobs), plain("sbatch", sbatch))
+    check(cluster != "slurm" or out is not None, "out", "a folder that all machines share", out)
     axes = _axes(algorithms, plain("nodes", nodes), plain("seeds", seeds), vary or {})
     given = read_arguments({**settings, "overlay": overlay, "data": data, "model": model}, config)
     directory = ComparisonDirectory(temporary("compare") if out is None else absolute(out))
@@ -145,7 +157,7 @@ def compare(
         grid_progress(is_shown=progress, tracking=tracking) as watcher,
         deferred_sigterm(),
     ):
-        interrupted = play.compare(base, grid, directory, data_dir(), watcher)
+        interrupted = play.compare(base, grid, directory, data_dir(), watcher, spread)
     results = write_results(directory)
     if results.mixed:
         warn(f"runs of different code: {'; '.join(results.mixed)}")
@@ -153,7 +165,11 @@ def compare(
         warn(line)
     if interrupted:
         warn(f"interrupted; the same call with `out={str(directory)!r}` goes on")
-    return Comparison(directory.path, results, given.images, interrupted=interrupted)
+    for failure in watcher.failures:
+        warn(str(failure).replace("\n ", ";"))
+    found = Comparison(directory.path, results, given.images, interrupted=interrupted)
+    found.failed = {failure.run: failure.log for failure in watcher.failures}
+    return found
 
 
 def _axes(algorithms: object, nodes: object, seeds: object, vary: Mapping[str, Any]) -> GivenAxes:

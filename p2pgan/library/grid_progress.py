@@ -5,10 +5,12 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
+from pathlib import Path
 from typing import Any
 
 from rich.console import Console
 
+from p2pgan.comparison.cluster.spread import Failure
 from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.scorers import titles_of
@@ -28,10 +30,12 @@ class GridProgress:
     """
 
     def __init__(self, console: Console, tracking: Tracking | None = None) -> None:
+        self.failures: list[Failure] = []
         self._tracking = tracking
         self._notes: set[str] = set()
         self._console = console
         self._bar: RoundBar | None = None
+        self._work: dict[str, int] = {}
         self._done = self._left = 0
         self._number = self._count = 0
         self._start_s = 0.0
@@ -39,7 +43,8 @@ class GridProgress:
     def planned(self, todo: Sequence[PlannedRun], finished: int) -> None:
         there = f"; {count_text(finished, 'run')} already there" if finished else ""
         self._say(f"{count_text(len(todo), 'run')} to train{there}")
-        self._count, self._left = len(todo), sum(map(_node_iterations, todo))
+        self._work = {planned.cell.run: _node_iterations(planned) for planned in todo}
+        self._count, self._left = len(todo), sum(self._work.values())
         self._start_s = time.monotonic()
 
     def mixed(self, runs: Sequence[str]) -> None:
@@ -88,6 +93,22 @@ class GridProgress:
         took = f"{summary['speed']['wall_s']:.0f} s, about {timedelta(seconds=round(left_s))} left"
         title = titles_of(summary.get("scorer", ""))["fid"]
         self._say(f"{head} {title} {number_text(fid.get('mean'))}{on}; {took}")
+
+    def noted(self, line: str) -> None:
+        self._say(line)
+
+    def job_ended(self, planned: PlannedRun, summary: Mapping[str, Any], run: Path) -> None:
+        self._number += 1
+        if self._tracking:
+            self._tracking.follow(run)
+        self.ended(planned, summary)
+
+    def job_failed(self, failure: Failure) -> None:
+        self._number += 1
+        self._left -= self._work.get(failure.run, 0)
+        self.failures.append(failure)
+        for line in f"[{self._number}/{self._count}] {failure}".splitlines():
+            self._say(line)
 
     def close(self) -> None:
         """Ends the bar, if one is shown."""

@@ -182,7 +182,7 @@ class RankNodes:
         if rank == self._link.rank:
             return {net: matrix_OP[place] for net, matrix_OP in vectors.items()}
         return {
-            net: self._link.swap({}, {rank: matrix_OP.shape[1]})[0]
+            net: self._link.swap({}, {rank: matrix_OP.shape[1]})[0].to(matrix_OP.device)
             for net, matrix_OP in vectors.items()
         }
 

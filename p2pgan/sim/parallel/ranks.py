@@ -42,7 +42,7 @@ class RankLink(Protocol):
             outgoing: by receiving rank, float32 values of any shape, at least one.
             incoming: by sending rank, how many values it sends.
         Returns:
-            What came, flat float32, in the order of `incoming`.
+            What came, flat float32 on any device, in the order of `incoming`.
         """
 
 
@@ -91,7 +91,7 @@ class Ranks:
             result = action()
         except P2PGanError as error:
             failure = error
-        texts = self._texts("" if failure is None else _written(failure))
+        texts = self.texts("" if failure is None else _written(failure))
         failed = [rank for rank, text in enumerate(texts) if text]
         if failed and (failure is None or failed[0] != self.link.rank):
             raise _read(texts[failed[0]], failed[0])
@@ -105,7 +105,7 @@ class Ranks:
         Raises:
             P2PGanError: at every rank, if the action fails.
         """
-        return self._texts(self.everywhere(action if self.is_first else str))[0]
+        return self.texts(self.everywhere(action if self.is_first else str))[0]
 
     def check_same(self, text: str) -> None:
         """Refuses ranks that are about to run different things.
@@ -113,7 +113,7 @@ class Ranks:
         Raises:
             ConfigError: at every rank, if their texts are not all the same.
         """
-        texts = self._texts(text)
+        texts = self.texts(text)
         others = [str(rank) for rank, other in enumerate(texts) if other != texts[0]]
         if others:
             raise ConfigError(
@@ -123,7 +123,7 @@ class Ranks:
                 hint="give every process the same options and files",
             )
 
-    def _texts(self, own: str) -> list[str]:
+    def texts(self, own: str) -> list[str]:
         """The texts of all ranks, in order. They are short and rare, so they travel as sums."""
         data, me, count = own.encode(), self.link.rank, self.link.count
         sizes_R = torch.zeros(count, dtype=torch.float64)
@@ -151,6 +151,8 @@ def _read(text: str, rank: int) -> P2PGanError:
 GOT_LETTERS_MAX = 200
 """Characters that are quoted of an unknown error from torch."""
 
+NCCL_HINT = "`NCCL_DEBUG=INFO` shows why NCCL fails; `NCCL_SOCKET_IFNAME` chooses its network"
+
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
@@ -169,31 +171,53 @@ class Place:
 
 
 class Processes:
-    """A link over torch's initialised process group."""
+    """A link over torch's initialised process group, which is gloo's."""
 
-    def __init__(self, place: Place, carrier: torch.device, timeout_s: float) -> None:
-        """Vectors travel on the device `carrier`; `timeout_s` is the group's, for errors."""
-        self.rank, self.count = place.rank, place.count
-        self._carrier, self._timeout_s = carrier, timeout_s
+    def __init__(
+        self,
+        place: Place,
+        carrier: torch.device,
+        timeout_s: float,
+        group: "distributed.ProcessGroup | None" = None,
+    ) -> None:
+        """Vectors travel on the device `carrier`, in NCCL's `group` if there is one."""
+        self.rank, self.count, self._place = place.rank, place.count, place
+        self._carrier, self._timeout_s, self._group = carrier, timeout_s, group
 
     def add(self, values: Tensor) -> Tensor:
-        values = values.clone()
+        summed = values.to("cpu", copy=True, memory_format=torch.contiguous_format)
         with self._reporting_loss():
-            distributed.all_reduce(values)
-        return values
+            distributed.all_reduce(summed)
+        return summed.to(values.device)
 
     def swap(self, outgoing: Mapping[int, Tensor], incoming: Mapping[int, int]) -> list[Tensor]:
         sent = {rank: vectors.contiguous().to(self._carrier) for rank, vectors in outgoing.items()}
-        came = {rank: torch.empty(size, device=self._carrier) for rank, size in incoming.items()}
-        ways = [distributed.P2POp(distributed.isend, sent[rank], rank) for rank in sent]
-        ways += [distributed.P2POp(distributed.irecv, came[rank], rank) for rank in came]
+        came = {
+            rank: torch.empty(size, dtype=torch.float32, device=self._carrier)
+            for rank, size in incoming.items()
+        }
+        ways = [distributed.P2POp(distributed.isend, sent[to], to, self._group) for to in sent]
+        ways += [distributed.P2POp(distributed.irecv, came[of], of, self._group) for of in came]
         with self._reporting_loss():
             for work in distributed.batch_isend_irecv(ways) if ways else ():
-                work.wait()
+                self._wait(work)
         return list(came.values())
 
+    def over_nccl(self, gpu: torch.device) -> "Processes":
+        """The same link with vectors on this rank's own GPU. Every rank must call it."""
+        limit = timedelta(seconds=self._timeout_s)
+        with self._reporting_loss(NCCL_HINT):
+            group = distributed.new_group(backend="nccl", timeout=limit)
+            first = torch.zeros(1, device=gpu)  # NCCL needs all ranks in a group's first call
+            self._wait(distributed.all_reduce(first, group=group, async_op=True))
+        return Processes(self._place, gpu, self._timeout_s, group)
+
+    def _wait(self, work: "distributed.Work") -> None:
+        """Without a limit, NCCL returns at once, and a lost rank shows in some later GPU call."""
+        work.wait(timedelta(seconds=self._timeout_s))
+
     @contextmanager
-    def _reporting_loss(self) -> Iterator[None]:
+    def _reporting_loss(self, hint: str = "") -> Iterator[None]:
         try:
             yield
         except RuntimeError as error:
@@ -201,6 +225,7 @@ class Processes:
                 expected=f"all {self.count} processes to go on",
                 got=_got(error, self._timeout_s),
                 at=f"rank {self.rank}",
+                hint=hint,
             ) from None
 
 
@@ -219,13 +244,13 @@ def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks
     if place is None:
         yield Ranks(Alone())
         return
-    has_gpu = device != "cpu" and torch.cuda.is_available()
-    if has_gpu:
-        torch.cuda.set_device(place.local_rank % torch.cuda.device_count())
-    has_own = has_gpu and place.local_count <= torch.cuda.device_count()
+    gpu = None
+    if device != "cpu" and torch.cuda.is_available():
+        gpu = torch.device("cuda", place.local_rank % torch.cuda.device_count())
+        torch.cuda.set_device(gpu)
     try:
         distributed.init_process_group(
-            "cpu:gloo,cuda:nccl" if has_own else "gloo",
+            "gloo",  # the same at every rank, whatever its machine has
             init_method=place.meeting,
             rank=place.rank,
             world_size=place.count,
@@ -239,19 +264,23 @@ def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks
             hint="start all of them, with one address that all can reach",
         ) from None
     try:
-        yield Ranks(_link(place, has_own, timeout_s))
+        yield Ranks(_link(place, gpu, timeout_s))
     finally:
         distributed.destroy_process_group()
 
 
-def _link(place: Place, has_own_gpu: bool, timeout_s: float) -> Processes:
+def _link(place: Place, gpu: torch.device | None, timeout_s: float) -> Processes:
+    """Over NCCL if every rank has it and no two share a GPU, which NCCL refuses.
+
+    GPUs are told apart by their UUIDs: launchers may show each process its own as number 0, or
+    start several groups of processes on one machine.
+    """
     link = Processes(place, torch.device("cpu"), timeout_s)
-    owners = link.add(torch.tensor([float(has_own_gpu)], dtype=torch.float64))
-    if int(owners) < place.count:
+    has_nccl = gpu is not None and distributed.is_nccl_available()
+    gpus = Ranks(link).texts(str(torch.cuda.get_device_properties(gpu).uuid) if has_nccl else "")
+    if gpu is None or "" in gpus or len(set(gpus)) < place.count:
         return link
-    gpu = torch.device("cuda")
-    distributed.all_reduce(torch.zeros(1, device=gpu))  # NCCL needs all ranks in its first call
-    return Processes(place, gpu, timeout_s)
+    return link.over_nccl(gpu)
 
 
 def _got(error: Exception, timeout_s: float) -> str:

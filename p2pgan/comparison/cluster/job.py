@@ -1,0 +1,168 @@
+"""One job: the order that says which run to train, and the process that carries it out.
+
+`submitit` pickles only a call of `os.execv` with `command`. The job is thus a fresh interpreter,
+which takes signals like any simulation, and leaves no pickled result.
+"""
+
+import hashlib
+import json
+import os
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import torch
+
+from p2pgan.comparison.grid import PlannedRun
+from p2pgan.comparison.locks import try_lock
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import own_code
+from p2pgan.errors import ConfigError, P2PGanError, RecordError
+from p2pgan.run.images import held_images
+from p2pgan.run.own_code.loading import admit, sources_of
+from p2pgan.sim.lockstep.run import simulate
+from p2pgan.sim.lockstep.simulation import Simulation
+
+EXIT_STOPPED: Final = 130
+
+_PROGRAM: Final = (
+    "import json, os, sys; sys.path[:], threads, order = json.loads(sys.argv[1]); "
+    "os.environ.update({f'{name}_NUM_THREADS': threads for name in ('OMP', 'MKL', 'OPENBLAS')}); "
+    "from p2pgan.comparison.cluster.job import main; sys.exit(main(order))"
+)
+
+
+class Code(msgspec.Struct, frozen=True):
+    """Code that the user of the submitting process has named."""
+
+    key: str
+    source: str
+    digest: str
+    """Of its file when the comparison began; empty for a module."""
+
+
+class Order(msgspec.Struct, frozen=True, kw_only=True):
+    """All that a job needs."""
+
+    config: RunConfig
+    code: tuple[Code, ...]
+    out: str
+    data_dir: str
+    folder: str
+    """The working directory, for relative paths in the settings."""
+    is_local: bool
+    """Whether the job holds a lock while it lives, and stops when its order is deleted."""
+
+    @property
+    def threads(self) -> int:
+        """Not PyTorch's choice, which would differ between the machines of a cluster."""
+        return self.config.engine.threads or 1
+
+
+def order_of(planned: PlannedRun, out: Path, data_dir: Path, *, is_local: bool) -> Order:
+    """The order for a cell.
+
+    Raises:
+        ConfigError: for images or code that only this process has.
+    """
+    if held_images(planned.config) is not None:
+        raise ConfigError(
+            expected="images that jobs can read",
+            got="some in this process's memory",
+            at="data",
+            hint='save them, and pass `dataset="folder:PATH"` or `"sites:PATH"`',
+        )
+    code = []
+    for key, name in own_code(planned.config).items():
+        if not (sources := sources_of({key: name})):
+            raise ConfigError(
+                expected="code that jobs can load",
+                got=f"`{name}`, an object of this process",
+                at=key,
+                hint='put it in a file, and pass `"FILE.py:NAME"`',
+            )
+        code += [Code(key, source, _digest(source)) for _, source in sources]
+    return Order(
+        config=planned.config,
+        code=tuple(code),
+        out=str(out.absolute()),
+        data_dir=str(data_dir.absolute()),
+        folder=str(Path.cwd()),
+        is_local=is_local,
+    )
+
+
+def command(order: Path, threads: int) -> list[str]:
+    """The command line of a job, which imports from where this process does."""
+    told = [[os.path.abspath(place) for place in sys.path], str(threads), str(order)]
+    return [sys.executable, "-P", "-u", "-c", _PROGRAM, json.dumps(told)]
+
+
+def lock_of(order: Path) -> Path:
+    """The file that a local job locks."""
+    return order.with_suffix(".lock")
+
+
+def main(path: str) -> int:
+    """Carries out an order; returns the exit status. The last line on stderr says what failed."""
+    try:
+        is_whole = _train(Path(path))
+    except P2PGanError as error:
+        sys.stderr.write(f"error: {error}\n")
+        return 1
+    except KeyboardInterrupt:
+        is_whole = False
+    sys.stderr.write("finished\n" if is_whole else "stopped before its end\n")
+    return 0 if is_whole else EXIT_STOPPED
+
+
+def _train(path: Path) -> bool:
+    def check_wanted(_: Simulation) -> None:
+        if order.is_local and not path.exists():
+            raise KeyboardInterrupt
+
+    order = _read(path)
+    with ExitStack() as stack:
+        if order.is_local:
+            is_ours = try_lock(stack.enter_context(lock_of(path).open("wb")))
+            if not (is_ours and path.exists()):  # a later call has given it up
+                return False
+        sys.stderr.write(f"training {order.out}\n")
+        os.chdir(order.folder)
+        torch.set_num_threads(order.threads)
+        for code in order.code:
+            if _digest(code.source) != code.digest:
+                expected = "the file as it was when the job was submitted"
+                raise ConfigError(expected=expected, got="a changed one", at=code.source)
+            admit(code.key, code.source)
+        done = simulate(order.config, Path(order.data_dir), Path(order.out), check_wanted)
+        done.directory.state.unlink(missing_ok=True)  # a comparison plays a stopped run anew
+    return not done.summary["interrupted"]
+
+
+def _read(path: Path) -> Order:
+    try:
+        return msgspec.msgpack.decode(path.read_bytes(), type=Order)
+    except (OSError, msgspec.DecodeError) as error:
+        raise RecordError(
+            expected="the order of a job that is still wanted",
+            got=getattr(error, "strerror", None) or str(error),
+            at=str(path),
+        ) from None
+
+
+def _digest(source: str) -> str:
+    where = source.rpartition(":")[0]
+    if not where.endswith(".py"):
+        return ""
+    try:
+        return hashlib.sha256(Path(where).read_bytes()).hexdigest()
+    except OSError as error:
+        raise ConfigError(
+            expected="a Python file that jobs can read",
+            got=error.strerror or str(error),
+            at=where,
+            hint="keep it on a file system that all machines share",
+        ) from None

@@ -1,0 +1,281 @@
+"""Sees the missing runs of a comparison through as jobs. Only a run's summary says that it is
+finished; the engine says when to stop waiting for one."""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, NamedTuple, Protocol
+
+from p2pgan.comparison.cluster.engines import Engine, SchedulerError, check_available, engine_of
+from p2pgan.comparison.cluster.job import order_of
+from p2pgan.comparison.cluster.options import ENGINES, Cluster, EngineName
+from p2pgan.comparison.cluster.submissions import Status, Submission, open_submissions
+from p2pgan.comparison.directory import Cell, ComparisonDirectory
+from p2pgan.comparison.grid import PlannedRun
+from p2pgan.errors import ConfigError, RecordError
+from p2pgan.sim.interrupt import Interrupt
+
+LATE_S: Final = 90.0
+"""Wait for the summary of a completed job; NFS may show a new file a minute late."""
+
+STEP_S: Final = 0.2
+
+
+class Failure(NamedTuple):
+    """A job that has ended without finishing its run."""
+
+    run: str
+    job: str
+    state: str
+    log: Path
+    last_line: str
+
+    def __str__(self) -> str:
+        head = f"{self.run}: job {self.job} {self.state.replace('_', ' ')}"
+        if self.last_line:
+            return f"{head}: {self.last_line}\n  log: {self.log}"
+        return f"{head} with nothing in {self.log}; did it start, and does it see that folder?"
+
+
+class JobWatcher(Protocol):
+    """Receives the progress of jobs."""
+
+    def noted(self, line: str) -> None:
+        """News of the engine."""
+
+    def job_ended(self, planned: PlannedRun, summary: Mapping[str, Any], run: Path) -> None:
+        """This cell is finished."""
+
+    def job_failed(self, failure: Failure) -> None:
+        """This cell is left to the next call."""
+
+
+@dataclass
+class _Job:
+    submission: Submission
+    index: int
+    is_adopted: bool = False
+    """Whether an earlier call has submitted it."""
+    completed_s: float | None = None
+    """When it was first seen completed without a summary."""
+
+
+class Spread:
+    """The jobs of one call.
+
+    Args:
+        cluster: where they run.
+        planned: all cells of the grid.
+        directory: of the comparison; nothing is written before `run`.
+        data_dir: folder of the data sets.
+        watcher: is told how it goes.
+    Raises:
+        ConfigError: if the cells cannot be jobs there.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        planned: Sequence[PlannedRun],
+        directory: ComparisonDirectory,
+        data_dir: Path,
+        watcher: JobWatcher,
+    ) -> None:
+        _check(cluster, planned, directory)
+        self._cluster, self._directory, self._watcher = cluster, directory, watcher
+        self._engines = {name: engine_of(cluster._replace(engine=name)) for name in ENGINES}
+        self._planned = {one.cell.run: one for one in planned}
+        is_local = cluster.engine == "local"
+        self._orders = {
+            run: order_of(one, directory.run(one.cell).path, data_dir, is_local=is_local)
+            for run, one in self._planned.items()
+        }
+        self._waiting: list[str] = []
+        self._jobs: dict[str, _Job] = {}
+        self._is_cancelled = self._is_silent = False
+
+    def run(self, todo: Sequence[PlannedRun], clear: Callable[[Cell], None]) -> bool:
+        """Waits for these cells; whether an interrupt has cancelled some.
+
+        Args:
+            todo: in the order of submission. Live jobs of an earlier call are adopted.
+            clear: removes what there is of an unfinished run.
+        Raises:
+            P2PGanError: if the engine or the disk refuses. Submitted jobs go on.
+        """
+        self._adopt([one.cell.run for one in todo])
+        start_s, longest_s = time.monotonic(), self._engines[self._cluster.engine].poll_s
+        with Interrupt(lambda: None) as interrupt:
+            while (self._jobs or self._waiting) and not interrupt.is_noted:
+                try:
+                    self._submit(clear)
+                except SchedulerError:
+                    if not interrupt.is_noted:  # Ctrl-C ends `sbatch` too
+                        raise
+                waited_s = time.monotonic() - start_s
+                pause(min(longest_s, 1 + waited_s / 10), lambda: interrupt.is_noted)
+                if not interrupt.is_noted:
+                    self._poll()
+            if not (self._jobs or self._waiting):
+                return False
+            self._cancel()
+        return True
+
+    def _adopt(self, todo: Sequence[str]) -> None:
+        live = _live_jobs(self._directory, self._engines)
+        for run in todo:
+            if run in live:
+                self._jobs[run] = live[run]
+            elif not self._is_finished(run):  # perhaps a moment ago
+                self._waiting.append(run)
+        if self._jobs:
+            self._watcher.noted(f"waiting for {len(self._jobs)} of an earlier call's jobs")
+
+    def _submit(self, clear: Callable[[Cell], None]) -> None:
+        name = self._cluster.engine
+        while self._waiting:
+            threads = self._orders[self._waiting[0]].threads
+            live = sum(not job.is_adopted for job in self._jobs.values())
+            alike = [run for run in self._waiting if self._orders[run].threads == threads]
+            if not (runs := alike[: self._engines[name].room(live, threads)]):
+                return
+            for run in runs:
+                clear(self._planned[run].cell)
+            made = Submission.create(self._directory, name, {r: self._orders[r] for r in runs})
+            try:
+                self._engines[name].submit(made, threads)
+            except SchedulerError:
+                made.close()  # should Slurm have taken them after all, they find no order
+                raise
+            self._jobs |= {run: _Job(made, index) for index, run in enumerate(runs)}
+            self._waiting = [run for run in self._waiting if run not in self._jobs]
+            what = runs[0] if len(runs) == 1 else f"{len(runs)} runs"
+            self._watcher.noted(
+                f"job {made.record.id}: {what}, engine.threads={threads}; logs in {made.folder}"
+            )
+
+    def _submissions(self) -> list[Submission]:
+        return list({job.submission.folder: job.submission for job in self._jobs.values()}.values())
+
+    def _poll(self) -> None:
+        for submission in self._submissions():
+            try:
+                statuses = self._engines[submission.record.engine].statuses(submission)
+            except SchedulerError as error:
+                if not self._is_silent:
+                    self._watcher.noted(f"{error}; asking again")
+                self._is_silent = True
+                continue
+            self._is_silent = False
+            for run, status in zip(submission.record.runs, statuses, strict=True):
+                job = self._jobs.get(run)
+                if status.is_over and job is not None and job.submission is submission:
+                    self._settle(run, status)
+            is_settled = all(job.submission is not submission for job in self._jobs.values())
+            if is_settled and all(status.is_over for status in statuses):
+                submission.close()
+
+    def _settle(self, run: str, status: Status) -> None:
+        """Takes leave of a job that is over, unless its summary may yet appear."""
+        job = self._jobs[run]
+        if not self._is_finished(run) and not self._is_cancelled:
+            job.completed_s = job.completed_s or time.monotonic()
+            if status.state == "completed" and time.monotonic() - job.completed_s < LATE_S:
+                return
+            failure = _failure(job, status)
+            if job.is_adopted:
+                self._watcher.noted(str(failure))
+                self._waiting.append(run)
+            else:
+                self._watcher.job_failed(failure)
+        del self._jobs[run]
+
+    def _is_finished(self, run: str) -> bool:
+        """Tells the watcher if it is."""
+        planned, summary = self._planned[run], {}
+        there = self._directory.run(planned.cell)
+        with suppress(RecordError):  # none, or a torn one
+            summary = there.read_summary()
+        if is_finished := summary.get("interrupted") is False:
+            self._watcher.job_ended(planned, summary, there.path)
+        return is_finished
+
+    def _cancel(self) -> None:
+        """Ends the jobs, and waits until they write no more, or for a second Ctrl-C."""
+        self._is_cancelled = True
+        for submission in self._submissions():
+            submission.withdraw()
+        for submission in self._submissions():
+            self._engines[submission.record.engine].cancel(submission)
+        self._watcher.noted("cancelled the jobs; waiting for their end, Ctrl-C again does not")
+        while self._jobs:
+            pause(1.0, lambda: False)
+            self._poll()
+
+
+def pause(seconds: float, is_cut_short: Callable[[], bool]) -> None:
+    """Sleeps in steps, since Python resumes a sleep after a signal."""
+    end_s = time.monotonic() + seconds
+    while not is_cut_short() and time.monotonic() < end_s:
+        time.sleep(STEP_S)
+
+
+def check_no_jobs(directory: ComparisonDirectory) -> None:
+    """Refuses to train in a directory whose runs belong to live jobs.
+
+    Raises:
+        P2PGanError: if there are some, or their engine cannot be asked.
+    """
+    for job in _live_jobs(directory, {name: engine_of(Cluster(name)) for name in ENGINES}).values():
+        raise RecordError(
+            expected="a directory that no jobs work on",
+            got=f"job {job.submission.job_id(job.index)}",
+            at=str(directory),
+            hint=f"`--cluster {job.submission.record.engine}` waits for them; Ctrl-C then cancels",
+        )
+
+
+def _live_jobs(
+    directory: ComparisonDirectory, engines: Mapping[EngineName, Engine]
+) -> dict[str, _Job]:
+    """The jobs of earlier calls that are not over, by run. Closes submissions that have none."""
+    live = {}
+    for submission in open_submissions(directory):
+        try:
+            statuses = engines[submission.record.engine].statuses(submission)
+        except (SchedulerError, ConfigError, OSError) as error:
+            got = str(error) if isinstance(error, OSError) else f"{error.got} ({error.at})"
+            raise RecordError(
+                expected="to learn whether the jobs of an earlier call are over",
+                got=got,
+                at=str(submission.file),
+                hint="try again where they were submitted, or delete this file if they are over",
+            ) from None
+        for index, status in enumerate(statuses):
+            if not status.is_over:
+                live[submission.record.runs[index]] = _Job(submission, index, is_adopted=True)
+        if all(status.is_over for status in statuses):
+            submission.close()
+    return live
+
+
+def _failure(job: _Job, status: Status) -> Failure:
+    made, index = job.submission, job.index
+    run, log = made.record.runs[index], made.log(index)
+    return Failure(run, made.job_id(index), status.state, log, made.last_line(index))
+
+
+def _check(cluster: Cluster, planned: Sequence[PlannedRun], directory: ComparisonDirectory) -> None:
+    check_available(cluster)
+    place = str(directory.path.absolute())
+    if {*place} & {*"%'\\"} or not place.isprintable():  # patterns and quotes to Slurm
+        raise ConfigError(expected="a path without `%`, `'` or `\\`", got=f"`{place}`", at="--out")
+    devices = {one.config.device for one in planned}
+    if cluster.engine == "local" and "cuda" in devices:
+        hint = "local jobs use the CPU; leave out `--cluster` for this machine's GPU"
+        raise ConfigError(expected="`cpu` or `auto`", got="`cuda`", at="--device", hint=hint)
+    if cluster.asks_for_gpus and devices == {"cpu"}:
+        expected = "`cuda` or `auto`, since the jobs ask for GPUs"
+        raise ConfigError(expected=expected, got="`cpu`", at="--device")

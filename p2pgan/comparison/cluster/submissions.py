@@ -1,0 +1,134 @@
+"""What has been submitted from a comparison's directory, so that no later call repeats it.
+
+DIR/jobs/NAME.json    the record: written before its jobs exist, deleted when all are over
+DIR/jobs/NAME/        orders, scripts, pickles and logs; new for each submission, and private
+
+Nothing in the folder of an earlier call is loaded, so a comparison from elsewhere runs no code.
+"""
+
+import secrets
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Final, NamedTuple
+
+import msgspec
+
+from p2pgan.comparison.cluster.job import Order
+from p2pgan.comparison.cluster.options import EngineName
+from p2pgan.comparison.directory import ComparisonDirectory
+from p2pgan.errors import RecordError
+from p2pgan.files import write_atomic
+from p2pgan.text.escaping import printable
+from p2pgan.user_code import LINE_MAX
+
+TAIL_BYTES: Final = 4096
+
+
+class Record(msgspec.Struct, frozen=True):
+    engine: EngineName
+    runs: tuple[str, ...]
+    """In the order of the array."""
+    id: Annotated[str, msgspec.Meta(pattern=r"^[0-9]*\Z")] = ""
+    """Of the job or the array; empty until the engine has answered."""
+
+
+class Status(NamedTuple):
+    """What an engine knows of a job."""
+
+    state: str
+    """In Slurm's words, in lower case."""
+    is_over: bool
+
+
+@dataclass
+class Submission:
+    """Jobs that were submitted together."""
+
+    folder: Path
+    record: Record
+
+    @classmethod
+    def create(
+        cls, directory: ComparisonDirectory, engine: EngineName, orders: Mapping[str, Order]
+    ) -> "Submission":
+        """Writes the record, and the order of each run.
+
+        Raises:
+            RecordError: if the disk refuses.
+        """
+        folder = directory.jobs.absolute() / f"p2pgan-{secrets.token_hex(6)}"
+        try:
+            folder.mkdir(mode=0o700, parents=True)
+        except OSError as error:
+            got = error.strerror or str(error)
+            raise RecordError(expected="a new folder for jobs", got=got, at=str(folder)) from None
+        made = cls(folder, Record(engine, tuple(orders)))
+        for index, order in enumerate(orders.values()):
+            write_atomic(made.order(index), msgspec.msgpack.encode(order), RecordError)
+        made.note_id("")
+        return made
+
+    @property
+    def file(self) -> Path:
+        """Of the record."""
+        return self.folder.with_suffix(".json")
+
+    def note_id(self, number: str) -> None:
+        self.record = msgspec.structs.replace(self.record, id=number)
+        write_atomic(self.file, msgspec.json.encode(self.record), RecordError)
+
+    def order(self, index: int) -> Path:
+        return self.folder / f"{index}.order"
+
+    def job_id(self, index: int) -> str:
+        is_array = len(self.record.runs) > 1
+        return f"{self.record.id}_{index}" if is_array else self.record.id
+
+    def log(self, index: int) -> Path:
+        """A job's stdout and stderr, as `submitit` names them."""
+        return self.folder / f"{self.job_id(index)}_0_log.out"
+
+    def last_line(self, index: int) -> str:
+        """Of a job's log, fit for a terminal; empty if there is none."""
+        with suppress(OSError, IndexError), self.log(index).open("rb") as file:
+            file.seek(max(0, file.seek(0, 2) - TAIL_BYTES))
+            line = file.read().decode(errors="replace").strip().splitlines()[-1]
+            return printable(line[: 2 * LINE_MAX])
+        return ""
+
+    def withdraw(self) -> None:
+        """Deletes the orders: a job that begins after this trains nothing."""
+        for index in range(len(self.record.runs)):
+            with suppress(OSError):  # gone, or another user's
+                self.order(index).unlink()
+
+    def close(self) -> None:
+        """Leaves only scripts and logs."""
+        self.withdraw()
+        with suppress(OSError):
+            for file in (*self.folder.glob("*.pkl"), *self.folder.glob("*.lock")):
+                file.unlink()
+        self.file.unlink(missing_ok=True)
+
+
+def open_submissions(directory: ComparisonDirectory) -> list[Submission]:
+    """Those that no call has seen to their end.
+
+    Raises:
+        RecordError: for a record that cannot be read.
+    """
+    found = []
+    for file in sorted(directory.jobs.absolute().glob(f"p2pgan-{'[0-9a-f]' * 12}.json")):
+        try:
+            record = msgspec.json.decode(file.read_bytes(), type=Record)
+        except (OSError, msgspec.DecodeError) as error:
+            raise RecordError(
+                expected="a record of submitted jobs",
+                got=getattr(error, "strerror", None) or str(error),
+                at=str(file),
+                hint=f"delete it once no job named `{file.stem}` is left",
+            ) from None
+        found.append(Submission(file.with_suffix(""), record))
+    return found

@@ -1,0 +1,34 @@
+"""Locks on files, which end with their process."""
+
+import errno
+import sys
+from typing import IO
+
+from p2pgan.errors import RecordError
+
+
+def try_lock(file: IO[bytes]) -> bool:
+    """Locks a file until it is closed; false, at once, if another process has it.
+
+    Raises:
+        RecordError: on a file system without locks.
+    """
+    try:
+        if sys.platform == "win32":
+            import msvcrt
+
+            msvcrt.locking(file.fileno(), msvcrt.LK_NBLCK, 1)
+        else:
+            import fcntl  # here, since Windows has none
+
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:
+        if error.errno in (errno.ENOLCK, errno.ENOSYS, errno.EOPNOTSUPP):
+            raise RecordError(
+                expected="a file system with locks",
+                got=error.strerror or str(error),
+                at=str(file.name),
+                hint="choose another place with `--out`; Lustre needs the mount option `flock`",
+            ) from None
+        return False
+    return True
