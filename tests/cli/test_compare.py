@@ -22,6 +22,7 @@ FEW = ["--set", "score.final_samples=20"]
 SMALL = [*TINY, *FEW, *GRID]
 
 OWN = {"--track", "--algorithms", "--nodes", "--seeds", "--vary", "--out", "--json", "--draw-only"}
+OWN |= {"--cluster", "--jobs", "--sbatch"}
 """Beyond the options of `simulate`, of which `--algorithm` and `--nodes` are left out."""
 
 

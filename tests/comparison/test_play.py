@@ -8,7 +8,6 @@ import sys
 import threading
 import types
 from collections.abc import Callable, Mapping, Sequence
-from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 from typing import Any
 
@@ -284,15 +283,12 @@ def test_without_fcntl_it_locks_as_windows_does(out: Path, monkeypatch: pytest.M
     monkeypatch.setitem(sys.modules, "fcntl", None)
     windows = types.SimpleNamespace(locking=locking, LK_NBLCK=2)
     monkeypatch.setitem(sys.modules, "msvcrt", windows)
-    spec: Any = spec_from_file_location("there", str(compare_module.__file__))
-    there: Any = module_from_spec(spec)
-    spec.loader.exec_module(there)
-    monkeypatch.setattr(there, "sys", types.SimpleNamespace(platform="win32"))
-    with there._locked(ComparisonDirectory(out)):
+    monkeypatch.setattr("p2pgan.comparison.locks.sys", types.SimpleNamespace(platform="win32"))
+    with compare_module._locked(ComparisonDirectory(out)):
         assert locked == [1]
         with (
             pytest.raises(RecordError, match="one that is in use"),
-            there._locked(ComparisonDirectory(out)),
+            compare_module._locked(ComparisonDirectory(out)),
         ):
             raise AssertionError("two at a time")
 

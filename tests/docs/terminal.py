@@ -34,6 +34,7 @@ NOT_RUN = {
     "tools/test": "runs this test",
     "p2pgan data download ": "downloads a data set",
     "torchrun --nnodes 2 ": "needs another machine",
+    "p2pgan compare --cluster slurm ": "needs Slurm",
     "ssh ": "needs another machine",
     "p2pgan dashboard --member ": "needs another machine",
 }

@@ -5,12 +5,13 @@ takes a pre-empted job for a live one. So `squeue` says which jobs live, and `sa
 has ended that `squeue` has forgotten.
 """
 
+import io
 import os
 import shutil
 import subprocess
 import sys
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import redirect_stderr, suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -53,7 +54,7 @@ class Engine(Protocol):
     """The longest pause between two questions."""
 
     def room(self, live: int, threads: int) -> int:
-        """The size of the next submission, while so many jobs of this call live."""
+        """The size of the next submission, while so many jobs live."""
 
     def submit(self, submission: Submission, threads: int) -> None:
         """Starts its jobs, with so many processors each, and notes their id."""
@@ -130,7 +131,8 @@ class Slurm:
         count = len(submission.record.runs)
         commands = [command(submission.order(index), threads) for index in range(count)]
         try:
-            jobs = executor.map_array(os.execv, [sys.executable] * count, commands)
+            with redirect_stderr(io.StringIO()):  # `submitit` prints what it raises
+                jobs = executor.map_array(os.execv, [sys.executable] * count, commands)
         except (FailedJobError, FailedSubmissionError, OSError) as error:
             raise SchedulerError(
                 expected="jobs that Slurm accepts",

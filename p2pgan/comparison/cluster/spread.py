@@ -137,7 +137,8 @@ class Spread:
         name = self._cluster.engine
         while self._waiting:
             threads = self._orders[self._waiting[0]].threads
-            live = sum(not job.is_adopted for job in self._jobs.values())
+            is_limited = name == "local" or self._cluster.jobs is not None
+            live = sum(is_limited or not job.is_adopted for job in self._jobs.values())
             alike = [run for run in self._waiting if self._orders[run].threads == threads]
             if not (runs := alike[: self._engines[name].room(live, threads)]):
                 return
@@ -209,7 +210,7 @@ class Spread:
             submission.withdraw()
         for submission in self._submissions():
             self._engines[submission.record.engine].cancel(submission)
-        self._watcher.noted("cancelled the jobs; waiting for their end, Ctrl-C again does not")
+        self._watcher.noted("cancelled the jobs; waiting until they end (Ctrl-C skips that)")
         while self._jobs:
             pause(1.0, lambda: False)
             self._poll()

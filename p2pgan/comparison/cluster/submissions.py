@@ -108,8 +108,10 @@ class Submission:
         """Leaves only scripts and logs."""
         self.withdraw()
         with suppress(OSError):
-            for file in (*self.folder.glob("*.pkl"), *self.folder.glob("*.lock")):
-                file.unlink()
+            for pattern in ("*.pkl", "*.lock", ".submission_file_*"):
+                for file in self.folder.glob(pattern):
+                    file.unlink()
+            self.folder.rmdir()  # if nothing was submitted
         self.file.unlink(missing_ok=True)
 
 

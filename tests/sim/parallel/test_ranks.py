@@ -1,13 +1,16 @@
 """What ranks agree on, with threads for ranks."""
 
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import torch
 
-from p2pgan.errors import ConfigError, DataError, P2PGanError
-from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.errors import ConfigError, DataError, P2PGanError, RankLostError
+from p2pgan.sim.parallel import ranks as ranks_module
+from p2pgan.sim.parallel.ranks import Alone, Place, Processes, Ranks, joined
 
 RoomOf = Callable[[int], Any]
 
@@ -94,3 +97,68 @@ def test_the_link_of_one_rank_adds_nothing() -> None:
     values = torch.tensor([1.0, float("nan")], dtype=torch.float64)
     assert Alone().add(values) is values
     assert Alone().swap({}, {}) == []
+
+
+# -- GPUs, with stand-ins: these show what torch is asked, and not that NCCL works -----------------
+
+PLACE = Place(rank=1, count=2, local_rank=1, local_count=2)
+META = torch.device("meta")
+
+
+@pytest.fixture
+def distributed(monkeypatch: pytest.MonkeyPatch) -> Mock:
+    monkeypatch.setattr(ranks_module, "distributed", made := Mock())
+    made.batch_isend_irecv.return_value = [made.work]
+    return made
+
+
+@pytest.mark.parametrize(
+    ("gpus", "other", "has_nccl", "is_nccl"),
+    [
+        (2, "a", True, True),
+        (1, "a", True, True),
+        (2, "b", True, False),
+        (2, "", True, False),
+        (2, "a", False, False),
+    ],
+)
+def test_nccl_needs_a_gpu_of_its_own_at_every_rank(
+    distributed: Mock,
+    monkeypatch: pytest.MonkeyPatch,
+    gpus: int,
+    other: str,
+    has_nccl: bool,
+    is_nccl: bool,
+) -> None:
+    cuda, over_nccl = Mock(device_count=lambda: gpus), Mock()
+    cuda.get_device_properties.return_value.uuid = "b"
+    distributed.is_nccl_available.return_value = has_nccl
+    monkeypatch.setattr(torch, "cuda", cuda)
+    monkeypatch.setattr(Ranks, "texts", lambda _, own: [other, own])
+    monkeypatch.setattr(Processes, "over_nccl", over_nccl)
+    with joined(PLACE, "auto", 5) as ranks:
+        assert (ranks.link is over_nccl.return_value) == is_nccl
+    assert distributed.init_process_group.call_args.args == ("gloo",)
+    cuda.set_device.assert_called_once_with(torch.device("cuda", 1 % gpus))
+
+
+def test_vectors_go_by_the_gpu_s_group_and_sums_by_gloo(distributed: Mock) -> None:
+    link = Processes(PLACE, torch.device("cpu"), 5).over_nccl(META)
+    group = distributed.new_group.return_value
+    assert distributed.all_reduce.call_args.args[0].device == META
+    assert distributed.all_reduce.call_args.kwargs["group"] is group
+    link.swap({0: torch.ones(2, 3).T}, {0: 4})
+    ways = [call.args[1:] for call in distributed.P2POp.call_args_list]
+    assert [(x.device, x.is_contiguous(), *rest) for x, *rest in ways] == [
+        (META, True, 0, group)
+    ] * 2
+    distributed.work.wait.assert_called_once_with(timedelta(seconds=5))
+    link.add(torch.ones(2, dtype=torch.float64))
+    assert distributed.all_reduce.call_args.args[0].device.type == "cpu"
+    assert distributed.all_reduce.call_args.kwargs == {}
+
+
+def test_a_failure_of_nccl_s_first_call_is_one_line(distributed: Mock) -> None:
+    distributed.all_reduce.side_effect = RuntimeError("NCCL error: unhandled system error\nmore")
+    with pytest.raises(RankLostError, match=r"system error` - at rank 1 .*NCCL_DEBUG"):
+        Processes(PLACE, torch.device("cpu"), 5).over_nccl(META)

@@ -1,0 +1,51 @@
+"""A job trains what its order says, or says why not."""
+
+from pathlib import Path
+
+import msgspec
+import pytest
+import torch
+
+from p2pgan.comparison.cluster import job
+from p2pgan.comparison.grid import Grid, plan
+from p2pgan.config.run import RunConfig
+from p2pgan.run.own_code.loading import admit
+
+PAIR = """
+from torch import nn
+
+def pair():
+    generator = nn.Sequential(nn.Linear(4, 64), nn.Tanh(), nn.Unflatten(1, (1, 8, 8)))
+    return generator, nn.Sequential(nn.Flatten(), nn.Linear(64, 1))
+"""
+
+
+@pytest.fixture
+def order(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(torch, "set_num_threads", lambda _: None)
+    Path("nets.py").write_text(PAIR)
+    base = RunConfig(model=admit("model", "nets.py:pair"), iterations=10**6, exchange_every=1)
+    (planned,) = plan(base, Grid(algorithms=("gossip",), nodes=(2,)))
+    made = job.order_of(planned, Path("run"), Path("data"), is_local=True)
+    (tmp_path / "0.order").write_bytes(msgspec.msgpack.encode(made))
+    return tmp_path / "0.order"
+
+
+def test_code_that_was_edited_in_the_queue_is_not_trained(order, capsys):
+    Path("nets.py").write_text(PAIR + "# another\n")
+    assert job.main(str(order)) == 1
+    assert "as it was when the job was submitted" in capsys.readouterr().err
+    assert not Path("run").exists()
+
+
+def test_a_withdrawn_order_is_not_begun(order, capsys):
+    order.unlink()
+    assert job.main(str(order)) == 1
+    assert "still wanted" in capsys.readouterr().err
+
+
+def test_a_local_job_stops_when_its_order_is_withdrawn(order, monkeypatch):
+    monkeypatch.setattr(job, "admit", lambda *_: order.unlink())
+    assert job.main(str(order)) == job.EXIT_STOPPED
+    assert b'"interrupted": true' in Path("run/summary.json").read_bytes()
