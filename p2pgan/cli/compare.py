@@ -102,7 +102,6 @@ def compare(
     """
     from p2pgan.comparison.directory import ComparisonDirectory
     from p2pgan.comparison.grid import without_a_run
-    from p2pgan.comparison.results import write_results
     from p2pgan.library.defaults import fresh_base
 
     named = recipe_named(recipe)
@@ -119,6 +118,17 @@ def compare(
         if left_out := without_a_run(grid):
             say(left_out)
         interrupted, failed = _train(base, grid, directory, track, spread)
+    _show(directory, json=json)
+    if interrupted:
+        raise typer.Exit(EXIT_INTERRUPTED)
+    if failed:
+        raise _unfinished(failed, directory)
+
+
+def _show(directory: "ComparisonDirectory", *, json: bool) -> None:
+    """Writes tables and figures, and prints the overview."""
+    from p2pgan.comparison.results import write_results
+
     results = write_results(directory)
     if results.mixed:
         say(f"runs of different code: {'; '.join(results.mixed)}")
@@ -128,10 +138,6 @@ def compare(
         sys.stdout.write(results.json)
     else:
         typer.echo("\n".join([results.overview, *map(str, results.paths)]))
-    if interrupted:
-        raise typer.Exit(EXIT_INTERRUPTED)
-    if failed:
-        raise _unfinished(failed, directory)
 
 
 def _unfinished(failed: int, directory: "ComparisonDirectory") -> P2PGanError:

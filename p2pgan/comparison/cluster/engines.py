@@ -10,7 +10,6 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping
 from contextlib import redirect_stderr, suppress
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, Protocol
@@ -167,7 +166,7 @@ class Slurm:
         _ask("scancel", "--quiet", submission.record.id or f"--name={submission.folder.name}")
 
 
-def _states(lines: str) -> Mapping[int, str]:
+def _states(lines: str) -> dict[int, str]:
     """By index in the array, of lines `ID|STATE`, where an id may stand for a range."""
     from submitit.slurm.slurm import SlurmInfoWatcher
 
