@@ -8,7 +8,6 @@ from functools import lru_cache, partial
 from typing import Final
 
 import msgspec
-import networkx as nx
 import tomli_w
 
 from p2pgan.config.daemon import TABLE_NODES_MAX
@@ -18,7 +17,7 @@ from p2pgan.node.members import KnownMembers, known_to, shuffled
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay.addresses import check_address
 from p2pgan.overlay.formats import nodelink
-from p2pgan.overlay.graph import Overlay, is_id
+from p2pgan.overlay.graph import Overlay, RawEdge, RawGraph, RawNode, assemble, is_id
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.links.handshake import PARTIAL_VIEWS
 from p2pgan.protocol.messages import Contact, Member
@@ -119,7 +118,10 @@ def _charter_of(run: str, config: str) -> Callable[[Sequence[Member]], bytes]:
 
     @lru_cache(maxsize=1)
     def charter_of(members: tuple[Member, ...]) -> bytes:
-        star = Overlay("contacts", nx.star_graph([row.node for row in members]))
+        at = "the members of a charter"
+        nodes = [RawNode(row.node, {}, at) for row in members]
+        edges = [RawEdge(members[0].node, row.node, {}, at) for row in members[1:]]
+        star = Overlay("contacts", assemble(RawGraph({}, nodes, edges), at))
         overlay = nodelink.render(star).decode()
         return Charter(run=run, config=settings, overlay=overlay, members=members).encode()
 

@@ -57,7 +57,7 @@ SHUFFLE_TURNS: Final = 10
 JOIN_TURNS: Final = 2
 """Turns that a newcomer leaves to the walks before it fills its view itself."""
 
-MAX_REST_TURNS: Final = 32
+LONGEST_REST_TURNS: Final = 32
 """The longest pause between requests that are not urgent; all other views may be full."""
 
 MAX_ERRANDS: Final = 32
@@ -284,7 +284,7 @@ class HyParView:
         is_joining = not self._has_joined and self._sizes.joins and bool(self._first)
         if is_joining or self._free <= 0 or (self._rest > 0 and not self._is_hurried()):
             return
-        self._rest = self._pause = min(MAX_REST_TURNS, max(1, 2 * self._pause))
+        self._rest = self._pause = min(LONGEST_REST_TURNS, max(1, 2 * self._pause))
         count = min(self._free, MAX_ERRANDS * 3 // 4 - len(self._errands))
         for contact in self.views.sample(self.views.passive, count, self._errands):
             self._begin(contact, "fill")

@@ -1,6 +1,11 @@
 """HyParView between a few machines, without sockets."""
 
+from collections.abc import Sequence
 from itertools import combinations
+from typing import Any
+
+import numpy as np
+import pytest
 
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.frames import MAX_HEADER_BYTES, encode
@@ -14,12 +19,16 @@ from p2pgan.protocol.messages import (
     Disconnect,
     ForwardJoin,
     Join,
+    Leave,
     Neighbor,
     NeighborReply,
     Ping,
+    Pong,
     Refuse,
+    Rumors,
     Shuffle,
     ShuffleReply,
+    Welcome,
 )
 from tests.protocol.viewers import ACTIVE, PASSIVE, Viewers, contact
 
@@ -113,6 +122,40 @@ def test_a_neighbor_that_invents_members_fills_no_memory() -> None:
     assert len(party.views("a").passive) <= PASSIVE
     assert sum(node == "a" for node, _ in party.connections) <= ACTIVE + MAX_ERRANDS
     assert party.neighbors("a") == {"b"}
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_no_order_of_messages_breaks_a_node(seed: int) -> None:
+    """The party validates all invariants after every event."""
+    party, rng = Viewers(FULL), np.random.default_rng(seed)
+    names = [*"abcd", *(f"x{i}" for i in range(50))]
+
+    def any_of(choices: Sequence[Any]) -> Any:
+        return choices[rng.integers(len(choices))]
+
+    for step in range(600):
+        one, flag = contact(any_of(names)), bool(rng.integers(2))
+        message = any_of(
+            [
+                Join(clock=0),
+                Neighbor(clock=0, is_urgent=flag),
+                NeighborReply(clock=0, is_accepted=flag),
+                Disconnect(clock=0),
+                ForwardJoin(clock=0, newcomer=one, steps=3 * flag),
+                Shuffle(clock=0, origin=one, contacts=(contact(any_of(names)),), steps=int(flag)),
+                ShuffleReply(clock=0, contacts=(one,)),
+                Ping(clock=0, number=0, digest=b""),
+                Pong(clock=0, number=0),
+                Rumors(clock=0, rows=()),
+                Welcome(clock=0, node=one.node, boot="boot", round=0),
+                Leave(clock=0),
+            ]
+        )
+        peer = any_of([*party.views("a").active, any_of(names[4:])])
+        party.says(peer, "a", message) if flag else party.call("a", peer, message)
+        if step % 40 == 0:
+            party.run(1.0)
+    assert party.members["a"].phase == "training"
 
 
 def test_the_longest_shuffle_fits_into_a_header() -> None:

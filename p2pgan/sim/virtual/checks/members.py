@@ -3,8 +3,6 @@
 from collections.abc import Collection, Mapping
 from typing import Final
 
-import networkx as nx
-
 from p2pgan.node.members import timing_of
 from p2pgan.node.partial_views import has_partial_views
 from p2pgan.overlay.mending import adjacency_now
@@ -154,10 +152,15 @@ def active_views(world: World) -> dict[str, set[str]]:
 
 def pieces(views: Mapping[str, Collection[str]]) -> int:
     """The connected components of these nodes, by the edges that both ends have."""
-    graph = nx.Graph()
-    graph.add_nodes_from(views)
-    graph.add_edges_from((a, b) for a in views for b in views[a] if a in views.get(b, ()))
-    return int(nx.number_connected_components(graph))
+    unseen, count = set(views), 0
+    while unseen:
+        count += 1
+        reached = [unseen.pop()]
+        for node in reached:
+            found = [peer for peer in views[node] if peer in unseen and node in views[peer]]
+            unseen.difference_update(found)
+            reached += found
+    return count
 
 
 class PartialViewsHeal(Invariant):
