@@ -111,7 +111,7 @@ class Troubles:
                 self._suspected[body.peer].add(node)
             case PeerRecovered():
                 self._of(body.peer).recovered += 1
-            case PeerLost() if body.reason != "left":
+            case PeerLost() if body.reason not in ("left", "detached"):
                 self._lost[body.peer] = record.wall
                 self._missed[body.peer].add(node)
             case PeerRefused() if body.reason != "leaving":

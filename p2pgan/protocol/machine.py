@@ -23,11 +23,10 @@ from p2pgan.protocol.core import Core
 from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.hooks import Hooks
 from p2pgan.protocol.links.handshake import Link, Outward
-from p2pgan.protocol.links.joins_and_deaths import Rewiring
 from p2pgan.protocol.links.neighborhood import GREET_TIMER, Neighborhood
+from p2pgan.protocol.links.partial import Attachment, attachment_of
 from p2pgan.protocol.membership.swim import TIMERS
 from p2pgan.protocol.messages import (
-    Ask,
     Chunk,
     Credit,
     Hello,
@@ -36,10 +35,7 @@ from p2pgan.protocol.messages import (
     LeaveAck,
     Member,
     Message,
-    Ping,
-    Pong,
     Refuse,
-    Rumors,
     Talk,
     VectorAck,
     Welcome,
@@ -86,10 +82,10 @@ class Machine(Hooks, ABC):
         self._round = 0
         looks = self._unwanted, lambda came: settings.inspect(came, self._round)
         self._exchanges = Exchanges(self._core, gate, *looks)
-        self._attachment: Rewiring | None = None
+        self._attachment: Attachment | None = None
         if settings.around is not None:
             parts = self._neighborhood, self._exchanges
-            self._attachment = Rewiring(self._core, settings.around, *parts)
+            self._attachment = attachment_of(self._core, settings.around, *parts)
         self._saves = CheckpointSchedule(settings.checkpoint_every, settings.checkpoint_s)
         self.phase = Phase.IDLE
         self._iterations = 0
@@ -429,7 +425,7 @@ class Machine(Hooks, ABC):
                     if self._attachment is not None:
                         self._attachment.welcomed(link, message)
                     self._welcomed(link)
-            case Ping() | Pong() | Ask() | Rumors() if self._attachment is not None:
+            case _ if isinstance(message, Talk) and self._attachment is not None:
                 self._attachment.hear(link.peer, message)
             case Refuse():
                 self._refused(link, message)
@@ -517,7 +513,7 @@ class Machine(Hooks, ABC):
         link = self._neighborhood.links.get(peer)
         if link is None or link.left or link.outward is Outward.REFUSED:
             return False
-        return link.is_attached or link.boot is None
+        return link.is_attached or (link.boot is None and not self._neighborhood.is_open)
 
     def members(self) -> Sequence[Member]:
         """All members, past and present; empty without membership."""
@@ -532,6 +528,10 @@ class Machine(Hooks, ABC):
         """A snapshot for status pages."""
         settings, exchanges = self._core.settings, self._exchanges
         believed = self._attachment.believed if self._attachment is not None else lambda peer: ""
+        peers = [
+            PeerStatistics.of(link, exchanges.traffic[peer], believed(peer))
+            for peer, link in self._neighborhood.links.items()
+        ]
         return PeerMachineStatistics(
             node=self._core.us.node,
             run=self._core.us.run,
@@ -552,10 +552,7 @@ class Machine(Hooks, ABC):
             is_degraded=self._is_degraded,
             scores=self._scores(),
             members=self._attachment.statistics() if self._attachment is not None else None,
-            peers=tuple(
-                PeerStatistics.of(link, exchanges.traffic[peer], believed(peer))
-                for peer, link in self._neighborhood.links.items()
-            ),
+            peers=tuple(peers if self._attachment is None else self._attachment.shown(peers)),
         )
 
     def validate(self) -> None:

@@ -71,7 +71,7 @@ OUTAGES: Final[dict[str, SpanKind]] = {
 }
 """The span kind of each fault; all others are `hindered`."""
 
-IN_ORDER: Final = frozenset({"left", "finished"})
+IN_ORDER: Final = frozenset({"left", "finished", "detached"})
 """Reasons for an orderly departure."""
 
 EVERYONE: Final = "overlay"

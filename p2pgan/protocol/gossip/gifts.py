@@ -78,7 +78,9 @@ class Gifts:
 
     def give(self, link: Link, *, round: int, iterations: int) -> None:
         """Sends our networks once the newcomer is reachable, at most once per `ASK_AGAIN_S`."""
-        now = self._core.now
+        now, links = self._core.now, self._neighborhood.links
+        self._owed &= links.keys()  # partial views forget links
+        self._given_s = {peer: at_s for peer, at_s in self._given_s.items() if peer in links}
         if now < self._given_s.get(link.peer, -ASK_AGAIN_S) + ASK_AGAIN_S:
             return
         if link.is_ready:

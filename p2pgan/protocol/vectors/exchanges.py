@@ -12,7 +12,7 @@ from p2pgan.protocol.frames import Arrival, VectorError
 from p2pgan.protocol.instructions import Reply, SendVector
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.messages import Chunk, Nets, Purpose, VectorAck
-from p2pgan.protocol.statistics import VectorCounts
+from p2pgan.protocol.statistics import CountsByPeer, VectorCounts
 from p2pgan.protocol.structs import Value
 from p2pgan.protocol.vectors.gate import (
     DETACHED,
@@ -121,9 +121,7 @@ class Exchanges:
         self._unanswered: dict[str, dict[str, Outgoing]] = {p: {} for p in core.settings.neighbors}
         """Outstanding vectors that are not `LASTING`, by peer, oldest first."""
         self.inbox: dict[tuple[str, Nets, Purpose], Arrival] = {}
-        self.traffic: dict[str, VectorCounts] = {
-            peer: VectorCounts() for peer in core.settings.neighbors
-        }
+        self.traffic = CountsByPeer(core.settings.neighbors)
         self._quiet: dict[str, Outgoing] = {}
         """The latest `QUIET` vector to each peer."""
         self._begun: list[str] = []
@@ -216,6 +214,16 @@ class Exchanges:
         """Opens the accounts of a new peer."""
         self._unanswered.setdefault(peer, {})
         self.traffic.setdefault(peer, VectorCounts())
+
+    def forget(self, peer: str, routes: dict[bytes, str]) -> None:
+        """Closes the accounts of a peer that owes no answer and has no route any more."""
+        self.prune(routes)
+        waiting = [key for key in self.inbox if key[0] == peer]
+        self.discard(tuple(self.inbox.pop(key) for key in waiting), DETACHED)
+        del self._unanswered[peer]
+        self._gate.windows.pop(peer, None)
+        self._gate.decisions.latest.pop(peer, None)
+        self.traffic.forget(peer)
 
     def owes(self, peer: str) -> bool:
         """Whether any vector to that peer is unanswered."""

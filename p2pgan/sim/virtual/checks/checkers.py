@@ -16,7 +16,7 @@ from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, OutageHistory, Read, See
-from p2pgan.sim.virtual.checks.members import LinksHeal, MemberTablesHeal
+from p2pgan.sim.virtual.checks.members import LinksHeal, MemberTablesHeal, PartialViewsHeal
 from p2pgan.sim.virtual.checks.nodes import (
     BoundedMemory,
     BoundedWaits,
@@ -34,7 +34,7 @@ SWEEP_S: Final = 5.0
 """Virtual seconds between two sweeps: a quarter of a trial's round."""
 
 STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
-    *(DeliveredOnce, BoundedWaits, LinksHeal, MemberTablesHeal, BoundedMemory),
+    *(DeliveredOnce, BoundedWaits, LinksHeal, MemberTablesHeal, PartialViewsHeal, BoundedMemory),
 )
 """The invariants of every gossip run."""
 
