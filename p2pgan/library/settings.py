@@ -470,6 +470,14 @@ class MembershipSettings(TypedDict, total=False):
     """Connect the neighbors of a lost member."""
     joins: bool
     """Admit members that the overlay file lacks."""
+    views: Literal["auto", "table", "partial"]
+    """`table`: every node knows all members. `partial`: each knows a few (HyParView), and the
+    overlay gives only its first neighbors. `auto`: `partial` above 1,000 nodes, if all other
+    settings go with it. The same at all nodes."""
+    active: int
+    """Most neighbors under partial views."""
+    passive: int
+    """Most members known besides, from which lost neighbors are replaced."""
 
 
 class GateSettings(TypedDict, total=False):

@@ -10,10 +10,10 @@ import numpy as np
 
 from p2pgan.config.daemon import MembershipConfig
 from p2pgan.node.saving import NodePlace
-from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap
+from p2pgan.overlay.analysis import metropolis_hastings_of, spectral_gap
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
-from p2pgan.overlay.mending import adjacency_now, overlay_now
+from p2pgan.overlay.mending import adjacency_now
 from p2pgan.protocol.coordinator.settings import JoinSettings
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
@@ -77,9 +77,9 @@ class Views:
         links = adjacency_now(self._base, joined, gone, mend=self._mend)
         gap = None
         if 1 < len(links) <= GAP_NODES_MAX:
-            # Building the graph costs more than the rule, so only small overlays get one.
-            overlay = overlay_now(self._base, joined, gone, mend=self._mend)
-            gap = spectral_gap(metropolis_hastings(overlay))
+            index = {node: place for place, node in enumerate(links)}
+            neighbors = [[index[peer] for peer in peers] for peers in links.values()]
+            gap = spectral_gap(metropolis_hastings_of(neighbors))
         return OverlayView(
             neighbors={node: frozenset(peers) for node, peers in links.items()},
             edges=sum(map(len, links.values())) // 2,

@@ -5,6 +5,7 @@ Shape letters: N nodes, T trials.
 
 import dataclasses
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -144,9 +145,14 @@ def metropolis_hastings(overlay: Overlay) -> npt.NDArray[np.float64]:
     Source: the Metropolis-Hastings weights of Xiao, Boyd and Kim 2007, "Distributed average
     consensus with least-mean-square deviation".
     """
-    degrees = [degree for _, degree in overlay.graph.degree]
+    return metropolis_hastings_of(overlay.neighbor_indices())
+
+
+def metropolis_hastings_of(neighbors: Sequence[Sequence[int]]) -> npt.NDArray[np.float64]:
+    """As `metropolis_hastings`, from the indices of each node's neighbors."""
+    degrees = [len(peers) for peers in neighbors]
     w_NN = np.zeros((len(degrees), len(degrees)))
-    for i, peers in enumerate(overlay.neighbor_indices()):
+    for i, peers in enumerate(neighbors):
         for j in peers:
             w_NN[i, j] = 1 / (1 + max(degrees[i], degrees[j]))
         w_NN[i, i] = 1 - w_NN[i].sum()
