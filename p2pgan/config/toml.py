@@ -103,6 +103,7 @@ ADDED: Final = (
     "train.optimizer",
     "train.learning_rate",
     "md.images",
+    "virtual.check_nodes",
 )
 """Keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""

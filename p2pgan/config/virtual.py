@@ -36,6 +36,9 @@ class VirtualConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     """Most nodes scored, evenly spaced; at the end all."""
     check: bool = True
     """Check the invariants after every event."""
+    check_nodes: int = 100
+    """Most nodes whose own invariants are checked, evenly spaced. With more nodes than that, the
+    whole overlay is swept once a minute instead of every five seconds."""
 
     iteration_s: float = 0.01
     """Length of an iteration."""
@@ -121,3 +124,4 @@ class VirtualConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
         speeds(self.speeds, "virtual.speeds")
         sessions(self.sessions, "virtual.sessions")
         check(self.score_nodes >= 1, "virtual.score_nodes", "at least 1 node", self.score_nodes)
+        check(self.check_nodes >= 1, "virtual.check_nodes", "at least 1 node", self.check_nodes)

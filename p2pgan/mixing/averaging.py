@@ -9,6 +9,7 @@ coordinator's mean is one row for all nodes, and costs one average.
 
 import math
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
@@ -182,17 +183,22 @@ class _Bags(NamedTuple):
     weights: Tensor
 
 
-@torch.no_grad()
-def _one_sum(weights_N: np.ndarray, vectors_NP: Tensor) -> Tensor:
-    """`weighted_sums` of one full row, to the bit, without the cost of a sparse matrix: that is
-    many times the sum's where vectors are small."""
-    count, device = len(weights_N), vectors_NP.device
+@lru_cache(maxsize=256)
+def _one_row(
+    weights: tuple[float, ...], dtype: torch.dtype, device: torch.device
+) -> tuple[_Bags, tuple[float, ...]]:
+    """One full row of `W` from the own weight and those of arrivals, and the arrivals' shares.
+
+    Its sum is that of `weighted_sums` to the bit. The same few rows recur, and building one costs
+    many times the sum of small vectors.
+    """
+    shares_N, count = shares(weights[0], weights[1:]), len(weights)
     bag = _Bags(
         torch.arange(count, device=device),
         torch.tensor([0, count], device=device),
-        torch.from_numpy(weights_N).to(vectors_NP),
+        torch.from_numpy(shares_N).to(device, dtype),
     )
-    return _sums(bag, vectors_NP)[0]
+    return bag, tuple(shares_N[1:].tolist())
 
 
 def _bags(w_MN: "csr_array", vectors_NP: Tensor) -> _Bags:
@@ -262,14 +268,16 @@ def merge(own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0) 
         The share of each arrival in the result, in order.
     """
     means = [came for came in incoming if came.base_P is None]
-    weights = shares(own_weight, [came.weight for came in means])
+    given: tuple[float, ...] = ()
     if means:
-        stacked = torch.stack([own_P, *(came.vector_P for came in means)])
-        own_P.copy_(_one_sum(weights, stacked))
+        stacked = torch.stack([own_P, *[came.vector_P for came in means]])
+        weights = (own_weight, *[came.weight for came in means])
+        row, given = _one_row(weights, stacked.dtype, stacked.device)
+        own_P.copy_(_sums(row, stacked.detach() if stacked.requires_grad else stacked)[0])
     for came in incoming:
         if came.base_P is not None:
             own_P.add_(came.vector_P - came.base_P, alpha=DIFFERENCE_SHARE)
-    of_means = iter(weights[1:].tolist())
+    of_means = iter(given)
     return [next(of_means) if came.base_P is None else DIFFERENCE_SHARE for came in incoming]
 
 

@@ -19,6 +19,7 @@ training explains at the age of the vector (`Segment.drift`, `Segment.trained`).
 
 import math
 from collections.abc import Sequence
+from statistics import median
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -59,23 +60,23 @@ class UsualNorms:
         factor: how many times the usual is let through.
     """
 
+    __slots__ = ("_age", "_factor", "_latest", "_least_K", "_parts", "_round", "_steps", "_usual_K")
+
     def __init__(self, parts: Sequence[Segment], factor: float) -> None:
-        self._parts = tuple(parts)
-        self._factor_K = np.array([factor**2 if part.varies else factor for part in parts])
-        self._least_K = np.array([part.norm for part in parts], dtype=np.float64)
+        self._parts, self._factor = tuple(parts), factor
+        # Lists, since a vector has too few parts for arrays to pay.
+        self._least_K = [float(part.norm) for part in parts]
         self._usual_K = self._least_K.copy()
-        self._drift_K = np.array([part.drift for part in parts])
-        self._trained_K = np.array([part.trained for part in parts])
         self._round, self._steps = 0, FIRST_STEPS
         self._age = 0
         """Age of the oldest vector so far; slow nodes mix in those of fast ones."""
-        self._latest: dict[str, np.ndarray] = {}
+        self._latest: dict[str, list[float]] = {}
         """Norms of the latest vector of each sender in this round."""
 
     @property
     def usual(self) -> tuple[float, ...]:
         """The usual norm of each part; 0 while it is unknown."""
-        return tuple(self._usual_K.tolist())
+        return tuple(self._usual_K)
 
     def admit(self, sender: str, values_V: np.ndarray, round: int, age: int = 0) -> bool:
         """Whether a vector is no larger than usual; if so, it counts for what is usual.
@@ -89,41 +90,51 @@ class UsualNorms:
         if round > self._round:
             self._round = round
             self._follow()
-        norms_K = norms(values_V, self._parts)
+        norms_K = _norms(values_V, self._parts)
         age = max(age, self._age)
-        usual_K = np.maximum(self._usual_K, self._drift_K * math.sqrt(age))
-        if age > YOUNG_ROUNDS:
-            usual_K = np.maximum(usual_K, self._trained_K)
-        bound_K = np.where(self._usual_K > 0, self._factor_K * usual_K, FLOAT32_MAX)
-        if not (norms_K <= bound_K).all():
-            return False
+        for part, usual, norm in zip(self._parts, self._usual_K, norms_K, strict=True):
+            if not norm <= self._bound(part, usual, age):  # a NaN fails too
+                return False
         self._latest[sender], self._age = norms_K, age
         return True
+
+    def _bound(self, part: Segment, usual: float, age: int) -> float:
+        """The largest norm that a part may have."""
+        if not usual > 0:
+            return FLOAT32_MAX
+        trained = part.trained if age > YOUNG_ROUNDS else 0.0
+        factor = self._factor**2 if part.varies else self._factor
+        return factor * max(usual, part.drift * math.sqrt(age), trained)
 
     def _follow(self) -> None:
         """A round is over: the usual moves a step towards what has come in it."""
         if not self._latest:
             return
-        median_K = np.median(list(self._latest.values()), axis=0)
-        self._latest.clear()
-        is_new_K = self._usual_K == 0
-        self._least_K[is_new_K] = self._usual_K[is_new_K] = median_K[is_new_K]
         step = math.exp(0.5 / self._steps)
         self._steps += 1
-        near_K = np.clip(median_K, self._usual_K / step, self._usual_K * step)
-        self._usual_K = np.maximum(near_K, self._least_K)
+        for k, came in enumerate(zip(*self._latest.values(), strict=True)):
+            middle = median(came)
+            if self._usual_K[k] == 0:
+                self._least_K[k] = self._usual_K[k] = middle
+            usual = self._usual_K[k]
+            near = min(max(middle, usual / step), usual * step)
+            self._usual_K[k] = max(near, self._least_K[k])
+        self._latest.clear()
 
 
 def norms(values_V: np.ndarray, parts: Sequence[Segment]) -> np.ndarray:
     """The norm of each part of a vector, float64 `(K,)`; infinity where float32 does not hold
     it."""
+    return np.array(_norms(values_V, parts))
+
+
+def _norms(values_V: np.ndarray, parts: Sequence[Segment]) -> list[float]:
     found = []
     begin = 0
-    for part in parts:
-        piece = values_V[begin : begin + part.values]
-        begin += part.values
-        with np.errstate(over="ignore"):  # infinity is an answer
-            square = np.abs(piece).sum() if part.is_squared else np.dot(piece, piece)
-        found.append(math.sqrt(square))
+    with np.errstate(over="ignore"):  # infinity is an answer
+        for part in parts:
+            piece = values_V[begin : begin + part.values]
+            begin += part.values
+            found.append(math.sqrt(np.abs(piece).sum() if part.is_squared else piece.dot(piece)))
     assert begin == len(values_V), "parts of another vector"
-    return np.array(found)
+    return found

@@ -125,15 +125,17 @@ class EventHandler(Protocol):
 
 def carry(event: ev.Event, network: Wire) -> None:
     """Applies an event to the wire's flow control, before the machine sees it."""
-    match event:
-        case ev.Received(message=Chunk(asks=True) as chunk):
+    if type(event) is ev.Received:
+        chunk = event.message
+        if type(chunk) is Chunk and chunk.asks:
             came = Credit(clock=chunk.clock, exchange=chunk.exchange, bytes=chunk.end)
             network.reply(event.route, came)
-        case ev.Answered(message=Credit() | VectorAck() as answer):
-            network.credit(event.peer, answer)
-        case ev.LinkDown():
-            # What the machine sends from now on is for the next link.
-            network.forget(event.peer)
+    elif type(event) is ev.Answered:
+        if isinstance(event.message, (VectorAck, Credit)):
+            network.credit(event.peer, event.message)
+    elif type(event) is ev.LinkDown:
+        # What the machine sends from now on is for the next link.
+        network.forget(event.peer)
 
 
 class Host:
@@ -216,19 +218,19 @@ class Host:
         self._events.extend(events)
         while self._events and self.ended is None:
             event = self._events.popleft()
-            if event == ev.TimerFired(name=REDIAL):
+            if type(event) is ev.TimerFired and event.name == REDIAL:
                 self._redial()
                 continue
             carry(event, self._around.network)
             if self._differences is not None:
                 self._differences.see(event)
             for instruction in self._machine.handle(event, self._around.clock()):
-                if isinstance(instruction, LEAVING):
+                if self._has_written and type(instruction) in LEAVING:
                     self._settle()
                 if self._differences is not None:
                     instruction = self._differences.translated(instruction)
                 self._obey(instruction)
-            if isinstance(event, ev.ScoringDone):  # there may have been no scores
+            if type(event) is ev.ScoringDone:  # there may have been no scores
                 self._write_beside()
         self._settle()
 
@@ -238,34 +240,44 @@ class Host:
             self._around.settle()
 
     def _obey(self, instruction: do.Instruction) -> None:
+        """Carries out an instruction. The frequent ones come first, and by their exact type: a
+        `case` that fails costs several times as much."""
+        if type(instruction) is do.Record:
+            self._write(instruction)
+        elif type(instruction) is do.Reply:
+            self._around.network.reply(instruction.route, instruction.message)
+        elif type(instruction) is do.SendVector:
+            self._obey_about_vectors(instruction)
+        elif type(instruction) is do.Train:
+            self._around.worker.give(instruction)
+        elif type(instruction) is do.Send:
+            self._around.network.send(instruction.peer, instruction.message)
+        else:
+            self._obey_other(instruction)
+
+    def _obey_other(self, instruction: do.Instruction) -> None:
         around = self._around
         match instruction:
-            case do.Record():
-                self._write(instruction)
-            case do.Send():
-                around.network.send(instruction.peer, instruction.message)
-            case do.Reply():
-                around.network.reply(instruction.route, instruction.message)
-            case do.SendVector() | do.Resend() | do.Forget():
+            case do.Mix():
+                if self._attacker is not None:
+                    self._attacker.hear(instruction.came)
+                around.worker.give(self._with_kept(instruction))
+            case do.SetTimer():
+                around.timers[instruction.name] = instruction.at_s
+            case do.CancelTimer():
+                around.timers.pop(instruction.name, None)
+            case do.Resend() | do.Forget():
                 self._obey_about_vectors(instruction)
             case do.Dial():
                 self._dial(instruction.peer, instruction.address)
             case do.HangUp():
                 self._undialled.pop(instruction.peer, None)
                 around.network.hang_up(instruction.peer)
-            case do.Mix():
-                if self._attacker is not None:
-                    self._attacker.hear(instruction.came)
-                around.worker.give(self._with_kept(instruction))
             case do.Save():
                 # Sealed now: by the time that it is saved, more may have been drawn.
                 around.worker.give(do.Save(state=self._seal(instruction.state)))
             case do.StopTraining():
                 around.worker.stop_training()
-            case do.SetTimer():
-                around.timers[instruction.name] = instruction.at_s
-            case do.CancelTimer():
-                around.timers.pop(instruction.name, None)
             case do.Close():
                 self.ended = Ended(
                     reason=instruction.reason,

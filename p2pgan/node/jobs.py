@@ -164,7 +164,7 @@ class NodeWork:
         raise AssertionError(f"{type(self).__name__} was asked for {asked}, which others do")
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class JobDone:
     """A job's end, as an event for the machine."""
 

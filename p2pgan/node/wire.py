@@ -4,11 +4,12 @@ Messages become frames and wait in an outbox under flow control; received frames
 directions are counted.
 """
 
-from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, NamedTuple, get_args
+from functools import cache
+from typing import Final, get_args
 
+import msgspec
 import numpy as np
 
 from p2pgan.errors import RemoteProtocolError
@@ -90,7 +91,7 @@ MARKS_MAX: Final = 1024
 """Chunks tracked for an answer; older ones are confirmed by the answers to later ones."""
 
 
-class Mark(NamedTuple):
+class Mark(msgspec.Struct, frozen=True):
     """A chunk that will be answered."""
 
     chunk: Chunk
@@ -121,7 +122,7 @@ class Flow:
     _credited: int = 0
     _asked: int = 0
     """Bytes up to the end of the latest chunk that asks."""
-    _marks: deque[Mark] = field(default_factory=lambda: deque(maxlen=MARKS_MAX))
+    _marks: list[Mark] = field(default_factory=list)
     _latest_s: float = 0.0
     """When something was last sent or credited."""
     _patience_s: float = PATIENCE_S
@@ -162,17 +163,19 @@ class Flow:
             self._asked = self._sent
         if chunk.asks or chunk.is_last:
             self._marks.append(Mark(chunk, self._sent, now, self._credited))
+            del self._marks[:-MARKS_MAX]
 
     def credit(self, answer: Credit | VectorAck, now: float) -> None:
-        """Confirms a chunk or vector, and all bytes before it."""
-        found = next((mark for mark in self._marks if mark.is_meant(answer)), None)
-        if found is None:
-            return  # of a former connection, given up, overtaken, or made up
-        while self._marks[0] is not found:
-            self._marks.popleft()
-        self._marks.popleft()
-        self._credited, self._latest_s = max(self._credited, found.sent), now
-        self._adapt(found, now)
+        """Confirms a chunk or vector, and all bytes before it.
+
+        An answer without a mark is of a former connection, given up, overtaken, or made up.
+        """
+        for place, mark in enumerate(self._marks):
+            if mark.is_meant(answer):
+                del self._marks[: place + 1]
+                self._credited, self._latest_s = max(self._credited, mark.sent), now
+                self._adapt(mark, now)
+                return
 
     def _adapt(self, mark: Mark, now: float) -> None:
         took_s = now - mark.sent_s
@@ -193,6 +196,14 @@ class Flow:
 CountedFrames = Sequence[bytes | memoryview]
 
 
+class _Count(msgspec.Struct, gc=False):
+    """A `Tally` that still grows."""
+
+    messages: int = 0
+    payload_bytes: int = 0
+    bytes: int = 0
+
+
 class Tallies:
     """Counts the traffic in both directions.
 
@@ -201,8 +212,8 @@ class Tallies:
     """
 
     def __init__(self) -> None:
-        self._sent: dict[str, Tally] = {}
-        self._received: dict[str, Tally] = {}
+        self._sent: dict[str, _Count] = {}
+        self._received: dict[str, _Count] = {}
 
     def sent(self, message: Message, frames: CountedFrames) -> None:
         """Counts an outgoing message.
@@ -218,7 +229,7 @@ class Tallies:
 
     def take(self) -> tuple[dict[str, Tally], dict[str, Tally]]:
         """Returns and resets the sent and received counts."""
-        taken = self._sent, self._received
+        taken = _tallies(self._sent), _tallies(self._received)
         self._sent, self._received = {}, {}
         return taken
 
@@ -232,21 +243,30 @@ def kind_of(message: Message) -> str:
     A message that is named as a vector's purpose, since it asks for such a vector, is an order: a
     `move` is a discriminator on its way, and a `move_order` sends it there.
     """
-    if isinstance(message, Chunk):
-        return message.purpose
+    return message.purpose if type(message) is Chunk else _name_of(type(message))
+
+
+@cache
+def _name_of(message: type[msgspec.Struct]) -> str:
     name = str(message.__struct_config__.tag)
     return f"{name}_order" if name in PURPOSES else name
 
 
-def _add(counts: dict[str, Tally], message: Message, frames: CountedFrames) -> None:
-    kind = kind_of(message)
-    before = counts.get(kind) or Tally(messages=0, payload_bytes=0, bytes=0)
-    is_whole = not isinstance(message, Chunk) or message.is_last
-    counts[kind] = Tally(
-        messages=before.messages + is_whole,
-        payload_bytes=before.payload_bytes + sum(len(frame) for frame in frames[1:]),
-        bytes=(before.bytes or 0) + sum(len(frame) for frame in frames),
-    )
+def _add(counts: dict[str, _Count], message: Message, frames: CountedFrames) -> None:
+    kind, size = kind_of(message), sum(map(len, frames))
+    count = counts.get(kind)
+    if count is None:
+        count = counts[kind] = _Count()
+    count.messages += type(message) is not Chunk or message.is_last
+    count.payload_bytes += size - len(frames[0])
+    count.bytes += size
+
+
+def _tallies(counts: dict[str, _Count]) -> dict[str, Tally]:
+    return {
+        kind: Tally(messages=count.messages, payload_bytes=count.payload_bytes, bytes=count.bytes)
+        for kind, count in counts.items()
+    }
 
 
 # -- the bounded queue of one peer -----------------------------------------------------------------
@@ -279,10 +299,13 @@ class QueuedVector:
 
 @dataclass(slots=True)
 class Outbox:
-    """The ordered queue of messages and vectors for one peer."""
+    """The ordered queue of messages and vectors for one peer.
 
-    items: deque[Frames | QueuedVector] = field(default_factory=deque)
-    talk: deque[Frames] = field(default_factory=lambda: deque(maxlen=TALK_QUEUE_MAX))
+    Its queues are lists: they are short and mostly empty, and an empty deque takes 600 bytes.
+    """
+
+    items: list[Frames | QueuedVector] = field(default_factory=list)
+    talk: list[Frames] = field(default_factory=list)
     """Membership messages, which go first."""
     flow: Flow = field(default_factory=Flow)
     under_way: QueuedVector | None = None
@@ -292,14 +315,23 @@ class Outbox:
     def has_items(self) -> bool:
         return bool(self.items or self.talk)
 
+    @property
+    def vectors(self) -> int:
+        """The number of queued or partly sent vectors."""
+        return sum(isinstance(item, QueuedVector) for item in self.items)
+
     def push(self, frames: Frames) -> None:
         """Appends a message, or drops it if the queue is full."""
-        if sum(not isinstance(item, QueuedVector) for item in self.items) < CONTROL_QUEUE_MAX:
+        if (
+            len(self.items) < CONTROL_QUEUE_MAX
+            or len(self.items) - self.vectors < CONTROL_QUEUE_MAX
+        ):
             self.items.append(frames)
 
     def push_talk(self, frames: Frames) -> None:
         """Adds a message that overtakes the queue."""
         self.talk.append(frames)
+        del self.talk[:-TALK_QUEUE_MAX]
 
     def push_vector(self, vector: QueuedVector) -> str | None:
         """Appends a vector, and returns the exchange id of the one that it replaces, if any.
@@ -307,23 +339,24 @@ class Outbox:
         It replaces an unstarted vector of the same networks and purpose. A started one continues,
         or nothing would ever arrive whole on a slow link.
         """
-        older = next((item for item in self.items if _gives_way(item, vector)), None)
-        if older is not None:
-            self.items.remove(older)
         self.items.append(vector)
-        return older.exchange if isinstance(older, QueuedVector) else None
+        for place, older in enumerate(self.items[:-1]):
+            if isinstance(older, QueuedVector) and _gives_way(older, vector):
+                del self.items[place]
+                return older.exchange
+        return None
 
     def next(self, now: float) -> Frames | None:
         """The next frames to send; `None` if the queue is empty or awaits credit."""
         self.under_way = None
         if self.talk:
-            return self.talk.popleft()
+            return self.talk.pop(0)
         if not self.items:
             return None
         item = self.items[0]
         if isinstance(item, QueuedVector):
             return self._chunk(item, now)
-        self.items.popleft()
+        del self.items[0]
         return item
 
     def _chunk(self, vector: QueuedVector, now: float) -> Frames | None:
@@ -336,7 +369,7 @@ class Outbox:
         flow.send(chunk, now)
         self.under_way, vector.is_begun = vector, True
         if chunk.is_last:
-            self.items.popleft()
+            del self.items[0]
         return vector.seal(chunk, payload)
 
     def credit(self, answer: Credit | VectorAck, now: float) -> None:
@@ -350,10 +383,8 @@ class Outbox:
         return self.flow.resumes_s if is_held else None
 
 
-def _gives_way(item: Frames | QueuedVector, vector: QueuedVector) -> bool:
-    if not isinstance(item, QueuedVector) or item.is_begun:
-        return False
-    return (item.nets, item.purpose) == (vector.nets, vector.purpose)
+def _gives_way(older: QueuedVector, vector: QueuedVector) -> bool:
+    return not older.is_begun and (older.nets, older.purpose) == (vector.nets, vector.purpose)
 
 
 # -- sending ---------------------------------------------------------------------------------------
@@ -395,6 +426,9 @@ INFINITY: Final = 0x7F800000
 MINUS_INFINITY: Final = 0xFF800000
 """Bit patterns of ±infinity in float32; a NaN of the same sign is larger."""
 
+SHORT_BYTES: Final = 4_096
+"""Up to this size, searching a payload's bytes is faster than calling NumPy."""
+
 
 def received(
     route: bytes, frames: CountedFrames, tallies: Tallies, caller: str | None = None
@@ -432,6 +466,10 @@ def is_finite(payload: bytes | memoryview) -> bool:
     whole = len(payload) - len(payload) % NET_WORD_BYTES
     if not whole:
         return True
+    if whole <= SHORT_BYTES:
+        highest = bytes(payload)[NET_WORD_BYTES - 1 :: NET_WORD_BYTES]
+        if INFINITY >> 24 not in highest and MINUS_INFINITY >> 24 not in highest:
+            return True
     # Floats of one sign are ordered like their bits, so integer maxima suffice, without a copy.
     above_0 = np.frombuffer(payload, dtype="<i4", count=whole // NET_WORD_BYTES).max()
     below_0 = np.frombuffer(payload, dtype="<u4", count=whole // NET_WORD_BYTES).max()

@@ -43,7 +43,7 @@ class Core:
 
     def log(self, body: Body) -> None:
         """Emits a record."""
-        self.emit(Record.of(body, self.tick()))
+        self._instructions.append(Record.of(body, self.tick()))
 
     def record(self, kind: str, **fields: Any) -> None:
         """The untyped form of `log`, for programs written for 0.1.0."""

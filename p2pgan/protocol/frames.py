@@ -51,11 +51,12 @@ def encode(message: Message, payload: bytes | memoryview = b"") -> list[bytes | 
         LocalProtocolError: if payload and message do not belong together, or are too large.
     """
     header = sealed(_encoder.encode(message))
-    if isinstance(message, Chunk) != bool(len(payload)):
-        raise _local("a payload with a chunk and with nothing else", f"{len(payload)} bytes")
-    if len(payload) > MAX_CHUNK_BYTES or len(header) > MAX_HEADER_BYTES:
-        raise _local("a message within its bounds", f"{len(header)} and {len(payload)} bytes")
-    return [header, payload] if len(payload) else [header]
+    size = len(payload)
+    if (type(message) is Chunk) != (size > 0):
+        raise _local("a payload with a chunk and with nothing else", f"{size} bytes")
+    if size > MAX_CHUNK_BYTES or len(header) > MAX_HEADER_BYTES:
+        raise _local("a message within its bounds", f"{len(header)} and {size} bytes")
+    return [header, payload] if size else [header]
 
 
 def sealed(body: bytes | bytearray) -> bytes:

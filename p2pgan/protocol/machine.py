@@ -13,7 +13,7 @@ previous boot as the owner of the id, so the node keeps greeting them for `RETUR
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Mapping, Sequence
-from typing import ClassVar, Final
+from typing import ClassVar, Final, NamedTuple
 
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
@@ -60,6 +60,14 @@ RETURN_S: Final = 20.0
 
 STORY_EVENTS: Final = 16
 """The number of recent events that a `LocalProtocolError` lists."""
+
+
+class Position(NamedTuple):
+    """A node's finished rounds and iterations, and its Lamport time."""
+
+    round: int
+    iterations: int
+    clock: int
 
 
 class Machine(Hooks, ABC):
@@ -120,14 +128,13 @@ class Machine(Hooks, ABC):
         """
         self._core.now = now
         self._story.append((now, self.phase, ev.kinds(event)))
-        match event:
-            case ev.WorkDone():
-                self._on_work(event)
-            case ev.FromNetwork():
-                if self.phase is not Phase.CLOSED:
-                    self._on_network(event)
-            case _:
-                self._on_control(event)
+        if isinstance(event, ev.FromNetwork):
+            if self.phase is not Phase.CLOSED:
+                self._on_network(event)
+        elif isinstance(event, ev.WorkDone):
+            self._on_work(event)
+        else:
+            self._on_control(event)
         self._follow()
         self.validate()
         return self._core.take()
@@ -522,6 +529,11 @@ class Machine(Hooks, ABC):
     def members(self) -> Sequence[Member]:
         """All members, past and present; empty without membership."""
         return () if self._attachment is None else self._attachment.membership.rows()
+
+    @property
+    def position(self) -> Position:
+        """How far the node is; far cheaper than `statistics`."""
+        return Position(self._round, self._iterations, self._core.clock)
 
     @property
     def held_bytes(self) -> int:

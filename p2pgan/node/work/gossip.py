@@ -1,6 +1,7 @@
 """A peer's work on its row of a cohort, with a built-in mixer or a user's."""
 
 import math
+import sys
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
@@ -98,6 +99,20 @@ class CohortWork(ScoredWork):
         self._node = seat.node
         self.row = row
         self._cohort, self._index = self.row
+        self._exchanged = {net: self._cohort.exchanged[net][self._index].detach() for net in NETS}
+        """Views of the node's row, which stays in place."""
+        self._arrays = {
+            net: own_E.numpy()
+            for net, own_E in self._exchanged.items()
+            if own_E.is_cpu and own_E.dtype == torch.float32 and sys.byteorder == "little"
+        }
+        """The same memory, where it has the wire's format already."""
+        self._with_moments = {
+            net: network
+            for net, network in experiment.model.networks.items()
+            if len(self._exchanged[net]) > 2 * network.size
+        }
+        """The networks whose moments travel."""
         self._iterations = 0
         self._round_from = 0
         """The iteration from which rounds are counted."""
@@ -153,14 +168,18 @@ class CohortWork(ScoredWork):
         return self._movement is None or bool(is_amid) or self._movement.is_news(self._networks)
 
     def snapshot(self) -> Mapping[Net, bytes]:
-        return {net: words(self._own(net)) for net in NETS}
+        if self._arrays:
+            return {net: own_E.tobytes() for net, own_E in self._arrays.items()}
+        return {net: words(own_E) for net, own_E in self._exchanged.items()}
 
     def images(self) -> bytes:
         """Images are due at the end of a round, once the initial rounds alone are over."""
         plan, made = self._experiment, self._iterations
+        if not plan.images_bytes:
+            return b""
         first_due = min(plan.rounds_alone * plan.exchange_every, plan.config.iterations)
         is_over = not made % plan.exchange_every or made >= plan.config.iterations
-        is_due = plan.images_bytes and is_over and made >= max(1, first_due)
+        is_due = is_over and made >= max(1, first_due)
         return self._cohort.pack(self._index, -(-made // plan.exchange_every)) if is_due else b""
 
     def mix(self, order: do.Mix) -> Mapping[str, float]:
@@ -178,9 +197,9 @@ class CohortWork(ScoredWork):
             own_E = self._own(net)
             parts = {
                 part.exchange: Incoming(
-                    vector_P=self._vector(part.arrival, net).to(own_E),
+                    vector_P=self._like_own(part.arrival, net),
                     weight=part.weight,
-                    base_P=self._vector(part.base, net).to(own_E) if part.base else None,
+                    base_P=self._like_own(part.base, net) if part.base else None,
                 )
                 for part in whole
                 if net in part.arrival.nets and part.arrival.purpose != "swap"
@@ -191,9 +210,9 @@ class CohortWork(ScoredWork):
                 else:
                     merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 for exchange, share in zip(parts, merged, strict=True):
-                    given[exchange] = float(np.minimum(share, given.get(exchange, 1.0)))
+                    given[exchange] = _lesser(share, given.get(exchange, 1.0))
             # Adding half a difference can make a second moment negative.
-            without_negative_moments(own_E, self._experiment.model.networks[net])
+            self._clamp_moments(own_E, net)
         self._follow()
         return given
 
@@ -357,13 +376,27 @@ class CohortWork(ScoredWork):
 
     def _own(self, net: Net) -> torch.Tensor:
         """A network as it is exchanged, `(E,)`."""
-        return self._cohort.exchanged[net][self._index].detach()
+        return self._exchanged[net]
 
     def _vector(self, arrival: Arrival, net: Net) -> torch.Tensor:
         """The part of an arrival that is this network, with its moments if they travel."""
         vector_E = part(self._experiment, arrival, net)
-        without_negative_moments(vector_E, self._experiment.model.networks[net])
+        self._clamp_moments(vector_E, net)
         return vector_E
+
+    def _clamp_moments(self, vector_E: torch.Tensor, net: Net) -> None:
+        if net in self._with_moments:
+            without_negative_moments(vector_E, self._with_moments[net])
+
+    def _like_own(self, arrival: Arrival, net: Net) -> torch.Tensor:
+        """As `_vector`, with the type and device of the node's own."""
+        vector_E = self._vector(arrival, net)
+        return vector_E if self._arrays else vector_E.to(self._own(net))
+
+
+def _lesser(share: float, other: float) -> float:
+    """The minimum; NaN if either is."""
+    return float(share if share < other or math.isnan(share) else other)
 
 
 def own_cohort(experiment: Experiment, node: str) -> Row:

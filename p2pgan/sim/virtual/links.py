@@ -10,6 +10,7 @@ hardly ever arrive. `SimulatedWire` keeps the order of messages, except for `Del
 
 from abc import ABC, abstractmethod
 from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -83,11 +84,11 @@ class PerConnection(Capacity):
     """Every connection has a bandwidth of its own, in each direction."""
 
     def __init__(self, bandwidth: "Bandwidths") -> None:
-        self._bandwidth, self._lines = bandwidth, dict[Ends, Line]()
+        self._bandwidth, self._lines = bandwidth, defaultdict[Ends, Line](Line)
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
         length_s = _seconds(size_bytes, self._bandwidth.mbps(ends))
-        start_s = self._lines.setdefault(ends, Line()).take(length_s, now, now)
+        start_s = self._lines[ends].take(length_s, now, now)
         return start_s, start_s + length_s
 
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
@@ -100,17 +101,17 @@ class PerMachine(Capacity):
 
     def __init__(self, home: Home) -> None:
         self._home = home
-        self._uplinks, self._downlinks = dict[str, Line](), dict[str, Line]()
+        self._uplinks, self._downlinks = defaultdict[str, Line](Line), defaultdict[str, Line](Line)
 
     def send(self, ends: Ends, size_bytes: int, now: float) -> tuple[float, float]:
         length_s = _seconds(size_bytes, self._home.up_mbps)
-        start_s = self._uplinks.setdefault(ends[0], Line()).take(length_s, now, now)
+        start_s = self._uplinks[ends[0]].take(length_s, now, now)
         return start_s, start_s + length_s
 
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
         length_s = _seconds(size_bytes, self._home.down_mbps)
         ready_s = max(bits[0], bits[1] - length_s)  # a slow uplink does not hold the downlink
-        downlink = self._downlinks.setdefault(ends[1], Line())
+        downlink = self._downlinks[ends[1]]
         return downlink.take(length_s, ready_s, now) + length_s
 
 
@@ -256,6 +257,8 @@ class Links:
         )
         self._is_calm = self._rates == Rates()
         """Whether all rates are 0, which spares the draws."""
+        self._is_ideal = self._is_calm and isinstance(self._capacity, Unlimited)
+        """Whether nothing but latency ever befalls a message."""
         self._vectors: dict[Ends, tuple[str, Fate]] = {}
         """The latest vector between two nodes, whose chunks are consecutive."""
 
@@ -275,6 +278,8 @@ class Links:
             OverlayError: if only edges have a latency or a bandwidth, and none joins the two.
         """
         ends = (sender, receiver)
+        if self._is_ideal:
+            return [Delivery(now + self._latency(ends), False, False)]
         bits = self._capacity.send(ends, size_bytes, now)
         fate = self._fate(ends, vector)
         return [self._delivery(ends, size_bytes, bits, now, fate) for _ in range(fate.copies)]

@@ -6,12 +6,12 @@ overtake. It breaks when an end dies, or after a long silence from a suspension 
 chunks of a vector arrive in order, all or none; a duplicate follows the whole first copy.
 """
 
-from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NamedTuple, Protocol
 
+import msgspec
 import numpy as np
 
 from p2pgan.node.wire import (
@@ -68,7 +68,7 @@ class Lane:
     """Arrival time of its latest chunk; chunks keep their order even if the vector overtakes."""
     doubled: list[Copy] = field(default_factory=list)
     """Its chunks so far, if it is duplicated."""
-    copies: deque[Copy] = field(default_factory=deque)
+    copies: list[Copy] = field(default_factory=list)
     """Unsent chunks of the duplicate."""
     stuck: list["Passage"] = field(default_factory=list)
     """Messages that wait for the end of a suspension or partition, in order."""
@@ -89,8 +89,7 @@ class Session:
         self.back = Lane((self.callee, self.caller))
 
 
-@dataclass(slots=True)
-class Passage:
+class Passage(msgspec.Struct):
     """A message in flight."""
 
     session: Session
@@ -253,14 +252,10 @@ class SimulatedWire:
 
     def backlog(self, caller: str, callee: str) -> Backlog:
         connection = self._connections[caller, callee]
-        session, items = connection.session, connection.outbox.items
-        vectors = sum(isinstance(item, QueuedVector) for item in items)
-        lanes = (session.forward, session.back) if session is not None else ()
-        return Backlog(
-            messages=len(items) - vectors + len(connection.outbox.talk),
-            vectors=vectors,
-            in_flight=max((lane.in_flight for lane in lanes), default=0),
-        )
+        session, outbox = connection.session, connection.outbox
+        flying = 0 if session is None else max(session.forward.in_flight, session.back.in_flight)
+        vectors = outbox.vectors if outbox.items else 0
+        return Backlog(len(outbox.items) - vectors + len(outbox.talk), vectors, flying)
 
     def spoiled_s(self, caller: str, callee: str) -> float:
         """When a message on a connection was last lost or corrupted; negative: never."""
@@ -270,7 +265,7 @@ class SimulatedWire:
         return (*self._own[node], *self._theirs[node])
 
     def _is_parted(self, node: str, other: str) -> bool:
-        return any((node in side) != (other in side) for side in self._parted)
+        return bool(self._parted) and any((node in one) != (other in one) for one in self._parted)
 
     def _passes(self, sender: str, receiver: str) -> bool:
         """Whether a message can be delivered now."""
@@ -449,8 +444,10 @@ class SimulatedWire:
         while session is not None and self._has_room(session.forward):
             lane = session.forward
             if lane.copies:
-                self._launch(session, lane, *lane.copies.popleft(), is_chunk=True)
+                self._launch(session, lane, *lane.copies.pop(0), is_chunk=True)
                 continue
+            if not connection.outbox.has_items:
+                return
             frames = connection.outbox.next(self._timeline.now)
             if frames is None:
                 self._await_credit(connection)
@@ -489,15 +486,17 @@ class SimulatedWire:
             return
         first, *again = deliveries
         self._launch(session, lane, frames, first, is_chunk=True)
+        if not again:
+            return
         lane.doubled += [Copy(frames, delivery) for delivery in again]
-        if again and _is_last(frames):
+        if _is_last(frames):
             lane.copies.extend(lane.doubled)
             lane.doubled.clear()
 
     def _passages(
         self, session: Session, lane: Lane, frames: Frames, vector: str | None
     ) -> list[Delivery]:
-        size = sum(len(frame) for frame in frames)
+        size = sum(map(len, frames))
         found = self._links.passage(*lane.ends, size, self._timeline.now, vector=vector)
         if not found:
             self._lose(session)

@@ -45,6 +45,7 @@ from p2pgan.sim.output import (
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
 from p2pgan.sim.virtual.checks.story import Trace
+from p2pgan.sim.virtual.collector import rare_collections
 from p2pgan.sim.virtual.faults import Outage, outages, resolved
 from p2pgan.sim.virtual.hardware import Disk, iterations_s, speeds
 from p2pgan.sim.virtual.links import HELD_ROUNDS, Links
@@ -103,6 +104,18 @@ def simulate(
     """
     start_s = time.monotonic()
     design = prepared(config, data_dir)
+    with rare_collections(design):
+        return _simulate(design, out, on_progress, on_interrupt, name, start_s)
+
+
+def _simulate(
+    design: RunPlan,
+    out: Path | None,
+    on_progress: Callable[[Progress], None],
+    on_interrupt: Callable[[], None],
+    name: str | None,
+    start_s: float,
+) -> Finished:
     overlay = whole_overlay(design)
     physics = physics_of(design, overlay)
     named = {} if name is None else {"name": name}
@@ -260,6 +273,7 @@ class VirtualRun:
             self.design,
             replay=self.replay,
             calm_s=self._calm_from_s(),
+            followed=spread_out(list(self.design.nodes), self.design.config.virtual.check_nodes),
             invariants=invariants_of(self.design, cohort, self.directory),
         )
 
@@ -329,7 +343,7 @@ class VirtualRun:
             living=len(world.living),
             nodes=len(self.overlay.nodes),
             iterations=self._trainings.trained,
-            events=world.events,
+            events=self.trace.events,
             fid=self._fid,
             scores=tuple(self._scores.values()) if self._is_scored else (),
             share=self._share(),
@@ -438,7 +452,7 @@ class VirtualRun:
         shared = self.design.everybody((len(one.nodes), one.data) for one in totals)
         real = None if shared is None else shared.real
         scores = self.design.score(generator_P, node, real)
-        state = self.world.members[node].statistics()
+        state = self.world.members[node].position
         epsilon = self.design.epsilon(state.iterations, None if node == COORDINATOR else node)
         body = scores_record(
             scores, shared, round_=state.round, iterations=state.iterations, epsilon=epsilon
@@ -447,19 +461,23 @@ class VirtualRun:
         return scores.fid
 
     def _keep_if_best(self, node: str, vectors: Mapping[Net, Tensor], fid: float) -> None:
-        made = self.world.members[node].statistics().iterations
+        if isinstance(self.design, StandIn):  # whose networks are not worth keeping
+            return
+        made = self.world.members[node].position.iterations
         networks = Checkpoint(vectors=vectors, run=self.name, node=node, iterations=made)
         keep_if_best(self.design, self.directory.checkpoint(node), networks, fid)
 
     def _recognise(self, node: str, vectors: Mapping[Net, Tensor]) -> None:
-        state = self.world.members[node].statistics()
+        state = self.world.members[node].position
         known = recognition_of(self.design, vectors, node, state.iterations)
         if known is not None:
             self._write(known, node, state.clock)
 
     def _save_samples(self, networks_of: Mapping[str, Mapping[Net, Tensor]]) -> None:
+        if isinstance(self.design, StandIn):  # which has no images
+            return
         for node, vectors in networks_of.items():
-            state = self.world.members[node].statistics()
+            state = self.world.members[node].position
             saved = save_node_samples(
                 self.design, self.directory, node, vectors["G"], state.iterations
             )
@@ -495,7 +513,7 @@ class VirtualRun:
             )
             for net in NETS
         }
-        rounds = max(self.world.members[node].statistics().round for node in networks_of)
+        rounds = max(self.world.members[node].position.round for node in networks_of)
         self._write(consensus_record(tuple(networks_of), distances, rounds))
 
     # -- writing -----------------------------------------------------------------------------------

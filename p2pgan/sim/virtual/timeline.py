@@ -5,11 +5,12 @@ import itertools
 from collections.abc import Callable, Iterator, MutableMapping
 from dataclasses import dataclass, field
 
+import msgspec
+
 Action = Callable[[], None]
 
 
-@dataclass(slots=True)
-class Due:
+class Due(msgspec.Struct):
     """A scheduled action."""
 
     at_s: float
@@ -39,8 +40,10 @@ class Timeline:
 
     def at(self, at_s: float, action: Action) -> Due:
         """Schedules an action, for now if its time has passed."""
-        due = Due(max(at_s, self.now), action)
-        heapq.heappush(self._heap, (due.at_s, next(self._numbers), due))
+        if at_s < self.now:
+            at_s = self.now
+        due = Due(at_s, action)
+        heapq.heappush(self._heap, (at_s, next(self._numbers), due))
         return due
 
     def after(self, delay_s: float, action: Action) -> Due:
@@ -48,7 +51,13 @@ class Timeline:
 
     def look(self, delay_s: float, action: Action) -> None:
         """Schedules an observation, unless only observations are left: those would never end."""
-        if any(not (due.is_off or due.is_look) for _, _, due in self._heap):
+        looks = []
+        while self.next_s is not None and self._heap[0][2].is_look:
+            looks.append(heapq.heappop(self._heap))
+        is_more_left = bool(self._heap)
+        for entry in looks:
+            heapq.heappush(self._heap, entry)
+        if is_more_left:
             self.after(delay_s, action).is_look = True
 
     def step(self) -> bool:

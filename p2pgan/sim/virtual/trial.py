@@ -108,6 +108,7 @@ def drawn(seed: int, nodes: int = NODES, *, watched: bool = False) -> RunConfig:
         duration_s=DURATION_S,
         calm_s=CALM_S,
         score_every_s=0.0,
+        check_nodes=nodes,
     )
     chosen = _one_of(ALGORITHMS, rng)
     return RunConfig(

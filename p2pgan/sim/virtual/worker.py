@@ -93,7 +93,8 @@ class TrainingQueue:
 
     def __init__(self, compute: Computer, until_s: float = math.inf) -> None:
         self._compute, self._until_s = compute, until_s
-        self._waiting: list[Training] = []
+        self._waiting: dict[Training, None] = {}
+        """In the order in which they began."""
         self.means_before: dict[int, Tensor] = {}
         """By row of the cohort: the generator's running mean before a training that is computed
         and not yet due."""
@@ -104,12 +105,11 @@ class TrainingQueue:
         """Iterations, of all nodes together."""
 
     def begin(self, training: Training) -> None:
-        self._waiting.append(training)
+        self._waiting[training] = None
 
     def drop(self, training: Training) -> None:
         """Removes a training that is over, or whose node is gone."""
-        if training in self._waiting:
-            self._waiting.remove(training)
+        self._waiting.pop(training, None)
         if isinstance(training.work, CohortWork):
             self.means_before.pop(training.work.row.place, None)
 
@@ -117,13 +117,9 @@ class TrainingQueue:
         """The losses of a due training. All waiting ones that will complete are computed with
         it."""
         if training.losses is None:
-            ready: list[Training] = []
-            later: list[Training] = []
-            for one in self._waiting:
-                is_ready = one is training or one.ends_s <= self._until_s
-                (ready if is_ready else later).append(one)
-            self._waiting = later
+            ready = [one for one in self._waiting if one is training or one.ends_s <= self._until_s]
             for one in ready:
+                del self._waiting[one]
                 if isinstance(one.work, CohortWork) and (mean := one.work.ema()) is not None:
                     self.means_before[one.work.row.place] = mean
             results = self._compute([(one.work, one.iterations) for one in ready])

@@ -29,8 +29,9 @@ from p2pgan.node.roles import NodeParts
 from p2pgan.node.saving import Resumption
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.protocol.machine import Machine
+from p2pgan.protocol.machine import Machine, Position
 from p2pgan.protocol.statistics import PeerMachineStatistics
+from p2pgan.protocol.structs import Value
 from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.faults import Outage
@@ -82,8 +83,7 @@ class NodeFactory(Protocol):
         """The parts of a node that starts now; `write` saves a file to its simulated disk."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class MachineStep:
+class MachineStep(Value, frozen=True, kw_only=True):
     """An event that a state machine handled, with the instructions it returned."""
 
     now: float
@@ -174,13 +174,19 @@ class VirtualNode:
         assert self.machine is not None
         return self.machine.statistics()
 
+    @property
+    def position(self) -> Position:
+        """How far the latest incarnation is. The node must have started."""
+        assert self.machine is not None
+        return self.machine.position
+
     def vectors(self, design: RunPlan) -> dict[Net, Tensor]:
         """The networks `(P,)` after the latest job; empty before the first and after a crash."""
         snapshot = self.host.snapshot if self.host is not None else self.left
         return {
-            net: torch.frombuffer(bytearray(data), dtype=torch.float32)[
-                : design.model.networks[net].size
-            ]
+            net: torch.frombuffer(
+                bytearray(data), dtype=torch.float32, count=design.model.networks[net].size
+            )
             for net, data in snapshot.items()
         }
 
@@ -261,6 +267,10 @@ class World:
         """Nodes whose process runs or will wake."""
         return list(self._running)
 
+    def is_living(self, node: str) -> bool:
+        """Whether a node is among `living`."""
+        return node in self._running
+
     def iteration_s(self, node: str) -> float:
         """Seconds that an iteration takes at a node."""
         return self._physics.iteration_s[node]
@@ -281,7 +291,7 @@ class World:
         if member.suspended:
             member.deferred.append(event)
         else:
-            self._feed(member, [event])
+            self._feed(member, (event,))
 
     # -- lives -------------------------------------------------------------------------------------
 

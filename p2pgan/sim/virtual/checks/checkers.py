@@ -2,6 +2,8 @@
 
 Safety is checked when a state machine handles an event. Liveness is checked by a sweep every few
 virtual seconds, which does not change the run. A violation raises `CheckFailed`.
+
+A large run follows a sample of its nodes: only they have a story and local invariants.
 """
 
 import math
@@ -12,7 +14,6 @@ from typing import Final
 from p2pgan.gan.cohort import Trainees
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
-from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant, Obey, OutageHistory, Read, See
@@ -32,6 +33,9 @@ from p2pgan.sim.virtual.world import MachineStep, World
 
 SWEEP_S: Final = 5.0
 """Virtual seconds between two sweeps: a quarter of a trial's round."""
+
+SWEEPS_PER_WHOLE: Final = 12
+"""Where a sample is followed, only one sweep in so many covers the whole overlay."""
 
 STANDARD: Final[tuple[Callable[[Ground], Invariant], ...]] = (
     *(DeliveredOnce, BoundedWaits, LinksHeal, MemberTablesHeal, BoundedMemory),
@@ -56,6 +60,35 @@ def invariants_of(
         yield CommonSums
 
 
+class Handlers:
+    """The handlers of some invariants, by what they handle."""
+
+    def __init__(self, invariants: Iterable[Invariant] = ()) -> None:
+        self._sees: dict[type[ev.Event], list[See]] = {}
+        self._reads: dict[str, list[Read]] = {}
+        self._orders: dict[type[do.Instruction], list[Obey]] = {}
+        for invariant in invariants:
+            for kind, see in invariant.events().items():
+                self._sees.setdefault(kind, []).append(see)
+            for name, read in invariant.records().items():
+                self._reads.setdefault(name, []).append(read)
+            for order, obey in invariant.orders().items():
+                self._orders.setdefault(order, []).append(obey)
+
+    def watch(self, moment: MachineStep) -> None:
+        """Calls those of a step's event, then those of its instructions."""
+        for see in self._sees.get(type(moment.event), ()):
+            see(moment)
+        if not (self._orders or self._reads):
+            return
+        for one in moment.instructions:
+            for obey in self._orders.get(type(one), ()):
+                obey(moment, one)
+            if type(one) is do.Record:
+                for read in self._reads.get(one.kind, ()):
+                    read(moment, one)
+
+
 class Checkers:
     """All checks of one world.
 
@@ -63,6 +96,7 @@ class Checkers:
         replay: the command that replays the run.
         calm_s: the time from which links are free of faults.
         invariants: checked in addition to `STANDARD`.
+        followed: the nodes whose local invariants are checked; `None`: all.
     """
 
     def __init__(
@@ -72,16 +106,17 @@ class Checkers:
         replay: str,
         calm_s: float = math.inf,
         invariants: Iterable[Callable[[Ground], Invariant]] = (),
+        followed: Iterable[str] | None = None,
     ) -> None:
+        self._followed = dict.fromkeys(design.nodes if followed is None else followed)
         self._design, self._replay = design, replay
         self._makers = (*STANDARD, *invariants)
         self._weather = OutageHistory(design.nodes, calm_s)
         self.story = Story()
         self._ground: Ground | None = None
         self._invariants: list[Invariant] = []
-        self._sees: dict[type[ev.Event], list[See]] = {}
-        self._reads: dict[str, list[Read]] = {}
-        self._orders: dict[type[do.Instruction], list[Obey]] = {}
+        self._of_followed = self._of_others = Handlers()
+        self._sweeps = 0
 
     def attach(self, world: World) -> None:
         """Starts to observe a world that has not run yet."""
@@ -91,16 +126,11 @@ class Checkers:
             weather=self._weather,
             story=self.story,
             replay=self._replay,
+            followed=self._followed,
         )
-        for make in self._makers:
-            invariant = make(self._ground)
-            self._invariants.append(invariant)
-            for kind, see in invariant.events().items():
-                self._sees.setdefault(kind, []).append(see)
-            for name, read in invariant.records().items():
-                self._reads.setdefault(name, []).append(read)
-            for order, obey in invariant.orders().items():
-                self._orders.setdefault(order, []).append(obey)
+        self._invariants = [make(self._ground) for make in self._makers]
+        self._of_followed = Handlers(self._invariants)
+        self._of_others = Handlers(one for one in self._invariants if not one.IS_LOCAL)
         world.timeline.after(SWEEP_S, self._look)
 
     def watch(self, moment: MachineStep) -> None:
@@ -109,20 +139,13 @@ class Checkers:
         Raises:
             CheckFailed: if an invariant is violated.
         """
-        self.story.add(moment)
-        event = moment.event
-        if isinstance(event, ev.Started):
+        if type(moment.event) is ev.Started or do.Close in map(type, moment.instructions):
             self._weather.shifted(moment.now, moment.node)
-        for see in self._sees.get(type(event), ()):
-            see(moment)
-        for one in moment.instructions:
-            for obey in self._orders.get(type(one), ()):
-                obey(moment, one)
-            if isinstance(one, do.Record):
-                if isinstance(one.body, schema.NodeStopped):
-                    self._weather.shifted(moment.now, moment.node)
-                for read in self._reads.get(one.kind, ()):
-                    read(moment, one)
+        if moment.node in self._followed:
+            self.story.add(moment)
+            self._of_followed.watch(moment)
+        else:
+            self._of_others.watch(moment)
 
     def failed(self, moment: MachineStep, error: Exception) -> None:
         """Reports a state machine's exception with the node's story.
@@ -144,8 +167,12 @@ class Checkers:
     def _look(self) -> None:
         """Sweeps, and schedules the next sweep."""
         assert self._ground is not None
+        self._sweeps += 1
+        follows_all = len(self._followed) == len(self._design.nodes)
+        is_whole = follows_all or not self._sweeps % SWEEPS_PER_WHOLE
         for invariant in self._invariants:
-            invariant.sweep()
+            if is_whole or invariant.IS_LOCAL:
+                invariant.sweep()
         self._ground.world.timeline.look(SWEEP_S, self._look)
 
     def finish(self) -> None:

@@ -2,9 +2,9 @@
 
 import math
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import Any, ClassVar, NoReturn
 
 from p2pgan.errors import CheckFailed
 from p2pgan.protocol import events as ev
@@ -88,6 +88,8 @@ class Ground:
     story: Story
     replay: str
     """The command that plays the same run again."""
+    followed: Collection[str]
+    """The nodes whose local invariants are checked, in the run's order."""
 
     @property
     def now(self) -> float:
@@ -105,6 +107,10 @@ class Ground:
     def calm_s(self) -> float:
         """How long there have been no partitions and no faults of links."""
         return self.now - max(self.weather.whole_since_s(), self.weather.calm_since_s())
+
+    def followed_living(self) -> list[str]:
+        """The followed nodes whose process runs or will wake."""
+        return [node for node in self.followed if self.world.is_living(node)]
 
     def is_awake(self, node: str) -> bool:
         """Whether a node's process runs and is not suspended."""
@@ -129,6 +135,10 @@ class Ground:
 
 class Invariant:
     """A property that holds under all faults. Subclasses name the handlers that check it."""
+
+    IS_LOCAL: ClassVar[bool] = False
+    """Whether it can be checked at some nodes alone. Then its handlers get only the steps of
+    `Ground.followed`, and its sweep keeps to those nodes."""
 
     def __init__(self, ground: Ground) -> None:
         self.ground = ground

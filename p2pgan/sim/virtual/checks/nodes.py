@@ -38,6 +38,8 @@ class BoundedWaits(Invariant):
     """An awake node makes progress: every phase ends within its training time or configured
     wait."""
 
+    IS_LOCAL = True
+
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         self._since_s: dict[str, float] = {}
@@ -46,6 +48,8 @@ class BoundedWaits(Invariant):
         """In what phase each node was seen last, and since when."""
         self._at_work_s = 0.0
         """When a node with iterations left was last seen."""
+        self._alone_s = 0.0
+        """How long all had been undisturbed and none at work, when a node last waited for that."""
 
     def events(self) -> Mapping[type[ev.Event], See]:
         return dict.fromkeys(WORK_DONE, self._goes_on)
@@ -57,9 +61,11 @@ class BoundedWaits(Invariant):
 
     def sweep(self) -> None:
         ground = self.ground
-        phases = {node: self.ground.peer(node).phase for node in ground.world.living}
-        if not AT_WORK.isdisjoint(phases.values()):
+        if any(ground.peer(node).phase in AT_WORK for node in ground.world.living):
             self._at_work_s = ground.now
+        phases = {node: ground.peer(node).phase for node in ground.followed_living()}
+        if Phase.SETTLING in phases.values():
+            self._alone_s = min(ground.now - self._at_work_s, waited_s_of_all(ground))
         for node, phase in phases.items():
             if self._seen.get(node, (None,))[0] is not phase:
                 self._seen[node] = phase, ground.now
@@ -77,7 +83,7 @@ class BoundedWaits(Invariant):
             )
         if phase is not Phase.SETTLING:
             return
-        alone_s = min(self.ground.now - self._at_work_s, waited_s_of_all(self.ground))
+        alone_s = self._alone_s
         # One wait begins when the last one was seen at work, and is looked at part by part.
         wait_s = 2 * self.ground.design.config.daemon.final_wait_s + SLACK_S
         if alone_s > wait_s:
@@ -131,6 +137,8 @@ DOUBLED: Final = 2
 class BoundedMemory(Invariant):
     """Held vectors and queues are bounded by the number of neighbors, however long a run lasts."""
 
+    IS_LOCAL = True
+
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         design, self._neighbors = ground.design, ground.world.neighbors
@@ -155,12 +163,14 @@ class BoundedMemory(Invariant):
             )
 
     def sweep(self) -> None:
-        for node in self.ground.world.living:
+        for node in self.ground.followed_living():
             for peer in self._neighbors[node]:
                 self._check(node, peer)
 
     def _check(self, node: str, peer: str) -> None:
         backlog = self.ground.world.network.backlog(node, peer)
+        if not any(backlog):
+            return
         limits = {
             "messages": (backlog.messages, CONTROL_QUEUE_MAX + TALK_QUEUE_MAX),
             "vectors": (backlog.vectors, self._queued_max),
@@ -177,6 +187,8 @@ class BoundedMemory(Invariant):
 
 class LoadableCheckpoints(Invariant):
     """A checkpoint can be loaded after a save, after a failed save, and at a restart."""
+
+    IS_LOCAL = True
 
     def __init__(self, ground: Ground, directory: RunDirectory) -> None:
         super().__init__(ground)
@@ -230,7 +242,7 @@ class UniqueDiscriminators(Invariant):
             }
 
     def _takes(self, step: MachineStep, record: schema.VectorMixed) -> None:
-        if record.purpose == "swap":
+        if record.purpose == "swap" and step.node in self.ground.followed:  # it visits every node
             self._check(step.node)
 
     def sweep(self) -> None:

@@ -4,6 +4,7 @@ Both cost a few microseconds per event, since a story is formatted only on deman
 """
 
 import hashlib
+import math
 from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final
@@ -70,13 +71,16 @@ class Trace:
         self.events = 0
         self._hash = hashlib.blake2b(digest_size=16)
         self._lines: list[str] = []
+        self._now, self._now_text = math.nan, ""
+        """The latest event's time, which the next ones often share."""
 
     def add(self, moment: MachineStep) -> None:
         self.events += 1
         event = moment.event
         kind, what = type(event).__name__, _what(event)
-        # To the nanosecond.
-        line = f"{round(moment.now, 9)!r} {moment.node} {moment.incarnation} {kind} {what}\n"
+        if moment.now != self._now:
+            self._now, self._now_text = moment.now, repr(round(moment.now, 9))  # to the nanosecond
+        line = f"{self._now_text} {moment.node} {moment.incarnation} {kind} {what}\n"
         self._lines.append(line)
         if len(self._lines) >= TRACE_LINES:
             self._flush()
@@ -92,31 +96,28 @@ class Trace:
 
 def _what(event: ev.Event) -> str:
     """The detail that distinguishes an event from others of its type."""
-    match event:
-        case ev.Received() | ev.Answered():
-            message = event.message
-            if isinstance(message, Chunk | VectorAck):
-                return f"{type(message).__name__} {message.exchange}"
-            return type(message).__name__
-        case ev.LinkUp() | ev.LinkDown():
-            return event.peer
-        case ev.VectorReplaced():
-            return event.exchange
-        case ev.TimerFired():
-            return event.name
-        case ev.TrainingDone():
-            return str(event.iterations)
-    return ""
+    if type(event) is ev.Received or type(event) is ev.Answered:
+        message = event.message
+        if type(message) is Chunk or type(message) is VectorAck:
+            return f"{type(message).__name__} {message.exchange}"
+        return type(message).__name__
+    if type(event) is ev.TrainingDone:
+        return str(event.iterations)
+    if type(event) is ev.TimerFired:
+        return event.name
+    if type(event) is ev.LinkUp or type(event) is ev.LinkDown:
+        return event.peer
+    return event.exchange if type(event) is ev.VectorReplaced else ""
 
 
 def _kept_event(event: ev.Event) -> object:
     if isinstance(event, ev.Received):
         return event.route, event.message
-    return type(event) if isinstance(event, _HEAVY) else event
+    return type(event) if type(event) in _HEAVY else event
 
 
 def _kept_instruction(instruction: do.Instruction) -> object:
-    if isinstance(instruction, _SMALL):
+    if type(instruction) in _SMALL:
         return instruction
     if isinstance(instruction, do.SendVector):
         return instruction.peer, instruction.exchange

@@ -120,6 +120,8 @@ class Masses(Invariant):
         """Unmerged pieces, by exchange."""
         self._open: dict[str, Piece] = {}
         """Pieces whose senders await an answer, merged or not."""
+        self._given: dict[str, set[str]] = {node: set() for node in ground.design.nodes}
+        """The exchanges whose holder each node has become; some may be merged by now."""
         self._taken: dict[str, dict[str, Piece]] = {}
         """The pieces that each node is mixing, by exchange."""
         self._due: dict[str, frozenset[str]] = {}
@@ -174,8 +176,8 @@ class Masses(Invariant):
 
     def _trained(self, step: MachineStep) -> None:
         node = step.node
-        held = (exchange for exchange, piece in self._pieces.items() if piece.holder == node)
-        self._due[node] = frozenset(held)
+        self._given[node] = {exchange for exchange in self._given[node] if exchange in self._pieces}
+        self._due[node] = frozenset(self._given[node])
         self._own[node] = self.ground.peer(node).weight * self._mixed_numbers[node]
 
     def _mixed(self, step: MachineStep) -> None:
@@ -220,6 +222,7 @@ class Masses(Invariant):
                 got=f"`{exchange}`, which {piece.holder if piece else 'no node'} has",
             )
         piece.holder = step.node
+        self._given[step.node].add(exchange)
 
     def _drops(self, step: MachineStep, record: schema.VectorDropped) -> None:
         exchange, reason = record.exchange, record.reason
@@ -246,6 +249,7 @@ class Masses(Invariant):
                 got=f"`{exchange}`, `{reason}`, which `{piece.holder}` has taken",
             )
         piece.holder = piece.sender
+        self._given[piece.sender].add(exchange)
 
     def _mixes(self, step: MachineStep, order: do.Mix) -> None:
         taken = self._taken.setdefault(step.node, {})
@@ -326,6 +330,8 @@ class Mixtures(Invariant):
     machine asked for.
     """
 
+    IS_LOCAL = True
+
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
         super().__init__(ground)
         self._rows = {node: index for index, node in enumerate(ground.design.nodes)}
@@ -350,8 +356,9 @@ class Mixtures(Invariant):
         assert isinstance(step.event, ev.MixingDone)
         mix, before = self._begun.pop(step.node)
         logged = dict(step.event.weights)
+        whole = parts_of(mix)
         for net in NETS:
-            parts = [one for one in parts_of(mix) if net in one.arrival.nets]
+            parts = [one for one in whole if net in one.arrival.nets]
             self._check_weights(step.node, self._own_weight(mix, parts), parts, logged)
             means = [one for one in parts if one.base is None]
             inputs = [before[net], *(self._numbers(one.arrival, net) for one in means)]
@@ -393,7 +400,7 @@ class Mixtures(Invariant):
         self, node: str, net: Net, inputs: list[Exact], weights: list[float], moved: Exact
     ) -> None:
         after = self._vectors[net][self._rows[node]] - moved
-        stack = np.stack(inputs)
+        stack = np.array(inputs)
         stated = np.asarray(weights) @ stack
         error = float(np.abs(after - stated).max())
         outside = np.maximum(stack.min(0) - after, after - stack.max(0)).max()

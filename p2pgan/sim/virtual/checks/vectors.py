@@ -53,6 +53,8 @@ class DeliveredOnce(Invariant):
     accounted for all its vectors.
     """
 
+    IS_LOCAL = True
+
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         self._lives: dict[str, Life] = {}
@@ -124,7 +126,7 @@ class DeliveredOnce(Invariant):
         sent = life.sent.get(ack.exchange)
         if sent is None or sent.peer != peer or not ack.accepted:
             return
-        if not sent.is_taken:
+        if not sent.is_taken and peer in self.ground.followed:
             self.ground.fail(
                 step.node,
                 expected=f"`{peer}` to have recorded what it acknowledges",
@@ -175,7 +177,7 @@ class DeliveredOnce(Invariant):
         life.latest[key] = this
         life.held.add(exchange)
         self._answers(step, exchange)
-        theirs = self._lives[sender].sent.get(exchange)
+        theirs = self._lives[sender].sent.get(exchange) if sender in self._lives else None
         if theirs is not None:
             theirs.is_taken = True
 
