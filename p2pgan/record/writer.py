@@ -13,7 +13,9 @@ from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
 from types import TracebackType
-from typing import Final, NamedTuple, Self
+from typing import Final, Self
+
+import msgspec
 
 from p2pgan.config.daemon import LogConfig
 from p2pgan.errors import RecordError
@@ -105,7 +107,7 @@ KEPT_MAX: Final = 1_000_000
 """Queued lines at which the caller blocks: 300 MB, or some hours of a node."""
 
 
-class Line(NamedTuple):
+class Line(msgspec.Struct, frozen=True, gc=False):
     """One encoded record."""
 
     data: bytes
@@ -199,7 +201,7 @@ class WriteBehind:
         try:
             while lines := self._take():
                 try:
-                    self._append(b"".join(line.data for line in lines))
+                    self._append(b"".join([line.data for line in lines]))
                 except (OSError, RecordError) as error:
                     self._note(error, len(lines))
                 else:

@@ -1,6 +1,7 @@
 """Every node's latest events, for the report of a failed check, and a digest of all events.
 
-Both cost a few microseconds per event, since a story is formatted only on demand.
+Both cost a few microseconds per event, since a story is formatted only on demand. Events are told
+apart by their exact types, which is several times as fast as `match`.
 """
 
 import hashlib
