@@ -33,6 +33,7 @@ NOT_RUN = {
     "pip install ": "downloads packages",
     "tools/test": "runs this test",
     "p2pgan data download ": "downloads a data set",
+    "p2pgan simulate --clock virtual --train none -n 10000 ": "takes minutes",
     "torchrun --nnodes 2 ": "needs another machine",
     "ssh ": "needs another machine",
     "p2pgan dashboard --member ": "needs another machine",

@@ -49,7 +49,7 @@ def test_a_sample_sweeps_the_whole_overlay_rarely(
     check_nodes: int, sweeps: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     swept: list[LinksHeal] = []
-    monkeypatch.setattr(LinksHeal, "sweep", lambda self: swept.append(self))  # noqa: PLW0108
+    monkeypatch.setattr(LinksHeal, "sweep", lambda self: swept.append(self))
     Recorded(tmp_path, virtual={"check_nodes": check_nodes}).until(SWEEPS_PER_WHOLE * SWEEP_S)
     assert len(swept) == sweeps
 
