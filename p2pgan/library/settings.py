@@ -357,6 +357,9 @@ class VirtualSettings(TypedDict, total=False):
     """Most nodes scored, evenly spaced; at the end all."""
     check: bool
     """Check the invariants after every event."""
+    check_nodes: int
+    """Most nodes whose own invariants are checked, evenly spaced. With more nodes than that, the
+    whole overlay is swept once a minute instead of every five seconds."""
     iteration_s: float
     """Length of an iteration."""
     speeds: str
