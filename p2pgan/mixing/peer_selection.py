@@ -50,6 +50,8 @@ def push_targets(
         again = [one for one in neighbors if one in taken]
         return first + push_targets(again, fanout - len(first), rng)
     count = min(fanout, len(neighbors))
+    if count == 1:  # the same draw as `choice`, at a fraction of its cost
+        return [neighbors[int(rng.integers(len(neighbors)))]]
     return [neighbors[i] for i in rng.choice(len(neighbors), count, replace=False)] if count else []
 
 

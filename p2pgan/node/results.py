@@ -97,6 +97,8 @@ def epsilon_of(design: RunPlan, directory: RunDirectory) -> float | None:
 def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep | None:
     """The outcome of the last step after `rounds` of training; `None` if no node completed it."""
     step = design.config.final
+    if step == "none":  # which spares a pass over the log
+        return None
     scores: dict[str, tuple[float | None, float | None]] = {}
     origins: list[str] = []
     is_taken, last_round = False, rounds
@@ -110,7 +112,7 @@ def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep
                 origins.append(record.body.origin)
             case VectorSent():
                 last_round = max(last_round, record.body.round)
-    if step == "none" or not is_taken:
+    if not is_taken:
         return None
     votes, order = Counter(origins), design.nodes.index
     origin = min(votes, key=lambda o: (-votes[o], order(o)), default=None)  # as in lockstep

@@ -47,7 +47,7 @@ def written(coded_1B: Tensor) -> bytes:
 def read(codec: Codec, data: bytes | memoryview) -> Tensor:
     """Decodes a received network into a new tensor `(E,)`."""
     if codec.is_plain:
-        return _row(data, "<f4")[0]
+        return torch.from_numpy(np.frombuffer(data, "<f4").copy())
     return codec.decode(_row(data, "u1"))[0]
 
 

@@ -284,3 +284,10 @@ def test_the_second_permutation_avoids_the_receivers_of_the_first(graph, fixed_p
         assert sum(len(around[sender]) > 1 for (sender,) in twice) == forced
         sent += [sum(map(len, first)), sum(map(len, second))]
     assert sent[1] == pytest.approx(sent[0], rel=0.25), "both networks travel about as often"
+
+
+@pytest.mark.parametrize("count", [1, 2, 5, 300, 20_000])
+def test_a_single_target_is_the_one_that_stored_runs_drew(count):
+    ours, theirs = np.random.default_rng(0), np.random.default_rng(0)
+    for _ in range(50):
+        assert push_targets(range(count), 1, ours) == theirs.choice(count, 1, False).tolist()
