@@ -4,7 +4,7 @@ import math
 import runpy
 from pathlib import Path
 
-EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples" / "traffic_by_batch.py"))
+EXAMPLE = runpy.run_path(str(Path(__file__).parents[2] / "examples/thesis/traffic_by_batch.py"))
 G, D = 716_560, 670_219
 """Values of `mlp-mnist`."""
 

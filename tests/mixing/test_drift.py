@@ -68,6 +68,7 @@ def test_only_those_who_push_watch_what_they_push(name: str) -> None:
     watched: dict[str, Any] = {
         **{name: {"G", "D"} for name in ("gossip", "gossip-ind", "gosgd", "push-sum")},
     }
+    watched |= dict.fromkeys(("gossipgrad", "braintorrent"), watched["gossip"])
     watched["gossip-feedback"] = {"G"}
     found = movement(algorithm(name), config, own)
     assert (found and set(found.memory())) == watched.get(name)

@@ -23,6 +23,7 @@ SEARCHED = (
     "gosgd",
     "push-sum",
     "ad-psgd",
+    *("gossipgrad", "braintorrent", "asgd", "adacomp"),  # which take those of their families
 )
 
 

@@ -85,7 +85,7 @@ def test_the_command_writes_its_tables_and_fails_if_a_job_has(slurm):
     assert result.exit_code == 1
     assert "job 7 out of memory with nothing in" in result.stderr
     assert "the same command trains these runs again" in str(result.exception)
-    assert "#SBATCH --mem=1M" in slurm.script.read_text()
+    assert "#SBATCH --mem=1M" in slurm.script.with_name("7_submission.sh").read_text()
     assert Path("out/table.md").exists()
 
 

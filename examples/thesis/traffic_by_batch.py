@@ -2,7 +2,7 @@
 
 FL-GAN's traffic depends on the networks alone, MD-GAN's grows with the batch. Nothing is trained.
 
-python examples/traffic_by_batch.py [FIGURE.png]
+python examples/thesis/traffic_by_batch.py [FIGURE.png]
 """
 
 import sys
