@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, as_continued, read_settings, tables_of
 from p2pgan.daemon.doctor import reach
@@ -134,6 +135,8 @@ def settings_of(charter: Charter) -> dict[str, Any]:
         shared = ("views", "active", "passive")
         common["membership"] = {key: members[key] for key in shared if key in members}
         common["score"] = {**common.get("score", {}), "shared": False}
+    elif len(charter.members) >= TABLE_NODES_MAX:  # where `auto` would take partial views
+        common["membership"] = {"views": "table"}
     return common
 
 

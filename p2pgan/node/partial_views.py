@@ -10,9 +10,9 @@ from typing import Final
 import msgspec
 import tomli_w
 
-from p2pgan.config.daemon import TABLE_NODES_MAX
+from p2pgan.config.daemon import TABLE_NODES_MAX, VIEW_SIZES, MembershipConfig
 from p2pgan.config.toml import merge, nested, tables_of
-from p2pgan.errors import OverlayError
+from p2pgan.errors import ConfigError, OverlayError
 from p2pgan.node.members import KnownMembers, known_to, shuffled
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay.addresses import check_address
@@ -40,8 +40,23 @@ def has_partial_views(plan: RunPlan) -> bool:
     """Whether a run's membership, if it has one, is by partial views.
 
     Raises:
-        ConfigError: if they are asked for, and other settings do not go with them.
+        ConfigError: if they are asked for, and other settings do not go with them; or if their
+            sizes are set for a run with a table.
     """
+    if _takes_views(plan):
+        return True
+    for key in VIEW_SIZES:
+        if (size := getattr(plan.config.membership, key)) != getattr(MembershipConfig(), key):
+            raise ConfigError(
+                expected="no size of a view, since this run has a table of all members",
+                got=f"`{size}`",
+                at=f"membership.{key}",
+                hint="set `membership.views=partial`",
+            )
+    return False
+
+
+def _takes_views(plan: RunPlan) -> bool:
     config, chosen = plan.config, plan.algorithm
     if config.membership.views == "partial":
         refuse(VIEWS, config, chosen)

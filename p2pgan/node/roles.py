@@ -369,7 +369,7 @@ def _last_step(
     config = plan.config
     if config.final == "none" or len(overlay.nodes) == 1:
         return None
-    around = {name: frozenset(overlay.neighbors(name)) for name in overlay.nodes}
+    around = overlay.adjacency
     daemon = config.daemon
     if config.final == "average":
         return LastStepSettings(

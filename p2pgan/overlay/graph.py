@@ -303,6 +303,11 @@ class Overlay:
         self._check_known(node)
         return tuple(sorted(self.graph[node], key=self._index.__getitem__))
 
+    @cached_property
+    def adjacency(self) -> Mapping[str, frozenset[str]]:
+        """The neighbors of every node. All nodes of a simulation share it."""
+        return {node: frozenset(self.graph[node]) for node in self.nodes}
+
     def neighbor_indices(self) -> tuple[tuple[int, ...], ...]:
         """For each node in order, the ascending indices of its neighbors into `nodes`."""
         return self._neighbor_indices

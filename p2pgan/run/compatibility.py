@@ -367,6 +367,8 @@ VIEWS: Final = (
             _PARTIAL),
     Refusal(ALL, f"membership.preset=off or membership.mend & {_PARTIAL}",
             "`{default}`: partial views replace the neighbors that fail", _TABLE, _PARTIAL),
+    Refusal(ALL, f"membership.helpers or membership.rumor_s & {_PARTIAL}",
+            "no value: partial views have no indirect probes and no rumors", _TABLE, _PARTIAL),
 )
 
 OWN_PACE: Final = (

@@ -163,6 +163,18 @@ def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarra
         )
 
 
+VOTERS_MAX = 3000
+"""Simulated nodes of `final=agree`, each of which learns the votes of all."""
+
+
+def check_voters(plan: RunPlan) -> None:
+    """Refuses to simulate `final=agree` with too many nodes, since it is quadratic in them."""
+    voters = len(plan.nodes)
+    if plan.config.final == "agree" and not plan.system.hubs and voters > VOTERS_MAX:
+        expected, hint = f"at most {VOTERS_MAX:,} nodes that vote", "take `--final average`"
+        raise ConfigError(expected=expected, got=f"{voters:,}", at="final=agree", hint=hint)
+
+
 def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
     """Refuses settings under which secure aggregation is impossible or hides nothing."""
     refuse(compatibility.SECURE, config, chosen)

@@ -16,8 +16,9 @@ from p2pgan.node.roles import machine_inputs
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.links.handshake import disagreement
-from p2pgan.protocol.messages import PROTOCOL_VERSION, Contact, Hello
+from p2pgan.protocol.messages import PROTOCOL_VERSION, Contact, Hello, Member
 from p2pgan.sim.virtual.roles import addresses_of
+from p2pgan.sim.virtual.run import physics_of
 from p2pgan.sim.virtual.standin import stand_in
 
 LARGE = TABLE_NODES_MAX + 1
@@ -58,6 +59,8 @@ def test_a_large_stored_run_keeps_its_table() -> None:
         ("robust.generator", "clipped-gossip"),
         ("membership.preset", "off"),
         ("membership.active", 2),
+        ("membership.helpers", 2),
+        ("membership.rumor_s", 2.0),
     ],
 )
 def test_what_needs_a_table_is_refused(key: str, value: Any) -> None:
@@ -91,3 +94,28 @@ def test_a_table_and_partial_views_refuse_each_other() -> None:
         told = {"run": "run", "node": "1", "boot": "b", "architecture": them.architecture}
         refusal = disagreement(Hello(clock=0, protocol=PROTOCOL_VERSION, **told), us)
         assert "`membership.views` differs" in refusal.text
+
+
+def test_the_nodes_of_a_last_step_share_one_adjacency() -> None:
+    plan = plan_of(4, {"final": "average"})
+    places = (NodePlace(node=node, run="run", checkpoint=Path(), boot="boot") for node in "01")
+    one, other = (machine_inputs(plan, plan.overlay, at).settings.last_step for at in places)
+    assert one.around is other.around
+    assert one.around["0"] == {"1", "3"}
+
+
+def test_virtual_time_forgets_closed_connections_only_with_partial_views() -> None:
+    plans = [plan_of(4, changes) for changes in (PARTIAL, {"membership.preset": "lan"})]
+    assert [physics_of(plan, plan.overlay).forgets for plan in plans] == [True, False]
+
+
+def test_the_size_of_a_view_is_refused_with_a_table() -> None:
+    with pytest.raises(ConfigError, match=r"membership\.active"):
+        has_partial_views(plan_of(8, {"membership.active": 8}))
+
+
+@pytest.mark.parametrize(("count", "told"), [(LARGE - 2, None), (LARGE - 1, {"views": "table"})])
+def test_a_newcomer_to_a_large_table_takes_the_table(count: int, told: Any) -> None:
+    members = tuple(Member(node=str(node)) for node in range(count))
+    charter = Charter(run="run", config="", overlay="", members=members)
+    assert joining.settings_of(charter).get("membership") == told

@@ -14,6 +14,7 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.dashboard.state.rows import BEFORE, Rows
@@ -33,6 +34,7 @@ from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
     PeerJoined,
+    PeerLost,
     Record,
     RoundFinished,
     RunStarted,
@@ -134,6 +136,8 @@ class Timeline:
         self.statuses = Rows(node="i4", status="i1")
         self.links = Rows(one="i4", other="i4")
         """Pairs that the overlay joins, before the first record, and those that have met since."""
+        self.unlinks = Rows(link="i4")
+        """The rows of `links` that have ended, where partial views replace neighbors."""
         self.chronicle = Chronicle()
         self.samples: dict[str, dict[int, SavedSamples]] = {}
         """Saved samples by node and iterations."""
@@ -142,7 +146,9 @@ class Timeline:
         self._clock = _Clock()
         self._worked_s = 0.0
         self._index = _Index(self._is_born)
-        self._linked: set[tuple[int, int]] = set()
+        self._linked: dict[tuple[int, int], int] = {}
+        """The row of each link that lasts."""
+        self._links_made = 0
         self._standing = Liveness()
         self._shown: dict[str, str] = {}
         self._accounts = Accounts()
@@ -247,6 +253,7 @@ class Timeline:
             "consensus": self._consensus,
             "samples_saved": self._samples_saved,
             "peer_joined": self._peer_joined,
+            "peer_lost": self._peer_lost,
             "run_started": self._run_started,
             "node_started": self._node_started,
             "node_stopped": self._node_stopped,
@@ -263,7 +270,8 @@ class Timeline:
     def _link(self, one: int, other: int) -> None:
         pair = (min(one, other), max(one, other))
         if pair not in self._linked:
-            self._linked.add(pair)
+            self._linked[pair] = self._links_made
+            self._links_made += 1
             self.links.add((self.count, *pair))
 
     def _update_status(self, record: Record) -> None:
@@ -427,6 +435,19 @@ class Timeline:
 
     def _peer_joined(self, node: str, body: PeerJoined) -> None:
         self._link(self._index[node], self._index[body.peer])
+
+    def _peer_lost(self, node: str, body: PeerLost) -> None:
+        """A link stays if its node has left, or a finished run would have none."""
+        if body.reason in ("detached", "silent") and self._may_have_views():
+            one, other = self._index.get(node, -1), self._index.get(body.peer, -1)
+            link = self._linked.pop((min(one, other), max(one, other)), None)
+            if link is not None:
+                self.unlinks.add((self.count, link))
+
+    def _may_have_views(self) -> bool:
+        membership = self.settings.get("membership")
+        views = membership.get("views", "auto") if isinstance(membership, dict) else "auto"
+        return views == "partial" or (views == "auto" and len(self._index) > TABLE_NODES_MAX)
 
     def _run_started(self, node: str, body: RunStarted) -> None:
         if not self.starts:

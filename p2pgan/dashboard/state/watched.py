@@ -220,7 +220,7 @@ class WatchedRun:
         }
 
     def edges(self, record: int) -> list[list[int]]:
-        """The initial edges and the pairs that have met since, thinned to `EDGES_MAX`."""
+        """The initial and later links that have not ended, thinned to `EDGES_MAX`."""
         pairs_E2 = self._pairs(record)
         edges: list[list[int]] = pairs_E2[thinned(len(pairs_E2), EDGES_MAX)].tolist()
         return edges
@@ -231,6 +231,7 @@ class WatchedRun:
         if hub is not None and hub < count:
             return np.array([sorted((hub, node)) for node in range(count) if node != hub])
         links = self.timeline.links.between(BEFORE, record)
+        links = np.delete(links, self.timeline.unlinks.between(BEFORE, record)["link"])
         return np.column_stack([links["one"], links["other"]])
 
     def _network(self, moment: Frame) -> dict[str, Any]:
@@ -254,7 +255,7 @@ class WatchedRun:
         if count > known:
             x_N, y_N = self.places.upto(count)[known:].round(4).T
             frame["joined"] = {"ids": run.nodes[known:count], "x": x_N.tolist(), "y": y_N.tolist()}
-        if count > known or len(run.links.between(first, end)):
+        if count > known or any(len(rows.between(first, end)) for rows in (run.links, run.unlinks)):
             frame |= self._network(after)
         if len(run.messages.between(first, end)):
             frame["messages"] = message_totals(run, end)

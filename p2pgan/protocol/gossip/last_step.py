@@ -56,7 +56,7 @@ class LastStep:
         self._core, self._neighborhood, self._exchanges = core, neighborhood, exchanges
         self._draw = settings.targets
         self.settings = settings.last_step
-        self.members = frozenset(self.settings.around)
+        self.members = self.settings.around.keys()
         """All nodes of the run."""
         self._trained: set[str] = set()
         self._alive_s = 0.0
@@ -139,7 +139,7 @@ class LastStep:
         """Handles a message of the last step; `False` if it names nodes outside the run."""
         match message:
             case Trained():
-                is_known = self.members.issuperset(message.nodes)
+                is_known = all(node in self.members for node in message.nodes)
                 if is_known:
                     self.trained(message.nodes, begun=message.begun)
             case Waits():

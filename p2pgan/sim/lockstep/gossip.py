@@ -38,6 +38,7 @@ from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
+from p2pgan.run.validation import check_voters
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.changes import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
@@ -51,9 +52,6 @@ from p2pgan.types import NETS, Net
 ASKING_NODES_MAX = 5000
 """Nodes of `gossip-feedback`, whose draw weighs all pairs in every iteration."""
 
-VOTERS_MAX = 3000
-"""Nodes of `final=agree`, each of which learns the votes of all."""
-
 
 def check_size(experiment: Experiment) -> None:
     """Raises `ConfigError` if the run has too many nodes for a step that is quadratic in them."""
@@ -61,10 +59,7 @@ def check_size(experiment: Experiment) -> None:
     if experiment.algorithm.asks and count > ASKING_NODES_MAX:
         expected = f"at most {ASKING_NODES_MAX:,} nodes with `gossip-feedback`"
         raise ConfigError(expected=expected, got=f"{count:,}", at="nodes", hint="take `gossip`")
-    is_voting = experiment.config.final == "agree" and not experiment.system.hubs
-    if is_voting and count > VOTERS_MAX:
-        expected, hint = f"at most {VOTERS_MAX:,} nodes that vote", "take `--final average`"
-        raise ConfigError(expected=expected, got=f"{count:,}", at="final=agree", hint=hint)
+    check_voters(experiment)
 
 
 class Heard(NamedTuple):

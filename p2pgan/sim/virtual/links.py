@@ -55,6 +55,10 @@ class Line:
             self._busy.insert(place, (start_s, start_s + length_s))
         return start_s
 
+    def is_idle(self, now: float) -> bool:
+        """Whether all that it has taken is over."""
+        return not self._busy or self._busy[-1][1] <= now
+
 
 class Capacity(ABC):
     """A model of bandwidth."""
@@ -66,6 +70,10 @@ class Capacity(ABC):
     @abstractmethod
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
         """When a message has fully arrived, given the earliest times of its first and last bit."""
+
+    def forget(self, ends: Ends, now: float) -> None:
+        """Frees what is kept for two nodes, as far as no later message depends on it."""
+        del ends, now
 
 
 class Unlimited(Capacity):
@@ -94,6 +102,12 @@ class PerConnection(Capacity):
     def receive(self, ends: Ends, size_bytes: int, bits: tuple[float, float], now: float) -> float:
         del ends, size_bytes, now
         return bits[1]
+
+    def forget(self, ends: Ends, now: float) -> None:
+        for way in (ends, (ends[1], ends[0])):
+            if self._lines[way].is_idle(now):
+                del self._lines[way]
+        self._bandwidth.forget(ends)
 
 
 class PerMachine(Capacity):
@@ -141,6 +155,11 @@ class Bandwidths:
             rng = stream(self._seed, "\x1f".join(key), "links")
             self._known[key] = self._source.draw(rng)
         return self._known[key]
+
+    def forget(self, ends: Ends) -> None:
+        """Frees a drawn bandwidth; it would be drawn alike again."""
+        if self._source is not None:
+            self._known.pop((min(ends), max(ends)), None)
 
 
 def capacity(config: VirtualConfig, overlay: Overlay, seed: int) -> Capacity:
@@ -283,6 +302,11 @@ class Links:
         bits = self._capacity.send(ends, size_bytes, now)
         fate = self._fate(ends, vector)
         return [self._delivery(ends, size_bytes, bits, now, fate) for _ in range(fate.copies)]
+
+    def forget(self, ends: Ends, now: float) -> None:
+        """The sender has closed its connection; its next vector has a fate of its own."""
+        self._vectors.pop(ends, None)
+        self._capacity.forget(ends, now)
 
     def be_calm(self) -> None:
         """Turns all faults off. A vector that has begun keeps its fate."""

@@ -150,7 +150,11 @@ class WireNodes(Protocol):
 
 
 class SimulatedWire:
-    """All connections of a run. `rng` draws corrupted bits and the delays of redialling."""
+    """All connections of a run. `rng` draws corrupted bits and the delays of redialling.
+
+    With `forgets`, as partial views need, nothing is left of a closed connection. Otherwise it is
+    kept, and dialled again when a partition heals; the draws of stored runs depend on that.
+    """
 
     def __init__(
         self,
@@ -159,7 +163,12 @@ class SimulatedWire:
         neighbors: Mapping[str, Sequence[str]],
         ends: WireNodes,
         rng: np.random.Generator,
+        *,
+        forgets: bool = False,
     ) -> None:
+        self._forgets = forgets
+        self._sessions_gone = 0
+        """The highest session number of a forgotten connection, so that no route comes twice."""
         self._timeline, self._links, self._ends, self._rng = timeline, links, ends, rng
         self._connections = {
             (caller, callee): Connection(caller, callee)
@@ -250,6 +259,10 @@ class SimulatedWire:
         flying = session is not None and (session.forward.in_flight or session.back.in_flight)
         return bool(flying or connection.outbox.has_items)
 
+    def callees(self, caller: str) -> list[str]:
+        """The nodes to which a node keeps a connection, or tries to."""
+        return [connection.callee for connection in self._own[caller]]
+
     def backlog(self, caller: str, callee: str) -> Backlog:
         connection = self._connections[caller, callee]
         session, outbox = connection.session, connection.outbox
@@ -259,7 +272,8 @@ class SimulatedWire:
 
     def spoiled_s(self, caller: str, callee: str) -> float:
         """When a message on a connection was last lost or corrupted; negative: never."""
-        return self._connections[caller, callee].spoiled_s
+        connection = self._connections.get((caller, callee))
+        return self._timeline.now if connection is None else connection.spoiled_s
 
     def _touching(self, node: str) -> Iterable[Connection]:
         return (*self._own[node], *self._theirs[node])
@@ -281,8 +295,9 @@ class SimulatedWire:
         """Dials a connection, replacing an earlier one."""
         connection = self._connections.get((caller, callee))
         if connection is None:
-            connection = self._connections[caller, callee] = Connection(caller, callee)
-        self.disconnect(caller, callee)
+            connection = Connection(caller, callee, sessions=self._sessions_gone)
+            self._connections[caller, callee] = connection
+        self._hang_up(connection)
         if connection not in self._own[caller]:
             self._own[caller].append(connection)
             self._theirs[callee].append(connection)
@@ -291,7 +306,14 @@ class SimulatedWire:
     def disconnect(self, caller: str, callee: str) -> None:
         """Closes a connection; messages in flight still arrive."""
         connection = self._connections[caller, callee]
-        session = connection.session
+        self._hang_up(connection)
+        if self._forgets:
+            del self._connections[caller, callee]
+            self._sessions_gone = max(self._sessions_gone, connection.sessions)
+            self._links.forget((caller, callee), self._timeline.now)
+
+    def _hang_up(self, connection: Connection) -> None:
+        caller, callee, session = connection.caller, connection.callee, connection.session
         if session is not None:
             self._close(session.back)
             self._timeline.at(session.forward.last_s, partial(self._forget_route, session))
@@ -305,7 +327,8 @@ class SimulatedWire:
         return float(self._rng.uniform(0.0, RECONNECT_MAX_S))
 
     def _dial(self, connection: Connection, delay_s: float) -> None:
-        if connection.session is None and connection.dialling is None:
+        is_kept = self._connections.get((connection.caller, connection.callee)) is connection
+        if is_kept and connection.session is None and connection.dialling is None:
             connection.dialling = self._timeline.after(delay_s, partial(self._try, connection))
 
     def _try(self, connection: Connection) -> None:
@@ -434,7 +457,8 @@ class SimulatedWire:
 
     def forget(self, caller: str, callee: str) -> None:
         """Empties a queue whose connection is gone."""
-        self._connections[caller, callee].outbox = Outbox()
+        if (connection := self._connections.get((caller, callee))) is not None:
+            connection.outbox = Outbox()
 
     def _has_room(self, lane: Lane) -> bool:
         return lane.in_flight < HIGH_WATER_MARK
@@ -525,9 +549,9 @@ class SimulatedWire:
 
     def _arrive(self, passage: Passage) -> None:
         session, lane = passage.session, passage.lane
-        connection = self._connections[session.caller, session.callee]
+        connection = self._connections.get((session.caller, session.callee))
         passes = self._passes(*lane.ends)
-        if lane.is_open and not passes and connection.session is session:
+        if lane.is_open and not passes and connection and connection.session is session:
             lane.stuck.append(passage)
             return
         lane.in_flight -= 1
@@ -535,7 +559,7 @@ class SimulatedWire:
             self._lose(session)
             return
         self._deliver(passage)
-        if connection.session is session:
+        if connection and connection.session is session:
             self._pump(connection)
 
     def _deliver(self, passage: Passage) -> None:
@@ -553,7 +577,8 @@ class SimulatedWire:
             self._spoil(session)
 
     def _spoil(self, session: Session) -> None:
-        self._connections[session.caller, session.callee].spoiled_s = self._timeline.now
+        if (connection := self._connections.get((session.caller, session.callee))) is not None:
+            connection.spoiled_s = self._timeline.now
 
     def _corrupted(self, frames: Frames, session: Session) -> Frames:
         """The frames with one bit flipped."""

@@ -34,6 +34,7 @@ from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.results.summary import consensus_record
 from p2pgan.run.scoring import as_logged, scores_record, spread_out
 from p2pgan.run.start import attacks, begin, first_record
+from p2pgan.run.validation import check_voters
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.output import (
@@ -44,6 +45,7 @@ from p2pgan.sim.output import (
 )
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.sim.virtual.checks.checkers import Checkers, invariants_of
+from p2pgan.sim.virtual.checks.members import has_views
 from p2pgan.sim.virtual.checks.story import Trace
 from p2pgan.sim.virtual.collector import rare_collections
 from p2pgan.sim.virtual.faults import Outage, outages, resolved
@@ -162,6 +164,7 @@ def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
         check_algorithm(design)
         refuse(compatibility.LINKS, design.config, design.algorithm)
     refuse(compatibility.PATIENCE, config, design.algorithm)
+    check_voters(design)
     if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
         raise ConfigError(
             expected="less than `virtual.duration_s`, at the end of which it lies",
@@ -188,6 +191,7 @@ def physics_of(design: RunPlan, overlay: Overlay) -> Physics:
         iteration_s=each_s,
         chunk_bytes=design.config.daemon.chunk_bytes,
         rng=stream(seed, EVERYONE, "network"),
+        forgets=has_views(design),
     )
 
 

@@ -119,6 +119,8 @@ class Physics:
     chunk_bytes: int
     rng: np.random.Generator
     """The stream of `SimulatedWire`."""
+    forgets: bool = False
+    """Whether `SimulatedWire` forgets closed connections."""
 
 
 class ObservedMachine:
@@ -207,7 +209,9 @@ class World:
         self.neighbors = neighbors
         self.disk, self._observers = disk, surfaces
         self.timeline = Timeline()
-        self.network = SimulatedWire(self.timeline, physics.links, neighbors, self, physics.rng)
+        self.network = SimulatedWire(
+            self.timeline, physics.links, neighbors, self, physics.rng, forgets=physics.forgets
+        )
         self.members = {node: VirtualNode(node) for node in neighbors}
         self._coming = set(neighbors)
         """Nodes that will start or restart."""

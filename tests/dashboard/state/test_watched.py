@@ -25,7 +25,9 @@ from p2pgan.record.schema import (
     NodeStarted,
     NodeStopped,
     PeerJoined,
+    PeerLost,
     RoundFinished,
+    RunStarted,
     SamplesSaved,
     encode,
 )
@@ -293,3 +295,14 @@ def test_it_is_over_when_the_run_is_and_all_was_shown(run: Any, started: Watched
     os.utime(run.directory.summary)
     assert is_over(10**15)
     assert not is_over(0)
+
+
+@pytest.mark.parametrize(("views", "left"), [("partial", []), ("table", [[0, 1]])])
+def test_a_link_ends_when_partial_views_replace_it(run: Any, views: str, left: Any) -> None:
+    run.write("a", RunStarted(config={"membership": {"views": views}}, versions={}), 0)
+    run.write("a", PeerJoined(peer="b"), 1)
+    run.write("a", PeerLost(peer="b", reason="detached"), 2)
+    run.write("a", PeerJoined(peer="b"), 3)
+    run.write("a", PeerLost(peer="b", reason="left"), 4)
+    found = watched(run)
+    assert [found.edges(record) for record in (2, 3, 4, 5)] == [[[0, 1]], left, [[0, 1]], [[0, 1]]]

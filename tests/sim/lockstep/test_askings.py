@@ -104,11 +104,14 @@ def test_daemons_refuse_it_with_a_hint() -> None:
 
 @pytest.mark.parametrize(
     ("limit", "settings"),
-    [("ASKING_NODES_MAX", {"algorithm": "gossip-feedback"}), ("VOTERS_MAX", {"final": "agree"})],
+    [
+        ("sim.lockstep.gossip.ASKING_NODES_MAX", {"algorithm": "gossip-feedback"}),
+        ("run.validation.VOTERS_MAX", {"final": "agree"}),
+    ],
 )
 def test_too_many_nodes_for_a_quadratic_step_are_refused(
     simulated: Simulate, monkeypatch: pytest.MonkeyPatch, limit: str, settings: dict[str, str]
 ) -> None:
-    monkeypatch.setattr(f"p2pgan.sim.lockstep.gossip.{limit}", 3)
+    monkeypatch.setattr(f"p2pgan.{limit}", 3)
     with pytest.raises(ConfigError, match="at most 3 nodes"):
         simulated("run", nodes=4, **settings)

@@ -38,18 +38,23 @@ class Script:
         ways = plan.popleft() if plan else [(self.latency_s, False, False)]
         return [Delivery(now + takes_s, *rest) for takes_s, *rest in ways]
 
+    def forget(self, ends: tuple[str, str], now: float) -> None:
+        """Nothing is kept for a connection."""
+
 
 class Party:
     """Nodes that all know each other, and all that they have heard, with its time."""
 
-    def __init__(self, nodes: str = "ab", latency_s: float = 0.0, late: str = "") -> None:
+    def __init__(
+        self, nodes: str = "ab", latency_s: float = 0.0, late: str = "", *, forgets: bool = False
+    ) -> None:
         self.timeline, self.script = Timeline(), Script(latency_s)
         self.heard: dict[str, list[tuple[float, ev.Event]]] = {node: [] for node in nodes}
         self.up: set[str] = set()
         self.suspended: set[str] = set()
         around = {node: [other for other in nodes if other != node] for node in nodes}
         rng = np.random.default_rng(0)
-        self.network = SimulatedWire(self.timeline, self.script, around, self, rng)  # type: ignore[arg-type]
+        self.network = SimulatedWire(self.timeline, self.script, around, self, rng, forgets=forgets)  # type: ignore[arg-type]
         self.ends: dict[str, Any] = {}
         for node in nodes:
             if node not in late:

@@ -386,3 +386,12 @@ def test_edges_that_do_not_say_it_are_named(attributes: dict[str, object], messa
 
 def test_a_home_belongs_to_every_machine() -> None:
     assert isinstance(of("home:100,10"), PerMachine)
+
+
+def test_forgotten_ends_keep_nothing_but_a_busy_line() -> None:
+    kept, freed = (links(bandwidth_mbps="lognormal:1,0.5", delay_rounds=1.0) for _ in range(2))
+    assert sent(kept, 1, is_vector=True) == sent(freed, 1, is_vector=True)
+    freed.forget(("a", "b"), 0.0)
+    assert sent(kept, 1) == sent(freed, 1)
+    freed.forget(("a", "b"), 1.0)
+    assert [freed._vectors, freed._capacity._lines, freed._capacity._bandwidth._known] == [{}] * 3

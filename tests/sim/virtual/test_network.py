@@ -313,3 +313,27 @@ def test_a_connection_that_is_made_again_owes_nothing() -> None:
     party.run(3.0)
     heard = [event for event in party.of("b", ev.Received) if event.message.exchange == "a.x.2"]
     assert b"".join(event.payload for event in heard) == LARGE
+
+
+def test_a_forgotten_connection_delivers_what_is_on_its_way_and_is_not_dialled_again() -> None:
+    party = Party(latency_s=1.0, forgets=True)
+    party.say(1)
+    party.ends["a"].hang_up("b")
+    party.run(2.0)
+    party.answer(1)
+    party.network.part(frozenset("a"))
+    party.network.heal(frozenset("a"))
+    party.run(RECONNECT_MAX_S + 2)
+    assert party.clocks() == [1]
+    assert len(party.of("a", ev.LinkUp)) == 1
+    assert list(party.network._connections) == [("b", "a")]
+
+
+def test_a_connection_that_was_forgotten_comes_back_with_another_route() -> None:
+    party = Party(forgets=True)
+    party.say(1)
+    party.ends["a"].hang_up("b")
+    party.ends["a"].dial("b", "")
+    party.say(2)
+    party.run(1.0)
+    assert len({event.route for event in party.of("b", ev.Received)}) == 2

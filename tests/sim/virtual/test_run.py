@@ -503,3 +503,9 @@ def test_the_last_report_has_the_scores_of_nodes_that_ended_early(tmp_path):
     reports = []
     simulate(config, tmp_path, tmp_path / "run", reports.append)
     assert [one.iterations for one in reports[-1].scores] == [15, 15]
+
+
+def test_too_many_voters_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("p2pgan.run.validation.VOTERS_MAX", 3)
+    with pytest.raises(ConfigError, match="at most 3 nodes that vote"):
+        prepared(RunConfig(nodes=4, final="agree", virtual=VirtualConfig(train="none")), tmp_path)

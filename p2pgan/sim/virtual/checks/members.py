@@ -11,6 +11,7 @@ from p2pgan.protocol.links.neighborhood import GREET_AGAIN_MAX_S, REFUSED_S
 from p2pgan.protocol.membership.hyparview import SHUFFLE_TURNS
 from p2pgan.protocol.phases import Phase
 from p2pgan.protocol.settings import Timing
+from p2pgan.run.plan import RunPlan
 from p2pgan.sim.virtual.checks.invariant import Ground, Invariant
 from p2pgan.sim.virtual.network import RECONNECT_MAX_S, SILENCE_S
 from p2pgan.sim.virtual.world import World
@@ -36,7 +37,7 @@ class LinksHeal(Invariant):
         super().__init__(ground)
         neighbors = ground.world.neighbors
         pairs = ((node, peer) for node, peers in neighbors.items() for peer in peers)
-        self._pairs = [] if _has_views(ground) else list(pairs)
+        self._pairs = [] if has_views(ground.design) else list(pairs)
 
     def sweep(self) -> None:
         ground = self.ground
@@ -85,7 +86,7 @@ class MemberTablesHeal(Invariant):
     def __init__(self, ground: Ground) -> None:
         super().__init__(ground)
         timing = timing_of(ground.design.config.membership, "off")
-        self._settled_s = None if timing is None or _has_views(ground) else settled_s(timing)
+        self._settled_s = None if timing is None or has_views(ground.design) else settled_s(timing)
         self._components = [
             frozenset(component) for component in ground.design.overlay.components()
         ]
@@ -135,9 +136,10 @@ def settled_s(timing: Timing) -> float:
     return HEALED_S + SUSPICIONS * timing.suspicion * timing.probe_s + NEWS_S
 
 
-def _has_views(ground: Ground) -> bool:
-    is_watched = timing_of(ground.design.config.membership, "off") is not None
-    return is_watched and has_partial_views(ground.design)
+def has_views(design: RunPlan) -> bool:
+    """Whether the nodes of a run in virtual time have partial views."""
+    is_watched = timing_of(design.config.membership, "off") is not None
+    return is_watched and has_partial_views(design)
 
 
 def active_views(world: World) -> dict[str, set[str]]:
@@ -175,7 +177,7 @@ class PartialViewsHeal(Invariant):
         self._config = config = ground.design.config.membership
         timing = timing_of(config, "off")
         self._settled_s = None
-        if timing is not None and _has_views(ground):
+        if timing is not None and has_views(ground.design):
             self._settled_s = HEALED_S + config.active * SHUFFLE_TURNS * timing.probe_s
         self._flaws: set[tuple[str, str, str]] = set()
 

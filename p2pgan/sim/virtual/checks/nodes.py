@@ -164,7 +164,7 @@ class BoundedMemory(Invariant):
 
     def sweep(self) -> None:
         for node in self.ground.followed_living():
-            for peer in self._neighbors[node]:
+            for peer in self.ground.world.network.callees(node):
                 self._check(node, peer)
 
     def _check(self, node: str, peer: str) -> None:
