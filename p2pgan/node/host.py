@@ -272,6 +272,7 @@ class Host:
                 self._dial(instruction.peer, instruction.address)
             case do.HangUp():
                 self._undialled.pop(instruction.peer, None)
+                self._refused.discard(instruction.peer)  # partial views call ever new peers
                 around.network.hang_up(instruction.peer)
             case do.Save():
                 # Sealed now: by the time that it is saved, more may have been drawn.

@@ -281,3 +281,10 @@ def test_a_caller_that_speaks_of_credit_makes_no_sense() -> None:
     event = ev.Received(route=b"r", message=Credit(clock=1, exchange="a.x.1", bytes=4))
     assert around.feed(event) == []
     assert around.machine.heard == [(event, 42.0)]
+
+
+def test_nothing_is_kept_of_a_peer_that_could_not_be_dialled_and_is_given_up() -> None:
+    around = Around([do.Dial(peer="b", address="b"), do.HangUp(peer="b")])
+    around.recorder.refuses = True
+    around.feed(EVENT)
+    assert (around.host._refused, around.host._undialled) == (set(), {})

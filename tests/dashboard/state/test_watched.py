@@ -27,10 +27,10 @@ from p2pgan.record.schema import (
     PeerJoined,
     PeerLost,
     RoundFinished,
-    RunStarted,
     SamplesSaved,
     encode,
 )
+from tests.dashboard.conftest import Run
 
 
 def watched(run: Any) -> WatchedRun:
@@ -298,8 +298,10 @@ def test_it_is_over_when_the_run_is_and_all_was_shown(run: Any, started: Watched
 
 
 @pytest.mark.parametrize(("views", "left"), [("partial", []), ("table", [[0, 1]])])
-def test_a_link_ends_when_partial_views_replace_it(run: Any, views: str, left: Any) -> None:
-    run.write("a", RunStarted(config={"membership": {"views": views}}, versions={}), 0)
+def test_a_link_ends_when_partial_views_replace_it(
+    tmp_path: Any, say: Any, views: str, left: Any
+) -> None:
+    run = Run(tmp_path / "demo", say, membership={"views": views})
     run.write("a", PeerJoined(peer="b"), 1)
     run.write("a", PeerLost(peer="b", reason="detached"), 2)
     run.write("a", PeerJoined(peer="b"), 3)
