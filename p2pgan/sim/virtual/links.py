@@ -276,8 +276,8 @@ class Links:
         )
         self._is_calm = self._rates == Rates()
         """Whether all rates are 0, which spares the draws."""
-        self._is_ideal = self._is_calm and isinstance(self._capacity, Unlimited)
-        """Whether nothing but latency ever befalls a message."""
+        self._is_faultless = self._is_calm
+        """Whether they were 0 from the start, so that no vector has a fate to keep."""
         self._vectors: dict[Ends, tuple[str, Fate]] = {}
         """The latest vector between two nodes, whose chunks are consecutive."""
 
@@ -297,7 +297,7 @@ class Links:
             OverlayError: if only edges have a latency or a bandwidth, and none joins the two.
         """
         ends = (sender, receiver)
-        if self._is_ideal:
+        if self._is_faultless and type(self._capacity) is Unlimited:
             return [Delivery(now + self._latency(ends), False, False)]
         bits = self._capacity.send(ends, size_bytes, now)
         fate = self._fate(ends, vector)
