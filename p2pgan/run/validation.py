@@ -283,7 +283,7 @@ def check_weighting(config: RunConfig, chosen: Algorithm) -> None:
 
 def check_codec(config: RunConfig, chosen: Algorithm) -> None:
     """Refuses to round values that must stay exact, and codec settings without effect."""
-    refuse(compatibility.CODEC, config, chosen)
+    refuse((*compatibility.CHANGES, *compatibility.CODEC), config, chosen)
 
 
 def check_attack(config: RunConfig, chosen: Algorithm) -> None:

@@ -1,6 +1,7 @@
 """The table names real keys and values, and has all rows."""
 
 import re
+from pathlib import Path
 
 import pytest
 
@@ -30,6 +31,14 @@ def test_the_texts_of_every_row_can_be_filled_in():
 def test_the_reference_lacks_no_row():
     topics = [rows for rows in vars(compatibility).values() if isinstance(rows, tuple)]
     assert all(row in ROWS for rows in topics for row in rows if isinstance(row, Refusal))
+
+
+def test_every_table_is_applied_somewhere():
+    package = Path(compatibility.__file__).parents[1]
+    source = "".join(path.read_text("utf-8") for path in package.rglob("*.py"))
+    used = re.findall(r"compatibility\.([A-Z_]+)", source)
+    applied = [row for name in used if name != "TABLE" for row in getattr(compatibility, name)]
+    assert [row.when for row in ROWS if row not in applied] == []
 
 
 CONFIG = config_from({"final": "agree", "robust": {"generator": "krum: 2"}}, at="test")

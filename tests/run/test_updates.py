@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 import torch
 
+from p2pgan.errors import ConfigError
 from p2pgan.library.sources import Sources
 from p2pgan.node.vectors import of_updates
 from p2pgan.protocol.frames import Arrival
@@ -51,3 +52,24 @@ def test_the_gate_refuses_what_is_no_honest_update(algorithm):
     assert reason(write(moved(plan, 100), plan.first_vectors)) == "norm"
     assert reason(write(moved(plan, torch.nan), plan.first_vectors)) == "not_finite"
     assert reason(write(moved(plan, 1e-3), plan.first_vectors, torch.nan)) == "not_finite"
+
+
+@pytest.mark.parametrize(
+    ("settings", "key"),
+    [
+        ("algorithm=adacomp fl.secure=true", "fl.secure"),
+        ("algorithm=asgd robust.generator=median", "robust.generator"),
+        ("algorithm=asgd fl.fraction=0.5", "fl.fraction"),
+        ("algorithm=fl-gan codec.sparse=top:0.1 fl.secure=true", "fl.secure"),
+        ("algorithm=fl-gan fl.fairness=1 fl.send=deltas", "fl.send"),
+        ("algorithm=fl-gan fl.fairness=1 privacy.noise=1", "fl.fairness"),
+        ("algorithm=fl-gan fl.elastic=0.5 train.tracking=true", "train.tracking"),
+        ("algorithm=push-sum codec.sparse=rank:2", "codec.sparse"),
+        ("codec.sparse=top:0.1 exchange.moments=travel", "exchange.moments"),
+        ("codec.sparse=top:0.1 attack.kind=noise", "attack.kind"),
+    ],
+)
+def test_what_changes_cannot_do_is_refused(settings, key):
+    with pytest.raises(ConfigError) as caught:
+        plan_of(f"nodes=4 {settings}")
+    assert caught.value.at == key
