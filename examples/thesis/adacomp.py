@@ -5,7 +5,7 @@ Source: thesis, section 3.3, table 3.1 and figures 3.5, 3.6 (--cnn) and 3.8.
     python examples/thesis/adacomp.py
 
 After 4,000 updates AdaComp has 70.2 %, ASGD 62.9 % for 295 times the bytes, and Comp-ASGD 59.6 %;
-the thesis, after 250,000: 97.4, 95.4 and 92.1 %. The tables are in docs/results/thesis.md.
+ASGD leads after 16,000. The thesis, after 250,000: 97.4, 95.4, 92.1 %. See docs/results/thesis.md.
 """
 
 import argparse
