@@ -1,12 +1,17 @@
 """What a released version offered works in this one, and what it stored opens, whole.
 
-`tools/make_released.py` records the first; the archive holds runs that the version wrote.
+`tools/make_released.py` records both. Version 0.1.0 has no record of parameters, of the defaults of
+`node start` or of views, and its simulations cannot resume.
 """
 
 import importlib
+import inspect
 import json
+import math
 import re
+import shutil
 import tarfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +19,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+import p2pgan
 from p2pgan.cli.app import app
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, flat, read_settings, tables_of, told_settings
@@ -32,15 +38,97 @@ VERSIONS = sorted(path.stem for path in HERE.glob("*.json"))
 RELEASED: dict[str, Any] = {
     version: json.loads((HERE / f"{version}.json").read_text("utf-8")) for version in VERSIONS
 }
+LATER = [version for version in VERSIONS if version != "0.1.0"]
+
+
+def unpacked(version: str, folder: Path) -> Path:
+    with tarfile.open(HERE / f"{version}.tar.xz") as archive:
+        archive.extractall(folder, filter="data")
+    return folder
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
 def stored(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with runs of a released version."""
-    folder = tmp_path_factory.mktemp("released")
-    with tarfile.open(HERE / f"{request.param}.tar.xz") as archive:
-        archive.extractall(folder, filter="data")
-    return folder
+    return unpacked(request.param, tmp_path_factory.mktemp("released"))
+
+
+@pytest.fixture(scope="module", params=LATER)
+def later(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The same for a version after 0.1.0. Tests change only copies of these runs."""
+    return unpacked(request.param, tmp_path_factory.mktemp("released"))
+
+
+def expected(folder: Path) -> dict[str, Any]:
+    return json.loads((folder / "expected.json").read_text("utf-8"))
+
+
+def signature(parameters: str) -> inspect.Signature:
+    """Parses the output of `make_released.parameters`."""
+    Parameter, words = inspect.Parameter, parameters.split(",") if parameters else []
+    kind: Any = Parameter.POSITIONAL_ONLY if "/" in words else Parameter.POSITIONAL_OR_KEYWORD
+    parsed = []
+    for word in words:
+        name = word.strip("*=")
+        if word == "/":
+            kind = Parameter.POSITIONAL_OR_KEYWORD
+        elif word.startswith("**"):
+            parsed.append(Parameter(name, Parameter.VAR_KEYWORD))
+        elif word.startswith("*"):
+            parsed += [Parameter(name, Parameter.VAR_POSITIONAL)] if name else []
+            kind = Parameter.KEYWORD_ONLY
+        else:
+            parsed.append(Parameter(name, kind, default=0 if word[-1] == "=" else Parameter.empty))
+    return inspect.Signature(parsed)
+
+
+def accepts_old_calls(old: str, new: str) -> bool:
+    """Whether every call that fits the old parameters binds to the same ones among the new."""
+    if old == new:
+        return True
+    before, after = signature(old).parameters.values(), signature(new)
+    variadic = {each.kind for each in before} & {
+        inspect.Parameter.VAR_POSITIONAL,
+        inspect.Parameter.VAR_KEYWORD,
+    }
+    if not variadic <= {each.kind for each in after.parameters.values()}:
+        return False
+    named = [each for each in before if each.kind not in variadic]
+    for given in (named, [each for each in named if each.default is each.empty]):
+        only = [each.name for each in given if each.kind is each.POSITIONAL_ONLY]
+        either = [each.name for each in given if each.kind is each.POSITIONAL_OR_KEYWORD]
+        for positional in (only, only + either):
+            keywords = {each.name: each.name for each in given if each.name not in positional}
+            try:
+                bound = after.bind(*positional, **keywords).arguments
+            except TypeError:
+                return False
+            if any(bound.get(name) != name for name in positional if name in either):
+                return False
+    return True
+
+
+def changes(old: Any, new: Any, at: str, tolerance: float = 1e-6) -> Iterator[str]:
+    """Yields the old values that are gone or different. Tables may have new fields."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key, value in old.items():
+            if key in new:
+                yield from changes(value, new[key], f"{at}/{key}", tolerance)
+            else:
+                yield f"{at}/{key} is missing"
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for index, (before, after) in enumerate(zip(old, new, strict=True)):
+            yield from changes(before, after, f"{at}/{index}", tolerance)
+    elif isinstance(old, float) and isinstance(new, float):
+        is_close = math.isclose(old, new, rel_tol=tolerance, abs_tol=tolerance)
+        if not is_close and not (math.isnan(old) and math.isnan(new)):
+            yield f"{at} was {old} and is {new}"
+    elif at.endswith(" text") and isinstance(new, str):
+        words = iter(new.split())  # the old words stay in order, and new ones may come between
+        if lost := next((word for word in old.split() if word not in words), None):
+            yield f"{at} has lost `{lost}`:\n{old}\nis now\n{new}"
+    elif old != new:
+        yield f"{at} was {old!r} and is {new!r}"
 
 
 @pytest.mark.filterwarnings("ignore:.* is in .* now:DeprecationWarning")
@@ -51,6 +139,48 @@ def test_modules_are_found_with_all_their_names(version: str) -> None:
         module = importlib.import_module(name)
         missing += [f"{name}.{each}" for each in public if not hasattr(module, each)]
     assert missing == []
+
+
+@pytest.mark.filterwarnings("ignore:.* is in .* now:DeprecationWarning")
+@pytest.mark.parametrize("version", LATER)
+def test_functions_classes_and_methods_accept_the_old_calls(version: str) -> None:
+    broken = []
+    for module, recorded in RELEASED[version]["signatures"].items():
+        for path, old in recorded.items():
+            name, _, member = path.partition(".")
+            value = getattr(importlib.import_module(module), name, None)
+            if value is None or (member and not hasattr(value, member)):
+                broken.append(f"{module}.{path} is missing")
+            elif old is not None:
+                new = (
+                    make_released.member_parameters(value, member)
+                    if member
+                    else make_released.parameters(value)
+                )
+                if new is None or not accepts_old_calls(old, new):
+                    broken.append(f"{module}.{path} took ({old}) and takes ({new})")
+    assert broken == []
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_compatible"),
+    [
+        ("a,b=", "a,b=,c=,*,d=", True),
+        ("a,*,b,c=", "a,c=,b=", True),
+        ("a,/", "b", True),
+        ("*,a=", "**rest", True),
+        ("a,b", "b,a", False),
+        ("a,b=", "a,c=", False),
+        ("a,b=", "a,b", False),
+        ("a,b=", "a,*,b=", False),
+        ("a,b=", "a,c=,b=", False),
+        ("a", "a,*,b", False),
+        ("a", "a,/", False),
+        ("a,**rest", "a", False),
+    ],
+)
+def test_only_compatible_parameters_pass(old: str, new: str, is_compatible: bool) -> None:
+    assert accepts_old_calls(old, new) == is_compatible
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -75,6 +205,17 @@ def test_networks_and_handshakes_are_the_same(version: str) -> None:
         assert found == released["experiments"][name], name
 
 
+@pytest.mark.parametrize("version", LATER)
+def test_a_new_node_pairs_with_an_old_one_of_the_same_options(
+    version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    make_released.write_node_files()
+    options = RELEASED[version]["node_options"]
+    nodes = {name: make_released.node_handshake(given) for name, given in options.items()}
+    assert nodes == RELEASED[version]["nodes"]
+
+
 def test_settings_and_networks_of_stored_runs_open(stored: Path) -> None:
     assert read_settings(stored / "mine.toml")["train"] == {"loss": "hinge"}
     for name in ("lockstep", "daemons"):
@@ -88,6 +229,40 @@ def test_a_stored_virtual_run_plays_again(stored: Path, tmp_path: Path) -> None:
     result = CliRunner().invoke(app, [*asked, "--no-pictures"])
     assert result.exit_code == 0, result.output
     assert "the same as" in result.output
+
+
+def test_the_best_checkpoints_of_a_stored_run_open(later: Path) -> None:
+    best = p2pgan.open(later / "lockstep").at_checkpoint("best")
+    assert best.nodes == ["0", "1"]
+    assert best.sample(3, node="1").shape == (3, 1, 8, 8)
+
+
+@pytest.mark.parametrize("name", ["lockstep", "virtual"])
+def test_a_stored_simulation_resumes_with_its_own_settings(
+    later: Path, tmp_path: Path, name: str
+) -> None:
+    run = shutil.copytree(later / name, tmp_path / name)
+    settings = read_settings(run / "run.toml") | {"iterations": make_released.RESUMED_ITERATIONS}
+    last = make_released.resumed(run)
+    assert list(changes(settings, read_settings(run / "run.toml"), "run.toml")) == []
+    assert {node["iterations"] for node in last.values()} == {make_released.RESUMED_ITERATIONS}
+    if name == "lockstep":  # virtual time trains from the start, which amplifies rounding
+        assert list(changes(expected(later)["resumed"], last, "nodes", tolerance=1e-3)) == []
+
+
+def test_views_of_a_stored_run_keep_their_values(
+    later: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shutil.copytree(later / "lockstep", tmp_path / "lockstep")
+    monkeypatch.chdir(tmp_path)
+    assert list(changes(expected(later)["views"], make_released.views("lockstep"), "views")) == []
+
+
+def test_a_view_may_gain_fields_and_words_but_lose_none() -> None:
+    old = {"rows": [{"fid": 2.0}], "a text": "FID 2.0"}
+    assert not list(changes(old, {"rows": [{"fid": 2.0, "ms": 1}], "a text": "FID is 2.0"}, ""))
+    for change in ({"rows": [{"fid": 2.1}]}, {"rows": [{}]}, {"rows": []}, {"a text": "FID 2.1"}):
+        assert len(list(changes(old, old | change, ""))) == 1
 
 
 def test_a_stored_daemon_goes_on(stored: Path) -> None:
