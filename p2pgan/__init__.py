@@ -1,8 +1,9 @@
 """p2pgan: one generative model of everybody's data, by gossip between peers.
 
-`simulate` trains an overlay of nodes on this machine, `compare` a grid of such runs, and `Node` is
-one daemon of a real overlay. Each leaves a `Run`, which `open` finds again. `Model`, `Learner`,
-`Algorithm`, `Rule` and `Loss` describe code of your own. PyTorch is imported at their first use.
+`train` makes a generator of your own images. `simulate` trains an overlay of nodes on this machine,
+`compare` a grid of such runs, and `Node` is one daemon of a real overlay. Each leaves a `Run`,
+which `open` finds again. `Model`, `Learner`, `Algorithm`, `Rule` and `Loss` describe code of your
+own. PyTorch is imported at their first use.
 
 >>> import p2pgan
 >>> try:
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from p2pgan.library.run import open as open
     from p2pgan.library.settings import Settings as Settings
     from p2pgan.library.simulation import simulate as simulate
+    from p2pgan.library.training import train as train
     from p2pgan.mixing.own import Algorithm as Algorithm
     from p2pgan.mixing.own import Arrival as Arrival
     from p2pgan.mixing.own import Exchange as Exchange
@@ -60,6 +62,7 @@ else:  # hidden from type checkers, to which `__getattr__` would make any name r
         "open": "library.run",
         "Settings": "library.settings",
         "simulate": "library.simulation",
+        "train": "library.training",
         "Algorithm": "mixing.own",
         "Arrival": "mixing.own",
         "Exchange": "mixing.own",

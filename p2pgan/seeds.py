@@ -56,6 +56,8 @@ Purpose = Literal[
     "recognition",
     "masks",
     "privacy-sums",
+    "clusters",
+    "sheet",
 ]
 """What a stream is for. A new purpose gets a new name, so that old runs stay reproducible."""
 

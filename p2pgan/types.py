@@ -20,3 +20,6 @@ each that was started again, which is far less."""
 
 SUMMANDS_MIN = 3
 """Fewest nodes whose statistics are added up: of two, each knows the other's by the sum."""
+
+SITE_SEPARATOR = "|"
+"""Follows each path where the data set `sites:` lists its sites instead of naming their folder."""

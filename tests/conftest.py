@@ -26,6 +26,19 @@ if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
     signal.signal(signal.SIGHUP, lambda number, frame: None)
 
 
+@pytest.fixture(scope="session")
+def pretrained() -> None:
+    """Skips a test that needs the pretrained networks, where they cannot be downloaded."""
+    from p2pgan.errors import ConfigError
+    from p2pgan.gan.scoring import dino, resnet
+
+    try:
+        for file in (resnet.WEIGHTS, dino.WEIGHTS):
+            resnet.fetched(file, "tests")
+    except ConfigError as error:
+        pytest.skip(f"no pretrained weights: {error}")
+
+
 Line = tuple[str, Body]
 Write = Callable[[Path, Iterable[Line]], None]
 
@@ -53,5 +66,7 @@ def write() -> Write:
 @pytest.fixture(autouse=True, scope="session")
 def own_cache(tmp_path_factory: pytest.TempPathFactory) -> None:
     """What tests keep of images and tokens does not lie among the user's own."""
+    usual = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    os.environ.setdefault("HF_HOME", str(usual / "huggingface"))  # downloaded once, not every run
     os.environ["XDG_CACHE_HOME"] = str(tmp_path_factory.mktemp("cache"))
     os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))

@@ -32,3 +32,17 @@ def write_sites(
                 Image.fromarray(np.asarray(image[0])).save(folder / f"scan{taken[label]:03}.png")
                 taken[label] += 1
     return root
+
+
+SHADES = {"dark": 40, "light": 215}
+
+
+def write_shaded(root: Path, shade: str, count: int = 24, side: int = 24, mode: str = "L") -> Path:
+    """A folder with the class `shade`: noisy images of that brightness, which tell their site."""
+    (root / shade).mkdir(parents=True)
+    rng = np.random.default_rng([SHADES[shade], count, side])
+    for number in range(count):
+        shape = (side, side) if mode == "L" else (side, side, 3)
+        pixels = SHADES[shade] + rng.integers(-30, 30, shape) + rng.integers(-10, 10)
+        Image.fromarray(pixels.astype(np.uint8)).save(root / shade / f"{number}.png")
+    return root

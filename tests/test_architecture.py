@@ -259,7 +259,8 @@ def nothing_is_unpickled_or_evaluated(source: Source) -> Breaches:
 
 
 def environment_is_for_the_command_line(source: Source) -> Breaches:
-    others = ("library/paths.py", "comparison/cluster/engines.py")  # `P2PGAN_DATA_DIR`; Slurm's
+    # These read `P2PGAN_DATA_DIR`, `P2PGAN_WEIGHTS_DIR` and Slurm's variables.
+    others = ("library/paths.py", "gan/scoring/resnet.py", "comparison/cluster/engines.py")
     may_read = source.part == "cli" or source.inside in others
     for name, line in source.names:
         if not may_read and name in ("os.environ", "os.getenv", "os.putenv", "environ"):

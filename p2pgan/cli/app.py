@@ -27,6 +27,7 @@ from p2pgan.cli import (
     results,
     runs,
     simulate,
+    train,
     up,
 )
 from p2pgan.cli.completion import rejoined
@@ -45,10 +46,12 @@ _MANUAL = (_PACKAGE if (_PACKAGE / "docs").is_dir() else _PACKAGE.parent) / "doc
 app = group(
     "Train one generative model of many nodes' data by gossip between peers.",
     name="p2pgan",
-    epilog=f"\b\nA first run: p2pgan simulate quickstart\nThe manual: {_MANUAL}",
+    epilog="\b\nA first run: p2pgan simulate quickstart\nYour own images: p2pgan train PATH\n"
+    f"The manual: {_MANUAL}",
     context_settings={"help_option_names": ["-h", "--help"]},
     pretty_exceptions_enable=False,
 )
+app.command(rich_help_panel=TRAIN)(train.train)
 app.command(rich_help_panel=TRAIN)(simulate.simulate)
 app.command(rich_help_panel=TRAIN)(compare.compare)
 app.command(rich_help_panel=TRAIN)(up.up)

@@ -1,15 +1,17 @@
 """`p2pgan config`: the settings, with their defaults and meanings."""
 
+import os
 import textwrap
 from collections.abc import Iterator, Sequence
 from itertools import groupby
-from typing import Annotated
+from pathlib import Path
+from typing import Annotated, Any
 
 import typer
 from msgspec.structs import replace
 
-from p2pgan.cli.completion import values
-from p2pgan.cli.options import JsonOption
+from p2pgan.cli.completion import built_in, values
+from p2pgan.cli.options import DataOption, JsonOption, Sources
 from p2pgan.cli.terminal import print_columns, print_json, say
 from p2pgan.config.reference import Setting, settings, table_meanings
 from p2pgan.config.toml import keys, unknown_key
@@ -29,28 +31,63 @@ def config(
         bool, typer.Option("--toml", help="Print a commented file to edit for --config.")
     ] = False,
     as_json: JsonOption = False,
+    *,
+    data: DataOption = None,
+    dataset: Annotated[str | None, typer.Option(help="As for `simulate`.")] = None,
+    algorithm: Annotated[str | None, typer.Option(help="As for `simulate`.")] = None,
+    model: Annotated[str | None, typer.Option(help="As for `simulate`.")] = None,
+    file: Annotated[Path | None, typer.Option("--config", help="A TOML file of settings.")] = None,
+    assignments: Annotated[
+        list[str] | None, typer.Option("--set", metavar="KEY=VALUE", help="Any other setting.")
+    ] = None,
 ) -> None:
-    """List the settings of --set and --config, or explain some.
+    """List the settings with the values that a new run gets, or explain some.
 
-    Example: p2pgan config train.loss
+    The run is that of `simulate` with the same options. The plain values are those of
+    `--set defaults=plain`.
+
+    Example: p2pgan config train --data ./north --data ./south
     """
     if toml and as_json:
         raise ConfigError(expected="`--toml` or `--json`", got="both", at="p2pgan config")
     found = described_settings() if word is None else _matching(word)
+    options = {"dataset": dataset, "algorithm": algorithm, "model": model}
+    changed = _of_new_run(
+        Sources(options, file, assignments or (), os.environ).with_data(data or ())
+    )
+    found = [replace(one, value=changed.get(one.key, one.default)) for one in found]
     if as_json:
         print_json(found)
     elif toml:
         typer.echo("\n\n".join(_as_toml(found)).encode())  # TOML is always UTF-8
     elif word is None:
         rows = [
-            (one.key, one.default_text or None, textwrap.shorten(one.type, 32, placeholder=" …"))
+            (
+                one.key,
+                _shortened(one.value_text, 22),
+                _shortened(one.default_text, 22) if one.value != one.default else "",
+                _shortened(one.type, 16),
+            )
             for one in found
         ]
-        print_columns([("key", "default", "type"), *rows])
+        print_columns([("key", "new run", "plain", "type"), *rows])
         say("`p2pgan config KEY` explains a key or a table; `--set KEY=VALUE` sets a key in a run")
     else:
         table = [_wrapped(table_meanings()[word], "")] if word in table_meanings() else []
         typer.echo("\n\n".join([*table, *map(_explained, found)]))
+
+
+def _of_new_run(sources: Sources) -> dict[str, Any]:
+    """The values of a new run by key. Without any setting they are known without PyTorch."""
+    if not sources.given():
+        return dict(built_in()["new run"])
+    from p2pgan.library.defaults import new_run_values
+
+    return new_run_values(sources)
+
+
+def _shortened(text: str, width: int) -> str | None:
+    return (text if len(text) <= width else f"{text[: width - 1]}…") or None
 
 
 def described_settings() -> list[Setting]:
@@ -76,7 +113,9 @@ def _matching(word: str) -> list[Setting]:
 
 
 def _explained(setting: Setting) -> str:
-    default = setting.default_text and f" = {setting.default_text}"
+    default = setting.value_text and f" = {setting.value_text}"
+    if setting.value != setting.default:
+        default += f", plain {setting.default_text or 'unset'}"
     head = _wrapped(f"{setting.key}{default}  ({setting.type})", "    ").lstrip()
     return f"{head}\n{_wrapped(setting.meaning, '    ')}"
 

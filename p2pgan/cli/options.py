@@ -41,7 +41,9 @@ RESUME_HELP = "Continue a stopped or dead run; with `-i TOTAL` also a finished o
 PARTITION_HELP = "iid, by-class, by-class:K, dirichlet:ALPHA or quantity:ALPHA."
 
 RUN_OPTIONS: dict[str, Any] = {
-    "algorithm": _named("algorithm", "{}, or your own as FILE.py:NAME.", "gossip"),
+    "algorithm": _named(
+        "algorithm", "{}, or your own as FILE.py:NAME.", "gossip; own images gossip-sites"
+    ),
     "nodes": _option(int, "Number of nodes.", "--nodes", "-n", default="by the overlay, or 10"),
     "overlay": _named("overlay", OVERLAY_HELP, "complete"),
     "allow_disconnected": _option(
@@ -55,7 +57,7 @@ RUN_OPTIONS: dict[str, Any] = {
     "start_from": _option(str, "Start all nodes from this checkpoint.", "--from"),
     "iterations": _option(int, "Generator steps per node.", "--iterations", "-i", default="3000"),
     "exchange_every": _option(
-        int, "Iterations between exchanges.", default="20; gossip-swap 1, gossip-feedback 5"
+        int, "Iterations between exchanges.", default="20, or by the algorithm"
     ),
     "exchange_epochs": _option(float, "The same in passes over a node's images."),
     "batch_size": _option(int, "Images per step.", default="by the model"),
@@ -85,6 +87,13 @@ SET_OPTION = Annotated[
     ),
 ]
 
+DataOption = Annotated[
+    list[Path] | None,
+    typer.Option(
+        metavar="PATH",
+        help="Your own images. One path is cut into shards; repeat it for a site each.",
+    ),
+]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON document.")]
 ForceOption = Annotated[bool, typer.Option("--force", help="Replace existing files.")]
 PicturesOption = Annotated[bool, typer.Option(help="Draw samples, score curves and the overlay.")]

@@ -12,7 +12,7 @@ from rich.console import Console
 from rich.table import Table
 
 from p2pgan.cli.terminal import print_json
-from p2pgan.config.scorers import OF_SINGLE, RANDOM, RESNET, WITHOUT_CLASSES, titles_of
+from p2pgan.config.scorers import DINO, OF_SINGLE, RANDOM, RESNET, WITHOUT_CLASSES, titles_of
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import least_share_text, quality_head
 from p2pgan.inspect.text import bytes_text, count_text, printable
@@ -25,6 +25,7 @@ from p2pgan.library.progress import round_progress as round_progress
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.plan import DISTANCE
 from p2pgan.run.results.saved import Run
+from p2pgan.types import SITE_SEPARATOR
 
 QUALITY_TITLES = {
     "fid": "FID (lower is better)",
@@ -74,6 +75,8 @@ def print_results(
             print_line(console, line)
     else:
         print_line(console, "not scored: the run ended before the first scores were due")
+    if summary.get("sites"):
+        _print_sites(summary["sites"])
     for line in summary.get("warnings", ()):
         print_line(console, f"warning: {line}")
     if summary["quality"]:
@@ -92,8 +95,9 @@ def print_results(
 
 def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
     nodes, rounds = count_text(summary["nodes"], "node"), count_text(summary["rounds"], "round")
+    dataset = summary["dataset"].removesuffix(SITE_SEPARATOR).replace(SITE_SEPARATOR, ", ")
     setting = (
-        f"{summary['algorithm']} on {summary['dataset']} ({summary['partition']}), "
+        f"{summary['algorithm']} on {dataset} ({summary['partition']}), "
         f"{nodes}, overlay {summary['overlay']}, seed {summary['seed']}"
     )
     least = summary.get("least_iterations", summary["iterations"])
@@ -105,6 +109,18 @@ def _settings_lines(summary: Mapping[str, Any]) -> list[str]:
     )
     note = summary.get("data_note", "")
     return [setting, length, *([f"data: {note}"] if note else [])]
+
+
+def _print_sites(sites: Sequence[Mapping[str, Any]]) -> None:
+    heads = {
+        "due": "of the images",
+        "share": "of the samples",
+        "coverage": "covered",
+        "real_coverage": "covered by real images",
+    }
+    typer.echo()
+    rows = ([printable(row["name"]), *(f"{row[key]:.0%}" for key in heads)] for row in sites)
+    _print(["site", *heads.values()], rows)
 
 
 def _print_quality(console: Console, quality: Mapping[str, Any], scorer: str) -> None:
@@ -168,6 +184,8 @@ def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
     is_apart = None not in (together, each) and together < APART * each
     if not is_apart or not summary["traffic"]["messages"] or summary["algorithm"] in FOR_UNEVEN:
         return []
+    if summary["algorithm"] == "gossip-sites":
+        return []
     names = " or ".join(f"`--algorithm {name}`" for name in FOR_UNEVEN)
     return [f"nodes have learned little from each other; for shards that differ, try {names}"]
 
@@ -192,7 +210,8 @@ def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
         return []
     notes = {
         RANDOM: ", an untrained network: FID shows large differences only; "
-        f"`--set score.scorer={RESNET}` sees more",
+        f"`--set score.scorer={DINO}` sees more",
+        DINO: ", a pretrained network that the discriminators do not use",
         RESNET: ", a network trained on photographs",
     }
     return [f"scored by `{name}`{notes.get(name, '')}"]

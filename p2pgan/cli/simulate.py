@@ -12,6 +12,7 @@ import typer
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import (
     RESUME_HELP,
+    DataOption,
     JsonOption,
     NewRunOption,
     PicturesOption,
@@ -65,6 +66,7 @@ def simulate(
     recipe: RecipeArgument = None,
     *,
     list_: Annotated[bool, typer.Option("--list", help="As `p2pgan recipes`.")] = False,
+    data: DataOption = None,
     clock: ClockOption = "lockstep",
     train: TrainOption = None,
     replay: ReplayOption = None,
@@ -85,7 +87,7 @@ def simulate(
         return
     from p2pgan.library.tracking import Tracking
 
-    place = place_from(os.environ)
+    sources, place = sources.with_data(data or ()), place_from(os.environ)
     tracking = Tracking(track if place is None or place.rank == 0 else None, "--track", resume)
     if resume is not None:
         from p2pgan.library.resuming import resumed
@@ -107,10 +109,13 @@ def simulate(
             replay_virtual(replay, out, as_json=json, tracking=tracking)
         return
     config = _trained(sources.config(*recipe_layers(recipe)), clock, train)
-    sources.tell_unread(config)
+    from p2pgan.library.briefing import brief
     from p2pgan.library.defaults import fresh
 
-    config = fresh(config, sources, "all nodes")
+    config = fresh(config, sources, "all nodes", say)
+    sources.tell_unread(config)
+    if place is None or place.rank == 0:
+        brief(config, say)
     with tracking:
         _play(config, clock, out, place, tracking, json=json, pictures=pictures)
 

@@ -11,6 +11,7 @@ import typer
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import (
     RESUME_HELP,
+    DataOption,
     JsonOption,
     NewRunOption,
     PicturesOption,
@@ -40,6 +41,7 @@ class Restart(StrEnum):
 def up(
     sources: Sources,
     *,
+    data: DataOption = None,
     out: NewRunOption = None,
     resume: Annotated[Path | None, run_option(RESUME_HELP, of_daemons=True)] = None,
     restart: Annotated[
@@ -67,7 +69,7 @@ def up(
     from p2pgan.library.tracking import Tracking
 
     tracking = Tracking(track, "--track")
-    config, directory = _config_and_directory(sources, out, resume)
+    config, directory = _config_and_directory(sources.with_data(data or ()), out, resume)
     warm_up()  # the children's imports take as long as ours: side by side
     from p2pgan.cli.show import print_results
     from p2pgan.daemon.up import supervisor
@@ -104,11 +106,14 @@ def _config_and_directory(
         RecordError: if there is no such run.
     """
     if resume is None:
+        from p2pgan.cli.terminal import say
+        from p2pgan.library.briefing import brief
         from p2pgan.library.defaults import fresh
 
-        config = sources.config()
+        config = fresh(sources.config(), sources, "all nodes", say)
         sources.tell_unread(config)
-        return fresh(config, sources, "all nodes"), None
+        brief(config, say)
+        return config, None
     from p2pgan.daemon.up.supervisor import config_of
     from p2pgan.record.rundir import RunDirectory
 

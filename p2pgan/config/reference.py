@@ -25,6 +25,8 @@ class Setting(msgspec.Struct, frozen=True):
     choices: tuple[str, ...]
     default: Any
     meaning: str
+    value: Any = None
+    """What a new run gets, where `p2pgan config` has worked that out."""
 
     @property
     def table(self) -> str:
@@ -35,6 +37,11 @@ class Setting(msgspec.Struct, frozen=True):
     def default_text(self) -> str:
         """The default in TOML; empty if the key is unset."""
         return "" if self.default is None else json.dumps(self.default)
+
+    @property
+    def value_text(self) -> str:
+        """`value` in TOML; empty if the key is unset."""
+        return "" if self.value is None else json.dumps(self.value)
 
 
 @cache

@@ -43,7 +43,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """Accept an overlay in several pieces."""
     dataset: str = "digits"
     """`digits`, `mnist`, `cifar10`; `folder:PATH`: any images, cut into shards; `sites:PATH`: a
-    private subfolder per node; `own`: each daemon's `data`. Subfolders with images are classes."""
+    private subfolder per node, or with `sites:A|B|` a path for each; `own`: each daemon's `data`.
+    Subfolders with images are classes."""
     data: str | None = None
     """A daemon's own images: a folder, `.npz`, `.npy`, or files of a known data set. The path stays
     private. `None`: its shard of `dataset`."""
@@ -56,14 +57,17 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
     model: str | None = None
     """The networks; as an option also your own, `FILE.py:FUNCTION`. `None`: by the data set."""
+    size: int | None = None
+    """Side in pixels, 16 to 256, of the model that a new run chooses for your own images. `None`:
+    theirs, up to 128."""
     start_from: str | None = None
     """A checkpoint of the same model that all nodes start from (`--from`), with new optimisers and
     iteration count."""
     iterations: int = 3000
     """Generator steps per node; with `fl.fraction`, if it is in every round."""
     exchange_every: int | None = None
-    """Iterations between exchanges; `None`: by `exchange_epochs`, else 20 (`gossip-swap` 1,
-    `gossip-feedback` 5)."""
+    """Iterations between exchanges; `None`: by `exchange_epochs`, else 20 (`gossip-sites` 24,
+    `gossip-swap` 1, `gossip-feedback` 5)."""
     exchange_epochs: float | None = None
     """Passes over the shard between exchanges; excludes `exchange_every`."""
     batch_size: int | None = None
@@ -79,8 +83,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """Folder of `p2pgan keys new`, to encrypt and authenticate daemons, or `none`. `auto`: the
     run's folder `keys` if there is one; `up` makes it."""
     defaults: Literal["best", "plain"] = "best"
-    """`best`: a new run takes the best known model, loss, rates, moments and running mean unless
-    set, and uses classes where it can. `plain`: the listed defaults, those of 0.1.0."""
+    """`best`: a new run takes the best known values of the keys that are not set, as
+    `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
     revision: int = 2
     """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
     records."""
@@ -113,6 +117,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         check_least("iterations", self.iterations, 1)
         if self.images is not None:
             check_least("images", self.images, 1)
+        if self.size is not None:
+            check(16 <= self.size <= 256, "size", "16 to 256 pixels", self.size)
         if self.exchange_every is not None:
             check_least("exchange_every", self.exchange_every, 1)
         if self.exchange_epochs is not None:
@@ -140,3 +146,8 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     def uses_labels(self) -> bool:
         """Whether training tells classes apart, so that nodes must agree on them."""
         return self.train.conditional or self.score.scorer == ACCURACY
+
+
+def partition_of(dataset: object, partition: str) -> str:
+    """How a run's images are spread over its nodes; `partition` does not apply to sites."""
+    return "by site" if str(dataset).partition(":")[0] in ("sites", "own") else partition

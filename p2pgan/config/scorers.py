@@ -17,7 +17,10 @@ RANDOM: Final = "random"
 """An untrained network: for images that no scorer was trained on."""
 
 RESNET: Final = "resnet18"
-"""A small network trained on photographs: for the same images, by an optional extra."""
+"""A small network trained on photographs, for the same images."""
+
+DINO: Final = "dinov2"
+"""A pretrained network that no discriminator uses: what a new run scores own images with."""
 
 LOSS: Final = "loss"
 ACCURACY: Final = "loss and accuracy"
@@ -25,10 +28,10 @@ ACCURACY: Final = "loss and accuracy"
 OF_SINGLE: Final = (LOSS, ACCURACY)
 """What a single network is scored by. In memory its loss is `fid`, and its accuracy `ms`."""
 
-WITHOUT_CLASSES: Final = (RANDOM, RESNET, LOSS)
+WITHOUT_CLASSES: Final = (RANDOM, RESNET, DINO, LOSS)
 """Scorers that sort images into no classes: MS is always 1, and says nothing."""
 
-SCORERS: Final = (*TRAINED, INCEPTION, RANDOM, RESNET)
+SCORERS: Final = (*TRAINED, INCEPTION, RANDOM, RESNET, DINO)
 
 
 def usual_scorer(dataset: str) -> str:

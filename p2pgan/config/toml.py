@@ -99,7 +99,9 @@ CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "rob
 ADDED: Final = (
     "engine.resumable",
     "score.patience",
+    "score.all_sites",
     "classes",
+    "size",
     "exchange.weighting",
     *("fl.step_size", "fl.elastic", "fl.fairness", "fl.staleness", "fl.buffer"),
     *("codec.sparse", "codec.bits", "codec.copies"),

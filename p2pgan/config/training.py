@@ -228,10 +228,13 @@ class ScoreConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Generated images per score (thesis: 500). Compare FIDs of equal sizes only. Of a single
     network, the most test examples; a new run takes 10,000."""
     scorer: str | None = None
-    """The feature network. `None`: the data set's classifier, or for own images `random`, which is
-    untrained and shows only large differences. `resnet18` sees more (ImageNet-1k,
-    `timm/resnet18.a1_in1k`, Apache 2.0, 47 MB fetched once from huggingface.co). It and `inception`
-    need the extra of their name."""
+    """The feature network. `None`: the data set's classifier, or else `random`, which is untrained
+    and shows only large differences. A new run on your own images takes `dinov2`. It and `resnet18`
+    are downloaded once from huggingface.co; `inception` needs the extra of its name."""
+    all_sites: bool = False
+    """Do not reward a generator for forgetting other sites. A simulation scores it against the test
+    images of all sites; a daemon scores the images that it makes for its own site, and keeps the
+    best by the shared score if there is one."""
     final_samples: int = 0
     """Images per generator for the final quality (FID, MS, precision, recall, classes, nearest
     training images); 0: off."""

@@ -16,6 +16,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from p2pgan.comparison.read import Group, median_of, read
+from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.dashboard.cards.glance import glance
 from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
@@ -127,7 +128,8 @@ class _Entry:
 
     def _take_settings(self, told: _Settings) -> None:
         row = self.row
-        row.about = " · ".join(filter(None, (told.algorithm, told.dataset, told.partition)))
+        spread = partition_of(told.dataset, told.partition)
+        row.about = " · ".join(filter(None, (told.algorithm, told.dataset, spread)))
         row.nodes, row.total = told.nodes, told.iterations
         row.is_single = told.score.get("scorer") in OF_SINGLE
 

@@ -44,6 +44,7 @@ from p2pgan.data.images.tree import (
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 from p2pgan.files import made_whole, natural
+from p2pgan.types import SITE_SEPARATOR
 
 # The test split, derived from image content rather than from a seed.
 #
@@ -298,8 +299,20 @@ def read_sites(
     return with_all_classes(sites)
 
 
+def _listed_sites(text: str) -> list[tuple[str, Path]]:
+    """The sites in the order given, named by their last parts, or by whole paths if those clash."""
+    paths = [Path(part).expanduser() for part in text.split(SITE_SEPARATOR) if part]
+    if len({path.resolve() for path in paths}) < len(paths):
+        got = ", ".join(f"`{path}`" for path in paths)
+        raise DataError(expected="a different path for each site", got=got, at="the list of sites")
+    are_distinct = len({path.name for path in paths}) == len(paths)
+    return [(path.name if are_distinct else str(path), path) for path in paths]
+
+
 def site_places(path: Path) -> list[tuple[str, Path]]:
-    """The name and path of each node's images, in natural order."""
+    """The name and path of each node's images: those listed, or a folder's in natural order."""
+    if str(path).endswith(SITE_SEPARATOR):
+        return _listed_sites(str(path))
     try:
         below = [each for each in path.iterdir() if not is_hidden(each.name)]
     except OSError as error:

@@ -2,8 +2,8 @@
 
 The simulator's cohort has many nodes, a daemon's has one; between two exchanges nodes are
 independent, so both compute the same up to the rounding of batched kernels. The cohort keeps the
-nodes' networks and takes them block by block (`p2pgan.gan.hardware`); a block holds the training
-step (`p2pgan.gan.training_step`).
+nodes' networks and takes them block by block (`p2pgan.gan.hardware`); a task says how a block
+trains (`p2pgan.gan.tasks`).
 
 Shape letters: N nodes, P parameters, B batch, Z latent, C H W image.
 """
@@ -30,7 +30,10 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.players import Adam, Player, Sgd, StepCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.stores import Stores
-from p2pgan.gan.training_step import Batch, Block, DiscriminatorStep, Feed, Game, Logits
+from p2pgan.gan.tasks import GanTask, SingleTask, Task
+from p2pgan.gan.tasks import Losses as Losses
+from p2pgan.gan.tasks import mean_losses as mean_losses
+from p2pgan.gan.training_step import Batch, Block, Feed, Game
 from p2pgan.seeds import go_to, position
 from p2pgan.types import NETS, Net
 
@@ -52,24 +55,8 @@ class Inputs:
     """Generated images that some of the real ones are replaced by, if any are."""
     private: Sequence[list[np.random.Generator]] = ()
     """Each node's streams of differential privacy, which no `Memory` holds."""
-
-
-@dataclass(frozen=True)
-class Losses:
-    """Mean losses of the iterations of one call, per node, float32 `(N,)`."""
-
-    d: np.ndarray
-    g: np.ndarray
-
-    @classmethod
-    def missing(cls, nodes: int) -> "Losses":
-        """NaN losses, for nodes that did not train."""
-        return cls(*np.full((2, nodes), np.nan, np.float32))
-
-    @classmethod
-    def joined(cls, parts: Sequence["Losses"]) -> "Losses":
-        """The losses of consecutive groups of nodes, concatenated."""
-        return cls(*(np.concatenate([getattr(part, net) for part in parts]) for net in "dg"))
+    task: Task | None = None
+    """How the nodes train; `None`: as a GAN or a single network, whichever the model is."""
 
 
 class RowViews(NamedTuple):
@@ -201,10 +188,12 @@ class Cohort:
         self.judged = self.scored  # alias
         self._threads = threads_of_calls(model, inputs.batch, machine)
         keep_freed_memory(model)
-        self._rows, self._model = rows, model
+        self._rows = rows
         self._precision = machine.precision
         self._inputs = inputs
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)
+        usual = SingleTask(model.objective, model.image_shape) if model.objective else None
+        self._task = inputs.task or usual or GanTask(self._game)
         adam = {net: adam_of(config, model, net) for net in NETS}
         ema: dict[Net, float] = {"G": config.ema, "D": 0.0}
 
@@ -361,23 +350,10 @@ class Cohort:
     def _train_block(
         self, block: Block, nodes: range, places: Sequence[int], iterations: int
     ) -> Losses:
-        chosen, model = [nodes[place] for place in places], self._model
-        if model.objective is not None:
-            shape = (len(chosen), self._inputs.batch, *model.image_shape)
-            with block.loaded(places):
-                losses = [
-                    block.learn(model.objective, batch.images.view(shape), batch.labels_NB)
-                    for batch in self._inputs.batches(chosen, iterations)
-                ]
-            return Losses(Losses.missing(len(chosen)).d, torch.stack(losses).mean(0).cpu().numpy())
+        chosen = [nodes[place] for place in places]
         feed = self._feed(chosen, iterations)
         with block.loaded(places):
-            steps = [block.iterate(feed) for _ in range(iterations)]
-        return mean_losses(
-            self._game,
-            [step for discriminator_steps, _ in steps for step in discriminator_steps],
-            [judged for _, judged in steps],
-        )
+            return self._task.train(block, feed, chosen, iterations)
 
     def _feed(self, nodes: Sequence[int], iterations: int) -> Feed:
         inputs, steps = self._inputs, self._game.discriminator_steps
@@ -392,26 +368,6 @@ class Cohort:
         )
 
 
-def mean_losses(game: Game, steps: Sequence[DiscriminatorStep], judged: Sequence[Logits]) -> Losses:
-    """Means over all discriminator steps, and over what the generator's steps had judged.
-
-    They are computed in one go: step by step takes as long as a layer. Of private images there is
-    no loss, and that of the discriminator is its loss of generated ones.
-    """
-    curves, conditional = game.loss, game.conditional
-    d_KN = _stacked([step.fake for step in steps]).value(curves.fake, conditional=conditional)
-    real = [step.real for step in steps if step.real is not None]
-    if real:
-        d_KN += _stacked(real).value(curves.real, conditional=conditional)
-    if curves.is_paired:  # both images of a pair have told its loss
-        d_KN -= _stacked(real).value(curves.real, conditional=False)
-    penalties = [step.penalty_N for step in steps if step.penalty_N is not None]
-    if penalties:
-        d_KN += torch.stack(penalties)
-    g_KN = _stacked(judged).value(curves.fooling, conditional=conditional)
-    return Losses(d_KN.mean(0).cpu().numpy(), g_KN.mean(0).cpu().numpy())
-
-
 @contextmanager
 def calls_on(threads: int) -> Iterator[None]:
     """Lets so many threads share the work of single calls of this thread, for a while."""
@@ -421,10 +377,3 @@ def calls_on(threads: int) -> Iterator[None]:
         yield
     finally:
         torch.set_num_threads(before)
-
-
-def _stacked(judged: Sequence[Logits]) -> Logits:
-    return Logits(
-        torch.stack([one.logits for one in judged]),
-        torch.stack([one.labels_NB for one in judged]),
-    )

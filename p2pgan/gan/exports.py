@@ -31,9 +31,10 @@ from p2pgan.gan.layers import (
 )
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
-from p2pgan.gan.modules.pair import ModuleNetwork
+from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.networks import Network
+from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.user_code import blamed
 
 # --------------------------------------------------------------------------------------------------
@@ -124,6 +125,12 @@ class PlainGenerator:
         if f"{Skip.__name__}(" in self.code:
             parts["names"] = "Tensor, nn"
             parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(Skip)}\n"
+        if isinstance(self.layers, SiteGenerator):
+            parts["torch"], parts["names"] = "import math\nimport torch\n", "Tensor, nn"
+            source = inspect.getsource(SiteGenerator)
+            parts["definition"] = (
+                f"from torch.nn import functional\n{parts['definition']}\n{source}\n"
+            )
         return TEXT.replace("generator", self.noun).format(**parts)
 
 
@@ -155,6 +162,8 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
     with seeded(0):  # new layers and noise draw from the caller's generator
         if isinstance(model.generator, ModuleNetwork):
             layers, code = model.generator.with_weights(vector_P), ""
+            if model.sites:
+                code = f"SiteGenerator({', '.join(map(str, (*model.image_shape[:2], classes)))})"
         else:
             parts = translated(model.generator)
             layers, code = with_weights(model.generator, parts, vector_P), _code(parts)

@@ -115,7 +115,9 @@ def node_bytes(model: Model) -> int:
 
 def blocks(model: Model, nodes: int, machine: Hardware) -> tuple[range, ...]:
     """The blocks of a cohort, by index: consecutive, and as equal as can be."""
-    if machine.block_nodes is not None:
+    if model.sites:
+        most = 1
+    elif machine.block_nodes is not None:
         most = machine.block_nodes
     elif machine.is_gpu:
         most = nodes
@@ -126,9 +128,11 @@ def blocks(model: Model, nodes: int, machine: Hardware) -> tuple[range, ...]:
 
 def workers(model: Model, nodes: int, machine: Hardware) -> int:
     """Processes that are worth it for so many nodes on a machine's threads, one thread each."""
-    # Beside a GPU autograd has threads, and refuses to work in a fork; users' modules need it.
-    if machine.is_gpu or (model.outline and torch.accelerator.device_count()):
+    # Beside a GPU autograd has threads, and refuses to work in a fork; modules need it.
+    if machine.is_gpu or ((model.outline or model.sites) and torch.accelerator.device_count()):
         return 1
+    if model.sites and 1 < machine.threads < nodes < 2 * machine.threads:
+        return nodes  # the system shares the processors more evenly than whole nodes could
     least = -(-BLOCK_BYTES_MIN // node_bytes(model))  # nodes of a process
     return max(1, min(machine.threads, int(nodes * machine.share) // least))
 
@@ -136,7 +140,7 @@ def workers(model: Model, nodes: int, machine: Hardware) -> int:
 def threads_of_calls(model: Model, batch: int, machine: Hardware) -> int:
     """Threads that share the work of single calls, where there is one process."""
     parameters = sum(network.size for network in model.networks.values())
-    return machine.threads if batch * parameters >= SHARED_WORK_MIN else 1
+    return machine.threads if model.sites or batch * parameters >= SHARED_WORK_MIN else 1
 
 
 def even(nodes: int, count: int) -> tuple[range, ...]:

@@ -161,7 +161,14 @@ def image_parts(
     """The same images, at most `IMAGES_AT_ONCE` at a time."""
     classes = model.classes if conditional else 0
     for z_KZ in latent_parts(model.latent, count, rng, classes, label):
-        yield from generated(model, vector_P, z_KZ)
+        yield from generated(model, vector_P, z_KZ if label is not None else unasked(model, z_KZ))
+
+
+def unasked(model: Model, z_KZ: Tensor) -> Tensor:
+    """Latents for images of any class. A site model draws classes as often as they occur."""
+    if model.sites and model.classes:
+        z_KZ[:, -model.classes :] = 0
+    return z_KZ
 
 
 def latent_parts(

@@ -5,10 +5,14 @@ Parameter counts that we can reproduce are tested; where a description leaves so
 """
 
 import itertools
+import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
+
+import torch
+from torch import nn
 
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan.convolutions import Conv, Deconv
@@ -24,8 +28,13 @@ from p2pgan.gan.layers import (
     relu,
     tanh,
 )
+from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
+from p2pgan.gan.modules.network import ModuleNetwork
+from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
+from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator, new_generator, views_of
 from p2pgan.types import Net
 from p2pgan.user_code import Registry, is_own
 
@@ -61,6 +70,8 @@ class Model:
     """Where the user has made or chosen it, for errors."""
     objective: Objective | None = None
     """The loss of a single network; `None`: they are a GAN. See `single`."""
+    sites: tuple[int, ...] = ()
+    """The shape of a site model's table of groups (`p2pgan.gan.sites`); empty for other models."""
 
     @property
     def networks(self) -> dict[Net, Network]:
@@ -76,6 +87,8 @@ class Model:
         Raises:
             ConfigError: if the latent has no room for them, or a user's modules are for others.
         """
+        if self.sites:
+            return _site_model(self.name, classes)
         if self.outline:
             if classes == self.classes:
                 return self
@@ -386,6 +399,56 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
     return single(Network(tuple(layers[:-1])), (1, side, side), objective, name=name)
 
 
+PROJECTED, PIXEL = "projected-", "pixel-"
+"""How the names of site models begin, with and without a pretrained network."""
+
+_SITE_MODEL: Final = re.compile(rf"({PROJECTED}|{PIXEL})([1-9][0-9]{{1,2}})(-gray)?")
+
+
+def is_site_model(name: str | None) -> bool:
+    """Whether a name is that of a site model, whose side may be any from 16 to 256 pixels."""
+    found = _SITE_MODEL.fullmatch(name or "")
+    return found is not None and 16 <= int(found[2]) <= 256
+
+
+def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = None) -> str:
+    """The site model that loses no color of images `(C, H, W)`, and no pixel up to 128."""
+    side = side or min(128, max(min(shape[1:]) for shape in shapes))
+    return f"{PROJECTED}{side}{'' if any(shape[0] >= 3 for shape in shapes) else '-gray'}"
+
+
+@cache
+def _site_model(name: str, classes: int = 0) -> Model:
+    """The default for a user's own images; `p2pgan.gan.sites` describes it."""
+    found = _SITE_MODEL.fullmatch(name)
+    assert found is not None
+    channels, side, is_projected = 1 if found[3] else 3, int(found[2]), found[1] == PROJECTED
+
+    def network(build: Callable[[], nn.Module], *identity: str) -> ModuleNetwork:
+        def made(seed: int) -> nn.Module:
+            with torch.inference_mode(False), seeded(seed):
+                return build()
+
+        traits = ModuleTraits(is_random=False, couples_samples=False)
+        layer = ModuleLayer(made(0), "--model", traits)
+        return ModuleNetwork((layer,), (name, *identity, *map(repr, layer.slots())), made)
+
+    generator = network(partial(new_generator, channels, side, classes))
+    heads = partial(SiteDiscriminator, channels, views_of(side), is_projected=is_projected)
+    return Model(
+        name=name,
+        latent=SiteGenerator.CHOOSERS + SiteGenerator.NOISE + classes,
+        image_shape=(channels, side, side),
+        classes=classes,
+        generator=generator,
+        # With the digest of the pretrained weights in it, sites compare that in their handshake.
+        discriminator=network(heads, resnet.WEIGHTS.sha256 if is_projected else ""),
+        batch_size=12,
+        learning_rate=1e-3,
+        sites=generator.slots[-1].shape,
+    )
+
+
 CLASSIFIERS: Final = {
     "classifier-digits": (8, (64, 64, 32, 10), 0),
     "classifier-mnist": (28, (784, 128, 64, 10), 0),
@@ -417,8 +480,12 @@ MODELS: dict[str, Callable[[], Model]] = {
     **{name: partial(_residual, name, *sizes) for name, sizes in RESIDUAL.items()},
 }
 
-BUILT_IN: Final = (*MODELS, *CLASSIFIERS)
-"""The names of all GANs and single networks."""
+BUILT_IN: Final = (
+    *MODELS,
+    *(f"{kind}{size}" for kind in (PROJECTED, PIXEL) for size in ("64-gray", "64", "128")),
+    *CLASSIFIERS,
+)
+"""The names of all GANs and single networks; of the site models, some examples."""
 
 OWN_MODELS = Registry[Model]("the networks", "--model FILE.py:FUNCTION")
 
@@ -452,6 +519,8 @@ def model(name: str) -> Model:
         return OWN_MODELS[name]
     if name in CLASSIFIERS:
         return _classifier(name, *CLASSIFIERS[name])
+    if is_site_model(name):
+        return _site_model(name)
     if name not in MODELS:
         raise unknown_name(ConfigError, "a model", name, BUILT_IN, "--model")
     return MODELS[name]()

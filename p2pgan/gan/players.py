@@ -476,6 +476,13 @@ class Player:
             if trained:
                 self._step(placed, _sum(total), staleness)
 
+    def step(self, gradients: Sequence[Tensor]) -> None:
+        """One optimiser step of every node, given the gradient of each trained tensor."""
+        for clock in self._running:
+            clock.steps += 1
+        for placed in self._layers:
+            self._step(placed, [gradients[i] for i in placed.positions[: placed.trained]], None)
+
     def _step(self, placed: Placed, gradients: list[Tensor], staleness: Staleness | None) -> None:
         tensors = placed.tensors[: placed.trained]
         counts = [clock.steps for clock in self._running]

@@ -12,8 +12,9 @@ import torch
 from torch import Tensor
 
 from p2pgan.gan.checkpoint import diverged
-from p2pgan.gan.latents import ask_for, generated, latent_parts
+from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
 from p2pgan.gan.models import Model
+from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import Floats
 from p2pgan.seeds import EVERYONE, stream
 
@@ -83,6 +84,8 @@ class Sampler:
             t = math.pi / 2 * step / frames
             z_KZ = math.cos(t) * z_KLZ[:, start] + math.sin(t) * z_KLZ[:, (start + 1) % latents]
             ask_for(labels_K, z_KZ, classes)
+            if self.model.sites:  # an image keeps its group, since there is no path to another
+                z_KZ[:, : SiteGenerator.CHOOSERS] = z_KLZ[:, 0, : SiteGenerator.CHOOSERS]
             dealt = zip(self.generators, torch.split(z_KZ, counts), strict=True)
             yield np.concatenate(
                 [_finite(part, node) for node, z in dealt if len(z) for part in self._of(node, z)]
@@ -94,7 +97,8 @@ class Sampler:
             name = node if label is None else f"{node}/{label}"  # no node's name has a slash
             rng = stream(self.seed, name, "sample")
             for z_KZ in latent_parts(self.model.latent, share, rng, len(self.class_names), label):
-                yield from ((node, part) for part in self._of(node, z_KZ))
+                asked_KZ = unasked(self.model, z_KZ) if label is None else z_KZ
+                yield from ((node, part) for part in self._of(node, asked_KZ))
 
     def _of(self, node: str, z_KZ: Tensor) -> Iterator[Floats]:
         factors_Z = torch.ones(self.model.latent, dtype=z_KZ.dtype)

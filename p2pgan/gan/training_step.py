@@ -1,8 +1,9 @@
 """A block of nodes: the training step, for all of them in one batched computation.
 
-This is the only training step. Gradients are taken layer by layer with pullbacks instead of being
-recorded by autograd, which for small networks takes longer than the networks' own products. The
-discriminators' side is a class of its own, since MD-GAN trains it without a generator beside it.
+This is the training step of all GANs but the site models. Gradients are taken layer by layer with
+pullbacks instead of being recorded by autograd, which for small networks takes longer than the
+networks' own products. The discriminators' side is a class of its own, since MD-GAN trains it
+without a generator beside it.
 
 Shape letters: N nodes (of the block), B batch, O outputs of the discriminator, K steps.
 """

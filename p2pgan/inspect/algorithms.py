@@ -29,6 +29,7 @@ class LogTraits(NamedTuple):
 LOG_TRAITS: Final[Mapping[str, LogTraits]] = {
     "gossip": LogTraits(),
     "gossip-ind": LogTraits(groups=APART),
+    "gossip-sites": LogTraits(groups=[("G",)]),
     "gossip-swap": LogTraits(groups=[("G",)]),
     "gossip-feedback": LogTraits(groups=[("G",)]),
     "gossip-samples": LogTraits(unmixed="whose nodes send images"),

@@ -1,13 +1,25 @@
 """The best known defaults for the keys that the user of a new run leaves unset."""
 
+import json
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, value_of
+from p2pgan.config.scorers import DINO, RANDOM
+from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, to_tables, value_of
 from p2pgan.config.training import SamplesConfig
+from p2pgan.errors import ConfigError
+from p2pgan.gan.models import PIXEL, PROJECTED, model
+from p2pgan.gan.scoring import dino, resnet
+from p2pgan.gan.scoring.resnet import fetched
 from p2pgan.library.paths import data_dir
+from p2pgan.library.remarks import warn
 from p2pgan.library.sources import Sources
+from p2pgan.mixing.algorithms import algorithm
 from p2pgan.run.defaults import KEYS, Shell, best_settings, with_settings
+from p2pgan.run.images import Say
+from p2pgan.run.prepare import with_model
+from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
     from p2pgan.comparison.directory import ComparisonDirectory
@@ -16,21 +28,78 @@ if TYPE_CHECKING:
 SAMPLED_NODES: Final = 32
 """Nodes that save samples: as many as the dashboard shows."""
 
+_PIXEL_COST: Final = "which needs no download but makes less realistic images in the same time"
 
-def open_settings(config: RunConfig, sources: Sources, shell: Shell) -> dict[str, Any]:
-    """The best values of the keys that no source names; a stored `run.toml` leaves none open."""
+
+def open_settings(
+    config: RunConfig, sources: Sources, shell: Shell, say: Say = warn
+) -> dict[str, Any]:
+    """The best values of the keys that no source names; a stored `run.toml` leaves none open.
+
+    It fetches the pretrained weights that they need, and tells `say` if it cannot.
+    """
     if sources.file is not None and RUN_TABLE in read_tables(sources.file):
         return {}
-    return best_settings(config, flat(sources.given()), shell, data_dir())
+    best = _with_weights(best_settings(config, flat(sources.given()), shell, data_dir()), say)
+    if (config.model or "").startswith(PROJECTED):
+        fetched(resnet.WEIGHTS, config.model or "")
+    return best
 
 
-def fresh(config: RunConfig, sources: Sources, shell: Shell) -> RunConfig:
+def _with_weights(best: dict[str, Any], say: Say) -> dict[str, Any]:
+    """The defaults, with others in the place of those whose pretrained weights cannot be had."""
+    name = best.get("model", "")
+    substitutes = (
+        ("model", PROJECTED, resnet.WEIGHTS, name.replace(PROJECTED, PIXEL), _PIXEL_COST),
+        ("score.scorer", DINO, dino.WEIGHTS, RANDOM, "whose FID shows only large differences"),
+    )
+    for key, needy, file, other, cost in substitutes:
+        try:
+            if best.get(key, "").startswith(needy):
+                fetched(file, best[key])
+        except ConfigError as error:
+            say(f"warning: this run takes `{key}={other}`, {cost}: {error}")
+            best = best | {key: other}
+    return best
+
+
+def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> str:
+    """A line with the options that `node start` does not take by itself; empty if there are none.
+
+    Args:
+        config: the user's settings.
+        sources: where they come from.
+        best: the defaults that the node takes.
+    """
+    wanted = best_settings(config, flat(sources.given()), "all nodes", data_dir())
+    keys = [key for key in wanted if wanted[key] != best.get(key)]
+    keys = ["algorithm"] if "algorithm" in keys else [key for key in keys if "score." not in key]
+    texts = {key: wanted[key] for key in keys}
+    texts |= {key: json.dumps(value) for key, value in texts.items() if not isinstance(value, str)}
+    options = " ".join(f"--set {shell_word(f'{key}={text}')}" for key, text in texts.items())
+    return options and f"for better images, add these options at every node: {options}"
+
+
+def fresh(config: RunConfig, sources: Sources, shell: Shell, say: Say = warn) -> RunConfig:
     """The configuration with `open_settings` filled in."""
-    best = open_settings(config, sources, shell)
+    best = open_settings(config, sources, shell, say)
     is_open = config.samples == SamplesConfig() and "samples.nodes" not in flat(sources.given())
     if best and is_open and shell == "all nodes":
         best["samples.nodes"] = SAMPLED_NODES
     return with_settings(config, best)
+
+
+def new_run_values(sources: Sources) -> dict[str, Any]:
+    """The values of a new simulation that differ from the plain ones, by key."""
+    config = with_model(fresh(sources.config(), sources, "all nodes"))
+    chosen = {
+        "batch_size": config.batch_size or model(config.model or "").batch_size,
+        "score.scorer": config.scorer,
+    }
+    if config.exchange_epochs is None:
+        chosen["exchange_every"] = config.exchange_every or algorithm(config.algorithm).usual_period
+    values, plain = flat(to_tables(config)) | chosen, flat(to_tables(RunConfig()))
+    return {key: value for key, value in values.items() if value != plain.get(key)}
 
 
 def fresh_base(
@@ -40,7 +109,7 @@ def fresh_base(
     own."""
     from p2pgan.comparison.grid import plan
 
-    given = {*flat(sources.given()), *grid.vary}
+    given = {*flat(sources.given()), *grid.vary, "algorithm"}
     if directory.is_there:
         there = config_from(directory.read().base, at=str(directory.compare_toml))
         open_keys = ("defaults", *(KEYS if base.defaults == "best" else ()))
@@ -48,7 +117,7 @@ def fresh_base(
             base, {key: value_of(there, key) for key in open_keys if key not in given}
         )
     cells = [planned for planned in plan(base, grid) if planned.cell.seed == grid.seeds[0]]
-    if not any(open_settings(planned.config, sources, "all nodes") for planned in cells):
+    if sources.file is not None and RUN_TABLE in read_tables(sources.file):
         return base
     first, *others = (best_settings(cell.config, given, "all nodes", data_dir()) for cell in cells)
     common = {
@@ -57,4 +126,4 @@ def fresh_base(
     if any(("classes" in best) != ("classes" in common) for best in (first, *others)):
         common.pop("train.conditional", None)
         common.pop("train.projection", None)
-    return with_settings(base, common)
+    return with_settings(base, _with_weights(common, warn))

@@ -16,12 +16,13 @@ from p2pgan.daemon.joining import classes_of_neighbors, overlay_file
 from p2pgan.daemon.network.keys import Keyring, folder_of
 from p2pgan.daemon.startup import NodePlan, check_addresses
 from p2pgan.data.benchmarks.read import MissingDataError
-from p2pgan.data.datasets import FOLDER, kind_of
+from p2pgan.data.datasets import DATASETS, FOLDER, kind_of
 from p2pgan.data.images.cache import remember, remembered
 from p2pgan.data.memory import is_held
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.models import model
-from p2pgan.library.defaults import open_settings
+from p2pgan.library.briefing import Forecast
+from p2pgan.library.defaults import held_back, open_settings
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.paths import data_dir
 from p2pgan.library.sources import Sources
@@ -50,9 +51,14 @@ def plan_node(
     Raises:
         P2PGanError: if it cannot run.
     """
-    return (
+    plan, experiment = (
         _plan(sources, options, say) if member is None else _joining(sources, member, options, say)
     )
+    is_trained = plan.node in experiment.shards and not options.resume
+    if is_trained and experiment.data_name not in DATASETS:
+        for line in Forecast.of(experiment, is_one_node=True).lines():
+            say(line)
+    return plan, experiment
 
 
 def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, Experiment]:
@@ -68,9 +74,11 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     data = config.data
     is_hub = COORDINATOR in (options.id, options.role)
     plain = with_model(config)
-    best = open_settings(config, sources, "one node") if there is None else {}
+    best = open_settings(config, sources, "one node", say) if there is None else {}
     if "model" in best:
         say(f"`{best['model']}` fits these images; if other sites' differ, all name one `--model`")
+    if there is None and (advice := held_back(config, sources, best)):
+        say(advice)
     config = _with_agreed_classes(with_settings(config, best), options)
     experiment = prepare(config, data_dir(), say, is_coordinator=is_hub)
     roles.check_algorithm(experiment)

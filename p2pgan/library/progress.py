@@ -21,7 +21,6 @@ from p2pgan.inspect.progress import left_text, mean_fid, time_left_s
 from p2pgan.inspect.text import printable
 from p2pgan.library.tracking import Tracking
 from p2pgan.record import schema
-from p2pgan.run.images import check_small, has_own
 from p2pgan.sim.lockstep.simulation import Simulation
 
 if TYPE_CHECKING:
@@ -208,21 +207,13 @@ STOPPING_ALL = "Stopping all nodes; Ctrl-C again stops at once."
 def round_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[[Simulation], None], Callable[[], None]]]:
-    """Yields the callbacks of a lockstep bar: after a round, and at an interrupt.
-
-    The first round also warns of own shards that are too small.
-    """
+    """Yields the callbacks of a lockstep bar: after a round, and at an interrupt."""
     console = Console(stderr=True, quiet=not is_shown)
 
     def on_interrupt() -> None:
         console.print(f"{STOPPING}\n{KEPT}")
 
     def on_round(simulation: Simulation) -> None:
-        experiment = simulation.experiment
-        if simulation.round == 1 and has_own(experiment.config):
-            check_small(
-                experiment.config, experiment.shards, lambda line: print_line(console, line)
-            )
         if tracking:
             tracking.follow(simulation.directory.path)
         bar.show(simulation)
@@ -246,6 +237,11 @@ def virtual_progress(
 
     with bar, reading_progress(partial(print_line, console)):
         yield show, lambda: console.print(f"{STOPPING_ALL}\n{KEPT}")
+
+
+def stderr_lines(*, is_shown: bool = True) -> Callable[[str], None]:
+    """A function that prints a line where progress is shown."""
+    return partial(print_line, Console(stderr=True, quiet=not is_shown))
 
 
 def print_line(console: Console, line: str) -> None:

@@ -169,10 +169,13 @@ class ScoreSettings(TypedDict, total=False):
     """Generated images per score (thesis: 500). Compare FIDs of equal sizes only. Of a single
     network, the most test examples; a new run takes 10,000."""
     scorer: str | None
-    """The feature network. `None`: the data set's classifier, or for own images `random`, which is
-    untrained and shows only large differences. `resnet18` sees more (ImageNet-1k,
-    `timm/resnet18.a1_in1k`, Apache 2.0, 47 MB fetched once from huggingface.co). It and `inception`
-    need the extra of their name."""
+    """The feature network. `None`: the data set's classifier, or else `random`, which is untrained
+    and shows only large differences. A new run on your own images takes `dinov2`. It and `resnet18`
+    are downloaded once from huggingface.co; `inception` needs the extra of its name."""
+    all_sites: bool
+    """Do not reward a generator for forgetting other sites. A simulation scores it against the test
+    images of all sites; a daemon scores the images that it makes for its own site, and keeps the
+    best by the shared score if there is one."""
     final_samples: int
     """Images per generator for the final quality (FID, MS, precision, recall, classes, nearest
     training images); 0: off."""
@@ -559,7 +562,8 @@ class Settings(TypedDict, total=False):
     """Accept an overlay in several pieces."""
     dataset: str
     """`digits`, `mnist`, `cifar10`; `folder:PATH`: any images, cut into shards; `sites:PATH`: a
-    private subfolder per node; `own`: each daemon's `data`. Subfolders with images are classes."""
+    private subfolder per node, or with `sites:A|B|` a path for each; `own`: each daemon's `data`.
+    Subfolders with images are classes."""
     classes: list[str] | tuple[str, ...]
     """Ordered class names for own images; a node may lack some. Empty: the overlay file's, or the
     first node's."""
@@ -567,14 +571,17 @@ class Settings(TypedDict, total=False):
     """Total training images, chosen at random; `None`: all. Fewer show long-run effects sooner."""
     partition: str
     """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
+    size: int | None
+    """Side in pixels, 16 to 256, of the model that a new run chooses for your own images. `None`:
+    theirs, up to 128."""
     start_from: str | None
     """A checkpoint of the same model that all nodes start from (`--from`), with new optimisers and
     iteration count."""
     iterations: int
     """Generator steps per node; with `fl.fraction`, if it is in every round."""
     exchange_every: int | None
-    """Iterations between exchanges; `None`: by `exchange_epochs`, else 20 (`gossip-swap` 1,
-    `gossip-feedback` 5)."""
+    """Iterations between exchanges; `None`: by `exchange_epochs`, else 20 (`gossip-sites` 24,
+    `gossip-swap` 1, `gossip-feedback` 5)."""
     exchange_epochs: float | None
     """Passes over the shard between exchanges; excludes `exchange_every`."""
     batch_size: int | None
@@ -590,8 +597,8 @@ class Settings(TypedDict, total=False):
     """Folder of `p2pgan keys new`, to encrypt and authenticate daemons, or `none`. `auto`: the
     run's folder `keys` if there is one; `up` makes it."""
     defaults: Literal["best", "plain"]
-    """`best`: a new run takes the best known model, loss, rates, moments and running mean unless
-    set, and uses classes where it can. `plain`: the listed defaults, those of 0.1.0."""
+    """`best`: a new run takes the best known values of the keys that are not set, as
+    `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
     revision: int
     """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
     records."""

@@ -6,10 +6,11 @@ from typing import Literal, Unpack
 from p2pgan.config.run import RunConfig
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
 from p2pgan.library.arguments import Arguments, read_arguments, with_settings
+from p2pgan.library.briefing import brief
 from p2pgan.library.defaults import fresh
 from p2pgan.library.grids import recipe_layers
 from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
-from p2pgan.library.progress import round_progress, virtual_progress
+from p2pgan.library.progress import round_progress, stderr_lines, virtual_progress
 from p2pgan.library.remarks import warn
 from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
@@ -104,10 +105,12 @@ def _begin(
     """Plays a new run; where it lies."""
     wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
     check_clock(wanted, clock)
-    warn(given.sources.unread(wanted))
     wanted = fresh(wanted, given.sources, "all nodes")
+    warn(given.sources.unread(wanted))
     if given.images is not None:
         given.warn_of_fitting(with_model(wanted))
+    if is_shown:
+        brief(wanted, stderr_lines())
     path = temporary(wanted.algorithm) if out is None else absolute(out)
     with deferred_sigterm():
         _play(wanted, clock, path, tracking, is_shown=is_shown)

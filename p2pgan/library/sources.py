@@ -7,7 +7,7 @@ arguments in Python.
 import functools
 import sys
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,8 +16,10 @@ from p2pgan.config.spelling import toml_value as toml_value
 from p2pgan.config.spelling import typed_value, variable_value
 from p2pgan.config.toml import config_from, flat, merge, nested, read_settings
 from p2pgan.config.virtual import VirtualConfig
-from p2pgan.errors import ConfigError, unknown_name
+from p2pgan.errors import ConfigError, DataError, unknown_name
+from p2pgan.library.paths import PathLike, absolute
 from p2pgan.run.own_code.loading import admitted
+from p2pgan.types import SITE_SEPARATOR
 
 CLOCKS = ("lockstep", "virtual")
 
@@ -25,7 +27,7 @@ ENVIRONMENT_PREFIX = "P2PGAN_"
 Layer = tuple[Mapping[str, Any], str]
 """Tables as in TOML, and where they come from."""
 
-NOT_CONFIGURATION = frozenset({"P2PGAN_DATA_DIR"})
+NOT_CONFIGURATION = frozenset({"P2PGAN_DATA_DIR", "P2PGAN_WEIGHTS_DIR"})
 """Variables with our prefix that say something else."""
 
 
@@ -62,6 +64,37 @@ class Sources:
             ConfigError: as `config`.
         """
         return _merged([tables for tables, _ in self._checked(())])
+
+    def with_sites(self, paths: Sequence[PathLike]) -> "Sources":
+        """The same with each of these paths as a site; unchanged if there is none."""
+        for path in paths:
+            if SITE_SEPARATOR in str(absolute(path)):
+                expected, hint = f"a path without `{SITE_SEPARATOR}`", "rename it, or link to it"
+                raise ConfigError(expected=expected, got=f"`{path}`", at="PATH", hint=hint)
+        listed = "".join(f"{absolute(path)}{SITE_SEPARATOR}" for path in paths)
+        return self._with_images(paths, f"sites:{listed}")
+
+    def with_data(self, paths: Sequence[PathLike]) -> "Sources":
+        """The same with `--data`: one path is cut into shards, and several are a site each."""
+        if len(paths) != 1:
+            return self.with_sites(paths)
+        return self._with_images(paths, f"folder:{absolute(paths[0])}")
+
+    def _with_images(self, paths: Sequence[PathLike], dataset: str) -> "Sources":
+        from p2pgan.data.images.archive import archive_of
+
+        if not paths:
+            return self
+        for path in paths:
+            if not (absolute(path).exists() or archive_of(absolute(path))):
+                raise DataError(expected="images", got="no such file or folder", at=str(path))
+        if named := [tables["dataset"] for tables, _ in self._typed if "dataset" in tables]:
+            hint = "leave one of the two out"
+            got = f"`{named[-1]}` as well"
+            raise ConfigError(
+                expected="the paths of images alone", got=got, at="dataset", hint=hint
+            )
+        return replace(self, options={**self.options, "dataset": dataset})
 
     def unread(self, config: RunConfig) -> str:
         """A line that names the settings given that do nothing with this algorithm, if any."""

@@ -68,7 +68,8 @@ class Traits(NamedTuple):
     """What only daemons read."""
     system: SystemName = "peers"
     is_tuned: bool = True
-    """Whether `run.defaults` has measured settings for it, beyond learning rates on digits."""
+    """False if it exchanges discriminators, feedback or images; `node start` then holds more
+    defaults back (`run.defaults`)."""
 
 
 TRAITS: Final[Mapping[Family, Traits]] = {
@@ -193,6 +194,11 @@ class Algorithm:
     def mixed(self) -> tuple[Net, ...]:
         """The networks that go into a mean."""
         return tuple(net for nets in self.groups for net in nets)
+
+    @property
+    def shared(self) -> tuple[Net, ...]:
+        """The networks that may leave a node, also in a vote or as a newcomer's first ones."""
+        return self.mixed if self.family == "average" else NETS
 
     def reads(self, key: str) -> bool:
         """Whether a key of the configuration can matter to its rounds."""
@@ -357,6 +363,7 @@ ALGORITHMS = {
         Algorithm(name="centralised", is_pooled=True),
         Algorithm(name="gossip", groups=(("G", "D"),)),
         Algorithm(name="gossip-ind", groups=(("G",), ("D",))),
+        Algorithm(name="gossip-sites", groups=(("G",),), usual_period=24),
         Algorithm(name="gossip-swap", groups=(("G",),), swapped=("D",), usual_period=1),
         Algorithm(name="gossip-feedback", groups=(("G",),), asks=True, usual_period=5),
         Algorithm(name="gossip-samples", groups=((),), merging="keep"),

@@ -82,7 +82,7 @@ from p2pgan.run.plan import RunPlan
 from p2pgan.run.updates import most_update_bytes
 from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.types import COORDINATOR, NETS, Net
+from p2pgan.types import COORDINATOR, Net
 
 Snapshot = Mapping[Net, bytes]
 
@@ -383,7 +383,7 @@ def _last_step(
     schedule = Schedule(plan.rehearsed_rounds)
     return LastStepSettings(
         name="agree",
-        groups=(NETS,),
+        groups=(plan.algorithm.shared,),
         around=around,
         rounds=schedule.rounds,
         voter=Voter(node),

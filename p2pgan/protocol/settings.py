@@ -394,12 +394,17 @@ class PeerSettings(NodeSettings):
         """The receivers of a group; `taken` get the other group in this round."""
         return self.draw(ready) if self.draw_apart is None else self.draw_apart(ready, taken)
 
+    @property
+    def gift_nets(self) -> Nets:
+        """The networks that a newcomer gets: none that its neighbors keep to themselves."""
+        return self.groups[0] if self.exchange == "push" and len(self.groups) == 1 else NETS
+
     def groups_for(self, purpose: Purpose) -> tuple[Nets, ...]:
         """Networks that a vector may carry for that purpose; empty: there are no such vectors."""
         if purpose == "sums":
             return ((),) if self.common is not None else ()
         if purpose == "gift":
-            return (NETS,) if self.around is not None and self.around.is_new else ()
+            return (self.gift_nets,) if self.around is not None and self.around.is_new else ()
         if purpose == "swap":
             return (self.swap.nets,) if self.swap is not None else ()
         step = self.last_step

@@ -477,10 +477,31 @@ SINGLE: Final = (
             "`{default}`, for a single network: this setting needs a GAN"),
 )
 
+_SITE_MODEL: Final = "model=projected-*|pixel-*"
+_ENGINE: Final = "the `res-` models have it"
+SITE_MODELS: Final = (
+    Refusal({"swap", "feedback", "images", "split"}, f"{_ALWAYS} & {_SITE_MODEL}",
+            "an algorithm that averages generators, such as `gossip-sites`",
+            "the `res-` models go with all algorithms", "model={config.model}"),
+    Refusal(ALL, "train.loss!=hinge|nonsaturating|minimax|lsgan or train.discriminator_steps or "
+            f"train.projection or train.init or replay.share or score.discriminators or {_PRIVATE} "
+            f"& {_SITE_MODEL}",
+            "`{default}`, since this model does not support the setting", _ENGINE,
+            "model={config.model}"),
+    Refusal(ALL, f"batch_size=1 & {_SITE_MODEL}", "2 or more, since images of a batch are compared",
+            beside="model={config.model}"),
+    Refusal({"federated"}, f"{_RULE} & {_SITE_MODEL}",
+            "`mean`: a coordinator's rule would drop the sizes of the sites", "take `gossip-sites`",
+            "model={config.model}"),
+    Refusal(ALL, f"robust.score_gate & algorithm!=gossip-sites & {_SITE_MODEL}",
+            "0 where the discriminators of this model travel", "take `gossip-sites`",
+            "model={config.model}"),
+)
+
 TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
     "in every clock": (*SECURE, *PARTIES, *TRAINING, *TOGETHER, *RULES, *WEIGHTING, *ATTACKS,
                        *CODEC, *CHANGES, *IMAGES,
-                       *VOTES, *GATE, *TRACKING, *PRIVACY, *SGD),
+                       *VOTES, *GATE, *TRACKING, *PRIVACY, *SGD, *SITE_MODELS),
     "with a single network": SINGLE,
     "on an overlay with a schedule": SCHEDULE,
     "where the schedule gives shares (`base`)": SHARES,

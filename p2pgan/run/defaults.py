@@ -1,15 +1,17 @@
 """The best known settings, for the keys that the user of a new run leaves open.
 
-`RunConfig` has the plain values, which stored runs, recipes and handshakes rest on. These are laid
-over it before a run begins, and `run.toml` keeps the result. `docs/results/quality.md` has what
-was measured.
+`RunConfig` has the plain values, which stored runs, recipes and handshakes rest on. The rows of
+`TABLE` are laid over it before a run begins, and `run.toml` keeps the result.
+`docs/reference/defaults.md` is made of the table.
 """
 
+from collections import Counter
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import DINO
 from p2pgan.config.toml import (
     RUN_TABLE,
     config_from,
@@ -22,16 +24,25 @@ from p2pgan.config.toml import (
     value_of,
 )
 from p2pgan.data.datasets import DATASETS, FOLDER, SITES, folder_at, kind_of
+from p2pgan.data.examples import Examples
 from p2pgan.data.folder import class_names
-from p2pgan.data.images.sources import usual_shape
+from p2pgan.data.images.sources import Survey, survey
 from p2pgan.data.own import site_places
 from p2pgan.gan.checkpoint import about_of
-from p2pgan.gan.models import BUILT_IN, RESIDUAL, fitting_model, is_single, model
+from p2pgan.gan.models import (
+    BUILT_IN,
+    RESIDUAL,
+    fitting_model,
+    fitting_site_model,
+    is_single,
+    is_site_model,
+    model,
+)
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.run import compatibility
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
-from p2pgan.run.systems import system_of
 from p2pgan.types import NETS
 
 Shell = Literal["all nodes", "one node"]
@@ -44,6 +55,12 @@ DIGITS: Final = tuple("0123456789")
 GAMMA: Final = 0.1
 """Weight of the penalties R1 and R2 at 28 x 28; it grows with the number of pixels."""
 
+_CLASSES_MAX: Final = 50
+_CLASS_IMAGES_MIN: Final = 20
+"""More subfolders, or smaller ones on average, are more likely patients or days than classes."""
+
+_MANY_NODES: Final = 20
+
 
 def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, Any]:
     rates = {"train.learning_rate_g": rate_g, "train.learning_rate_d": rate_d}
@@ -51,6 +68,7 @@ def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, An
 
 
 OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
+    "site model": _adam("hinge", 2e-3, 2e-3, 0.0),
     "mlp-digits": _adam("hinge", 3e-3, 3e-3, 0.0),
     "mlp-mnist-small": _adam("hinge", 4e-3, 4e-3, 0.0),
     "mlp-mnist": _adam("hinge", 2e-3, 2e-3, 0.0),
@@ -67,12 +85,63 @@ OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
 SINGLE: Final = {"train.beta1": 0.9, "score.samples": 10_000}
 """For a single network."""
 
-KEYS: Final = (
-    *("model", "classes", "train.conditional", "train.ema", "train.gradient_penalty"),
-    *("train.projection", "score.samples", "gate.norm"),
-    *OPTIMISERS["mlp-digits"],
+
+class Found(NamedTuple):
+    """A value that depends on the run; the text says how, for the reference page."""
+
+    text: str
+
+
+_SITE_MODEL: Final = Found("`projected-SIDE`, with `-gray` if no site has colour")
+_SMALL_MODEL: Final = Found("the smallest `res-` model that fits the images, or `mlp-digits`")
+_CLASSES: Final = Found("the names in the data")
+_PENALTY: Final = Found(f"{GAMMA} up to 28 x 28, and in proportion to the pixels above")
+
+
+class Row(NamedTuple):
+    """Settings for the runs that have all traits in `when` and none in `unless`; see `_traits`."""
+
+    when: tuple[str, ...]
+    values: Mapping[str, Any]
+    unless: tuple[str, ...] = ()
+
+
+# fmt: off
+TABLE: Final = (
+    Row(("own images", "over 16 pixels"), {"model": _SITE_MODEL}),
+    Row(("own images",), {"model": _SMALL_MODEL}),
+    Row(("site model",), {"algorithm": "gossip-sites"}),
+    Row(("gossip-sites",), {"codec.format": "int8"}),
+    Row(("gossip-sites",), {"exchange.draw": "push", "exchange.fanout": 2}, unless=("other draw",)),
+    Row(("gossip-sites",), {"final": "average"}, unless=("early stopping",)),
+    *(Row((name,), values) for name, values in OPTIMISERS.items()),
+    Row(("mlp-digits", "swaps, feedback or images"), _adam("nonsaturating", 3e-3, 3e-3, 0.0)),
+    Row(("relativistic", "built-in GAN"), {"train.gradient_penalty": _PENALTY}),
+    Row(("built-in GAN",), {"train.ema": 0.997}, unless=("averaging coordinator",)),
+    Row(("built-in GAN", "built-in data", "all classes seen"), {"train.conditional": True}),
+    Row(("site model", "class folders"), {"train.conditional": True}),
+    Row(("built-in GAN", "conditional"), {"classes": _CLASSES}),
+    Row(("built-in GAN", "built-in data", "all classes seen", "hinge or nonsaturating"),
+        {"train.projection": True}),
+    Row(("own images", "over 16 pixels"),
+        {"score.scorer": DINO, "score.samples": 256, "score.times": 4}, unless=("single network",)),
+    Row(("own images",), {"score.all_sites": True}, unless=("single network",)),
+    Row(("single network",), SINGLE),
+    # The layers of a user's network follow the scale of its data, which no gate knows.
+    Row(("single network", "own code"), {"gate.norm": 0.0}),
 )
+"""The first row that sets a key wins. A row is passed over if it names another loss than the run
+has, or if `compatibility` would refuse the run because of it."""
+# fmt: on
+
+KEYS: Final = tuple(dict.fromkeys(key for row in TABLE for key in row.values))
 """The keys that this module may set."""
+
+_PAIRED: Final = (
+    *("algorithm", "codec.format", "final", "exchange_every", "score.scorer"),
+    *("train.conditional", "train.projection"),
+)
+"""Defaults with which a node could not pair with one of the previous release."""
 
 
 def best_settings(
@@ -88,39 +157,29 @@ def best_settings(
         given |= {"train.beta1", "train.beta2"}
     if config.train.learning_rate is not None:
         given |= {"train.learning_rate_g", "train.learning_rate_d"}
-    start = {key: value for key, value in _of_start(config).items() if key not in given}
-    if is_single(start.get("model") or config.model) and config.defaults == "best":
-        # Layers of a user's network follow the scale of its data, which no gate knows.
-        usual = SINGLE | ({"gate.norm": 0.0} if "model" in own_code(config) else {})
-        return start | {key: value for key, value in usual.items() if key not in given}
-    if not _is_searched(config, shell):
-        return start
-    if not algorithm(config.algorithm).traits.is_tuned:
-        return start | _rates(with_settings(config, start), given, shell)
-    config, given = with_settings(config, start), {*given, *start}
-    best = _sized(config, shell, data_dir)
-    pair = model(best.get("model") or with_model(config).model or "")
-    optimiser = OPTIMISERS.get(pair.name, {})
-    if "train.loss" not in given or config.train.loss == optimiser.get("train.loss"):
-        best |= optimiser
-    if shell == "one node" and _moments_travel(config):
-        best.pop("train.beta1", None)
-    if best.get("train.loss", config.train.loss) == "relativistic":
-        best["train.gradient_penalty"] = round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
-    best |= system_of(config).best_settings
-    # A node of 0.1.0 would refuse a conditional neighbor; names of own classes are told to peers.
-    is_public = config.dataset in DATASETS and config.data is None
-    is_usual = is_public and config.partition == "iid" and shell != "one node"
-    is_usual = is_usual and len(config.classes) in (0, len(DIGITS))
-    if config.train.conditional if "train.conditional" in given else is_usual:
-        best["train.conditional"] = True
-        if is_public and not pair.classes:
-            best["classes"] = list(DIGITS)
-        elif kind_of(config.dataset) == FOLDER and config.data is None and shell != "one node":
-            best["classes"] = class_names(folder_at(config.dataset.partition(":")[2], data_dir))
-        if is_usual and best.get("train.loss") in ("hinge", "nonsaturating"):
-            best["train.projection"] = True
-    return start | {key: value for key, value in best.items() if key not in given}
+    best = {key: value for key, value in _of_start(config).items() if key not in given}
+    config = with_settings(config, best)
+    if config.defaults == "plain" or (_is_untuned(config) and not is_single(config.model)):
+        return best
+    sites, held = _surveys(config, data_dir), _held_back(config, shell)
+    traits = _traits(config, sites)
+    for row in TABLE:
+        if not traits.issuperset(row.when) or not traits.isdisjoint(row.unless):
+            continue
+        values = {key: value for key, value in row.values.items() if key not in {*given, *best}}
+        if values.get("model") in held or not held.isdisjoint(values.keys() - {"train.beta1"}):
+            continue
+        values = {
+            key: _resolved(value, config, sites, data_dir) if isinstance(value, Found) else value
+            for key, value in values.items()
+            if key not in held
+        }
+        values = {key: value for key, value in values.items() if value not in (None, [])}
+        changed = with_settings(config, values)
+        has_its_loss = row.values.get("train.loss", changed.train.loss) == changed.train.loss
+        if values and has_its_loss and _conflicts(changed) <= _conflicts(config):
+            config, best, traits = changed, best | values, _traits(changed, sites)
+    return best
 
 
 def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
@@ -129,26 +188,110 @@ def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     return config_from(merge(to_tables(config), *changes), at="defaults")
 
 
-def _rates(config: RunConfig, given: Collection[str], shell: Shell) -> dict[str, Any]:
-    """For algorithms that exchange discriminators, feedback or images; their loss stays."""
-    if with_model(config).model != "mlp-digits" or config.train.loss != "nonsaturating":
-        return {}
-    if shell == "one node" and _moments_travel(config):
-        return {}
-    usual = OPTIMISERS["mlp-digits"]
-    return {key: usual[key] for key in usual.keys() - {"train.loss", *given}}
+def _is_untuned(config: RunConfig) -> bool:
+    return config.privacy.is_on or config.md.asynchronous or config.virtual.train != "networks"
 
 
-def _moments_travel(config: RunConfig) -> bool:
-    """With `beta1=0` one moment less would then travel, which a node of 0.1.0 refuses."""
-    return any(algorithm(config.algorithm).moments(net, config) == "travel" for net in NETS)
+def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
+    """The words by which rows refer to a run, among them its model, algorithm and loss."""
+    name, chosen = with_model(config).model or "", algorithm(config.algorithm)
+    is_own, labels = "model" in own_code(config), sum((site.labels for site in sites), Counter())
+    is_built_in = config.dataset in DATASETS and config.data is None
+    are_classes = 2 <= len(labels) <= min(_CLASSES_MAX, labels.total() / _CLASS_IMAGES_MIN)
+    sees_all = config.partition == "iid" or chosen.is_pooled or bool(chosen.swapped)
+    holds = {
+        "own images": not is_built_in,
+        "built-in data": is_built_in,
+        "over 16 pixels": bool(config.size) or any(min(site.shape[1:]) > 16 for site in sites),
+        "class folders": are_classes and all(site.labels for site in sites),
+        "all classes seen": sees_all and len(config.classes) in (0, len(DIGITS)),
+        "site model": is_site_model(name),
+        "single network": is_single(name),
+        "built-in GAN": not is_own and not is_single(name),
+        "own code": is_own,
+        "swaps, feedback or images": not chosen.traits.is_tuned,
+        "averaging coordinator": chosen.is_federated,
+        "many nodes": (config.nodes or 0) > _MANY_NODES,
+        "conditional": config.train.conditional,
+        "hinge or nonsaturating": config.train.loss in ("hinge", "nonsaturating"),
+        "other draw": config.exchange.draw not in ("auto", "push"),
+        "early stopping": config.score.patience > 0,
+    }
+    return {name, chosen.name, config.train.loss, *(trait for trait in holds if holds[trait])}
+
+
+def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Path) -> Any:
+    """The value for this run; `None` or empty if there is nothing to set."""
+    shapes, pair = [site.shape for site in sites], model(with_model(config).model or "")
+    if value == _PENALTY:
+        return round(GAMMA * max(1, pair.image_shape[1] / 28) ** 2, 1)
+    if value == _SITE_MODEL:
+        return fitting_site_model(shapes, config.size)
+    if value == _SMALL_MODEL:
+        sized = [(shape[0], config.size or shape[1], config.size or shape[2]) for shape in shapes]
+        return fitting_model(sized) if sized else None
+    if config.data is None and kind_of(config.dataset) == FOLDER:
+        return class_names(folder_at(config.dataset.partition(":")[2], data_dir))
+    is_built_in = config.dataset in DATASETS and config.data is None
+    return list(DIGITS) if is_built_in and not pair.classes else None
+
+
+def _conflicts(config: RunConfig) -> set[tuple[int, str]]:
+    """The rows of `compatibility` that refuse a configuration whatever its clock."""
+    chosen = algorithm(config.algorithm)
+    rows = (*compatibility.TABLE["in every clock"], *compatibility.VIEWS)
+    return {
+        (place, key)
+        for place, row in enumerate(rows)
+        if row.concerns(chosen)
+        for key in row.refused(config)
+    }
+
+
+def _held_back(config: RunConfig, shell: Shell) -> set[object]:
+    """The keys and models that `node start` leaves plain, so that it pairs with a node of the
+    previous release that was given the same options."""
+    chosen = algorithm(config.algorithm)
+    if shell == "all nodes":
+        return set()
+    if chosen.name == "gossip-sites" or is_site_model(config.model):
+        return {"train.conditional"}  # peers would be told the names of the classes
+    if is_single(config.model):
+        return set()
+    if chosen.has_coordinator:  # its handshake holds all settings
+        return {*KEYS}
+    held: set[object] = {*_PAIRED, _SITE_MODEL}
+    if config.data is None and kind_of(config.dataset) == FOLDER:
+        held |= {"model", "classes"}
+    if not chosen.traits.is_tuned:  # that release chooses neither for these algorithms
+        held |= {"model", "train.loss"}
+    if any(chosen.moments(net, config) == "travel" for net in NETS):
+        held.add("train.beta1")  # with 0, one moment less would travel
+    return held
+
+
+def _surveys(config: RunConfig, data_dir: Path) -> list[Survey]:
+    """A first look at each set of the user's images that is readable."""
+    kind, path = kind_of(config.dataset), config.dataset.partition(":")[2]
+    if (given := held_images(config)) is not None:
+        places = [*given.sites.values()]
+    elif config.data is not None:
+        places = [Path(config.data).expanduser()]
+    elif kind == SITES:
+        places = [place for _, place in site_places(Path(path).expanduser())]
+    else:
+        places = [folder_at(path, data_dir)] if kind == FOLDER else []
+    images = [place for place in places if not isinstance(place, Examples)]
+    return [found for place in images if (found := survey(place))]
 
 
 def _of_start(config: RunConfig) -> dict[str, Any]:
     """The built-in model of `start_from`, and its classes as its run or else its layout tells."""
     path = Path(config.start_from or "").expanduser()
     about = about_of(path) if config.start_from else None
-    if about is None or about.model not in BUILT_IN or config.model not in (None, about.model):
+    if about is None or config.model not in (None, about.model):
+        return {}
+    if about.model not in BUILT_IN and not is_site_model(about.model):
         return {}
     pair, values = model(about.model), dict[str, Any](model=about.model)
     run_toml = RunDirectory(path.resolve().parent.parent.parent).run_toml
@@ -163,28 +306,3 @@ def _of_start(config: RunConfig) -> dict[str, Any]:
     elif not pair.classes:
         values["train.conditional"] = False
     return values
-
-
-def _is_searched(config: RunConfig, shell: Shell) -> bool:
-    if config.defaults == "plain" or config.md.asynchronous or "model" in own_code(config):
-        return False
-    if config.privacy.is_on or config.virtual.train != "networks":
-        return False
-    # The handshake of a coordinator holds all settings, and a worker may run another version.
-    return shell != "one node" or not algorithm(config.algorithm).has_coordinator
-
-
-def _sized(config: RunConfig, shell: Shell, data_dir: Path) -> dict[str, Any]:
-    """The model that fits a user's files, where none is named."""
-    if config.model is not None or held_images(config) is not None:
-        return {}
-    kind, path = kind_of(config.dataset), config.dataset.partition(":")[2]
-    places = []
-    if config.data is not None:
-        places = [Path(config.data).expanduser()]
-    elif kind == SITES:
-        places = [place for _, place in site_places(Path(path).expanduser())]
-    elif kind == FOLDER and shell != "one node":  # there, 0.1.0 takes `cnn-celeba`
-        places = [folder_at(path, data_dir)]
-    shapes = [shape for place in places if (shape := usual_shape(place))]
-    return {"model": fitting_model(shapes)} if shapes else {}

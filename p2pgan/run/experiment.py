@@ -26,11 +26,16 @@ from p2pgan.gan.cohort import Cohort, Inputs
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.judges import Asking
 from p2pgan.gan.latents import LatentSource, LatentStreams
+from p2pgan.gan.losses import loss
+from p2pgan.gan.models import PROJECTED
+from p2pgan.gan.scoring import resnet
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.scoring.sums import (
     SharedReference,
     everybody,
 )
+from p2pgan.gan.sites.groups import Groups
+from p2pgan.gan.sites.task import SiteTask
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
@@ -156,6 +161,8 @@ class Experiment(RunPlan):
                 expected=error.expected, got=error.got, at=f"--from {path}", hint=hint
             ) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
+        if self.size_table is not None:  # the sites of the earlier run are not those of this one
+            self.size_table.view(vectors["G"]).zero_()
         if not all(vector_P.isfinite().all() for vector_P in vectors.values()):
             raise CheckpointError(
                 expected="finite weights", got="networks that have diverged", at=f"--from {path}"
@@ -226,7 +233,25 @@ class Experiment(RunPlan):
             samplers=batches.samplers,
             stores=self._stores(nodes),
             private=batches.streams if isinstance(batches, PrivateBatches) else (),
+            task=self._site_task(nodes),
         )
+
+    def _site_task(self, nodes: Sequence[str]) -> SiteTask | None:
+        """How these nodes train, if the model is a site model."""
+        if (table := self.size_table) is None:
+            return None
+        data, seed, backbone = self.lessons, self.config.seed, None
+        if self.model.name.startswith(PROJECTED):
+            weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, self.model.name))
+            backbone = resnet.ResNetFeatures(weights, stream(0, EVERYONE, "scorer"))
+            backbone.requires_grad_(False).to(self.device)
+        labels, shape = data.labels * bool(self.model.classes), (table.shape[0], table.shape[2])
+        groups = [
+            Groups.of(data.images, labels, self.shards[node], shape, stream(seed, node, "clusters"))
+            for node in nodes
+        ]
+        curves = loss(self.config.train.loss)
+        return SiteTask(nodes=nodes, groups=groups, table=table, loss=curves, backbone=backbone)
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
         """These nodes' stores of generated images, if they learn from any."""

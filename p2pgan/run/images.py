@@ -35,6 +35,7 @@ from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.overlay.graph import composed
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import SITE_SEPARATOR
 from p2pgan.user_code import is_own
 
 BY_HEART: Final = 200
@@ -290,6 +291,8 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
         say(f"other nodes are told the names of the classes, so that they have the same: {names}")
     kind, _, path = config.dataset.partition(":")
     place = path if is_held(path) else Path(path).expanduser().absolute()
+    if path.endswith(SITE_SEPARATOR):
+        place = "".join(f"{each.absolute()}{SITE_SEPARATOR}" for _, each in site_places(Path(path)))
     dataset = f"{SITES}:{place}" if kind == SITES else OWN
     return msgspec.structs.replace(
         config,
@@ -311,7 +314,7 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
         if len(shard) < BY_HEART and not (config.privacy.is_on or config.scorer in OF_SINGLE):
             say(
                 f"warning: {len(shard)} images{whose} to train on: fewer than {BY_HEART} are "
-                "learned by heart, and who gets the discriminator can tell which they were"
+                "learned by heart, and the networks that leave the site can reveal them"
             )
         if len(shard) >= batch:
             continue
@@ -354,6 +357,15 @@ def check_apart(config: RunConfig) -> None:
                 at=f"--{key.replace('_', '-')}",
                 hint=hint,
             )
+
+
+def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
+    """What the owner of the images calls each node's site; the node's id where it has no name."""
+    kind, _, path = config.dataset.partition(":")
+    names = (
+        [name for name, _ in site_places(Path(path))] if kind == SITES and not is_held(path) else []
+    )
+    return _dealt({name: name for name in (names if len(names) == len(nodes) else nodes)}, nodes)
 
 
 def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None:

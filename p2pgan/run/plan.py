@@ -6,6 +6,7 @@ State machines are built from a plan alone, so they run with real networks and w
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -22,6 +23,7 @@ from p2pgan.errors import OverlayError
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.scoring.sums import SharedReference
+from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.attacks import Liar, attackers
@@ -153,6 +155,25 @@ class RunPlan(ABC):
             return ""
         names = repr(self.class_names).encode()
         return hashlib.blake2b(names, digest_size=8).hexdigest()
+
+    @cached_property
+    def size_table(self) -> SizeTable | None:
+        """Where a site model keeps the sizes of all sites; `None` for other models."""
+        shape, is_trusting = self.model.sites, self.config.robust.is_trusting
+        return SizeTable.of(shape, self.nodes, is_trusting=is_trusting) if shape else None
+
+    def for_site(self, generator_P: Tensor, node: str) -> Tensor:
+        """A generator that makes only the images of a node's site, if the model has site codes."""
+        return generator_P if self.size_table is None else self.size_table.only(generator_P, node)
+
+    def mixing(
+        self, net: Net, own_P: Tensor, arrivals: Mapping[str, Tensor]
+    ) -> AbstractContextManager[None]:
+        """The context in which a rule mixes the arrivals, by sender, into a node's network."""
+        table = self.size_table if net == "G" else None
+        return (
+            nullcontext() if table is None or table.is_trusting else table.guarded(own_P, arrivals)
+        )
 
     @cached_property
     def system(self) -> System:

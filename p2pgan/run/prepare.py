@@ -73,6 +73,8 @@ def prepare(
     loss(config.train.loss)
     config = with_model(config)
     pair = model(config.model or "")
+    side = pair.image_shape[-1]
+    check(config.size in (None, side), "size", f"{side}, the size of `{pair.name}`", config.size)
     if pair.objective is not None:
         refuse(compatibility.SINGLE, config, chosen)
     batch_size = config.batch_size or pair.batch_size
@@ -129,13 +131,13 @@ def prepare(
     return experiment
 
 
-def prepare_all(config: RunConfig, data_dir: Path) -> Experiment:
+def prepare_all(config: RunConfig, data_dir: Path, say: Say = unheard) -> Experiment:
     """As `prepare`, where all nodes are on this machine.
 
     Raises:
         ConfigError: also for `data` with several nodes, which would all train on the same images.
     """
-    experiment = prepare(config, data_dir)
+    experiment = prepare(config, data_dir, say)
     if config.data is not None and len(experiment.nodes) > 1:
         raise ConfigError(
             expected=f"images for each of {len(experiment.nodes)} nodes",
@@ -189,6 +191,7 @@ def _with_classes(config: RunConfig) -> RunConfig:
 def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> None:
     """Explains why nodes share no statistics; `is_alone`: this process has one node's images."""
     is_shared = experiment.config.score.shared and experiment.model.objective is None
+    is_shared = is_shared and not experiment.scoring.has_all_sites
     if not experiment.tests or not is_shared or len(experiment.nodes) < 2:
         return
     features = experiment.scoring.scorer.features

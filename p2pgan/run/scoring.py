@@ -8,7 +8,7 @@ Shape letters: P values of a network, K generated images, M real ones, C H W ima
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Literal
 
@@ -112,13 +112,25 @@ class Scoring:
         """Whether there are test images to compare generated ones with."""
         return len(self.dataset.test_images) > 1
 
+    @property
+    def has_all_sites(self) -> bool:
+        """Whether generators are scored against the test images of all sites, which are here."""
+        return self.plan.config.score.all_sites and self.dataset.name == SITES
+
     # FID and MS.
 
     def score(self, vector_P: Tensor, node: str, shared: Reference | None = None) -> Scores:
         """Scores of a node's generator, also against the shared reference if one is given."""
         rng = stream(self._seed, node, "scores")
         own = self.reference_of(node) if self.can_score else shared
-        return self.score_images(self._generated(vector_P, self._samples, rng), own, shared)
+        if self.dataset.name != OWN or not (self.plan.config.score.all_sites and self.shards):
+            return self.score_images(self._generated(vector_P, self._samples, rng), own, shared)
+        images_KCHW = self._generated(self.plan.for_site(vector_P, node), self._samples, rng)
+        scores = self.score_images(images_KCHW, own)
+        if shared is None:
+            return scores
+        mixed = self.score_images(self._generated(vector_P, self._samples, rng), own, shared)
+        return replace(scores, fid_all=mixed.fid_all)
 
     def score_images(
         self, images_KCHW: Tensor, real: Reference | None = None, shared: Reference | None = None
@@ -148,7 +160,7 @@ class Scoring:
 
     def reference_of(self, node: str) -> Reference:
         """Statistics of a node's own test images if it has any, else of the common ones."""
-        if node not in self.tests:
+        if node not in self.tests or self.has_all_sites:
             return self.reference
         if node not in self._test_references:
             own = self.dataset.test_images[self.tests[node]]
@@ -166,8 +178,8 @@ class Scoring:
         """Size of a node's statistics; 0 if none are shared."""
         if not (self.plan.config.score.shared and self.dataset.name in (OWN, SITES)):
             return 0
-        size = bytes_of(self.scorer.features)
-        return size if len(self.plan.nodes) <= most_nodes(size) else 0
+        size = 0 if self.has_all_sites else bytes_of(self.scorer.features)
+        return size if size and len(self.plan.nodes) <= most_nodes(size) else 0
 
     def gives_sums(self, node: str) -> bool:
         """Whether a node has enough test images to share statistics of them."""
@@ -186,7 +198,7 @@ class Scoring:
     @cached_property
     def shared_reference(self) -> SharedReference | None:
         """The sum of all nodes' statistics, if this process has their images and they suffice."""
-        if self.dataset.name != SITES or not self.plan.config.score.shared:
+        if self.dataset.name != SITES or not self.plan.config.score.shared or self.has_all_sites:
             return None
         givers = [node for node in self.plan.nodes if self.gives_sums(node)]
         return everybody((1, self.sums(n)) for n in givers) if len(givers) >= SUMMANDS_MIN else None

@@ -27,7 +27,7 @@ from p2pgan.record.schema import FaultInjected, RunStarted, Shard
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 
-SLOW_SCORERS: Final = ("inception", "resnet18")
+SLOW_SCORERS: Final = ("inception", "resnet18", "dinov2")
 """A daemon that scored real images with them at its start would keep its peers waiting."""
 
 

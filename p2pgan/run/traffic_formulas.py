@@ -150,7 +150,8 @@ def _each_images(config: RunConfig, rounds: int) -> Communication:
 
 
 def _each_gossip(config: RunConfig, rounds: int) -> Communication:
-    return Communication(between_workers=_exchanged_bytes(config, ("G", "D")), among_workers=rounds)
+    size = _exchanged_bytes(config, algorithm(config.algorithm).shared)
+    return Communication(between_workers=size, among_workers=rounds)
 
 
 def _each_feedback(config: RunConfig, rounds: int) -> Communication:

@@ -56,7 +56,8 @@ def check_settings(
         check_judges(config, overlay, shards)
     if chosen.reads("md.discriminators"):
         check_parties(config, pair, len(overlay.nodes), config.batch_size or 1)
-    refuse((*compatibility.TRAINING, *compatibility.SGD), config, chosen)
+    rows = (*compatibility.SITE_MODELS, *compatibility.TRAINING, *compatibility.SGD)
+    refuse(rows, config, chosen)
     check_together(config, chosen, pair)
     check_rules(config, chosen, len(overlay.nodes))
     check_weighting(config, chosen)

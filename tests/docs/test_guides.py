@@ -12,6 +12,7 @@ from p2pgan.run.results.saved import Run
 from tests.daemon.forked import Forked
 from tests.docs.pages import FENCE, GUIDES, INDENTED, blocks, files, prompts
 from tests.docs.terminal import NOT_RUN, Terminal, done, follow
+from tests.sites import write_shaded
 
 pytestmark = pytest.mark.usefixtures("empty_folder", "brief_library", "blank_figures")
 
@@ -63,8 +64,12 @@ CHECKS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("guide", [name for name in GUIDES if name != "three-hospitals"])
-def test_a_guide_works_as_written(guide):
+def test_a_guide_works_as_written(guide, monkeypatch):
     """The hospitals need several machines: see `test_three_hospitals.py`."""
+    if guide == "own-images":
+        for site, shade in (("north", "dark"), ("south", "light"), ("east", "dark")):
+            write_shaded(Path(site), shade)
+        monkeypatch.setenv("P2PGAN_BATCH_SIZE", "2")
     printed = follow(guide)
     if guide in CHECKS:
         CHECKS[guide](printed)

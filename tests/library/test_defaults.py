@@ -1,16 +1,19 @@
 """Better defaults reach new runs, and move nothing that exists."""
 
 import json
+import shlex
 
 from p2pgan.comparison.directory import ComparisonDirectory
 from p2pgan.comparison.grid import Grid
 from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import to_toml
-from p2pgan.library.defaults import fresh, fresh_base
+from p2pgan.library.defaults import fresh, fresh_base, held_back
 from p2pgan.library.node_options import NodeOptions, Role
 from p2pgan.library.node_plan import _plan
 from p2pgan.library.sources import Sources
+from p2pgan.run.defaults import best_settings
+from tests.sites import write_shaded
 
 NOTHING = Sources({})
 
@@ -39,8 +42,8 @@ def test_a_comparison_takes_what_is_best_for_all_its_runs(tmp_path):
     assert (base().train.loss, base().train.ema) == ("hinge", 0)
     ten = Sources({"samples": {"nodes": 10}})
     assert base(algorithms=("gossip", "centralised")) == fresh(RunConfig(), ten, "all nodes")
-    mixed = base(algorithms=("gossip", "md-gan")).train
-    assert (mixed.loss, mixed.conditional, mixed.learning_rate_g) == ("nonsaturating", False, 3e-3)
+    mixed = base(algorithms=("gossip", "gossip-feedback")).train
+    assert (mixed.loss, mixed.conditional, mixed.learning_rate_g) == ("hinge", False, 3e-3)
     assert not base(vary={"partition": ("iid", "by-class")}).train.conditional
 
 
@@ -57,3 +60,18 @@ def test_a_node_with_plain_defaults_is_of_the_same_run(tmp_path):
         plan, experiment = _plan(sources, wish, lambda line: None)
         found.append((plan.run, experiment.architecture, plan.config.train))
     assert [one == other for one, other in zip(*found, strict=True)] == [True, True, False]
+
+
+def test_a_node_names_the_options_that_it_holds_back(tmp_path):
+    def advice(**options):
+        sources = Sources(options)
+        config = sources.config()
+        return held_back(config, sources, best_settings(config, options, "one node", tmp_path))
+
+    scans = str(write_shaded(tmp_path / "scans", "dark"))
+    assert advice(data=scans).endswith(": --set algorithm=gossip-sites")
+    assert advice(data=scans, algorithm="gossip-sites") == ""
+    assignments = shlex.split(advice(algorithm="md-gan").partition(": ")[2])[1::2]
+    followed = Sources({"algorithm": "md-gan"}, assignments=assignments).config()
+    simulated = fresh(RunConfig(algorithm="md-gan"), NOTHING, "all nodes")
+    assert (followed.train, followed.classes) == (simulated.train, simulated.classes)

@@ -14,32 +14,22 @@ from p2pgan.node.roles import check_algorithm
 from p2pgan.run.defaults import KEYS, best_settings, with_settings
 from p2pgan.run.prepare import prepare
 
-SEARCHED = (
-    "standalone",
-    "centralised",
-    "gossip",
-    "gossip-ind",
-    "fl-gan",
-    "gosgd",
-    "push-sum",
-    "ad-psgd",
-    *("gossipgrad", "braintorrent", "asgd", "adacomp"),  # which take those of their families
-)
-
 
 def best(shell="all nodes", **tables):
     return best_settings(config_from(tables, at="test"), flat(tables), shell, Path("nowhere"))
 
 
 @pytest.mark.parametrize("shell", ["all nodes", "one node"])
-@pytest.mark.parametrize("algorithm", SEARCHED)
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
 def test_no_default_is_refused(algorithm, shell):
     values = best(shell, algorithm=algorithm)
     assert values.keys() <= {*KEYS}
     config = with_settings(config_from({"algorithm": algorithm}, at="test"), values)
     experiment = prepare(config, Path("nowhere"))
-    assert experiment.config.train.conditional == (shell != "one node")
-    if algorithm != "centralised":
+    assert experiment.config.train.conditional == (
+        shell != "one node" and algorithm != "gossip-feedback"
+    )
+    if algorithm not in ("centralised", "gossip-feedback"):
         check_algorithm(experiment)
 
 
@@ -48,7 +38,7 @@ def test_no_default_is_refused(algorithm, shell):
     [
         {"defaults": "plain"},
         {"privacy": {"noise": 1.0}},
-        *({"algorithm": name, "dataset": "mnist"} for name in ALGORITHMS if name not in SEARCHED),
+        {"algorithm": "md-gan", "md": {"asynchronous": True}},
     ],
     ids=str,
 )
@@ -61,9 +51,16 @@ def test_what_is_said_counts_even_where_it_is_the_plain_value():
     assert best().keys() - left == {"train.ema", "train.conditional", "train.projection", "classes"}
 
 
-def test_other_algorithms_keep_their_loss_and_get_rates():
-    found = best(algorithm="md-gan", train={"beta2": 0.9})
-    assert found == {"train.learning_rate_g": 3e-3, "train.learning_rate_d": 3e-3, "train.beta1": 0}
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
+def test_every_algorithm_gets_the_loss_and_rates_of_its_model(algorithm):
+    found = best(algorithm=algorithm)
+    assert (found["train.loss"], found["train.learning_rate_g"]) == ("hinge", 3e-3)
+
+
+def test_a_default_that_would_be_refused_is_passed_over():
+    found = best(algorithm="md-gan", judges={"rule": "odds"})
+    assert (found["train.loss"], found["train.learning_rate_g"]) == ("nonsaturating", 3e-3)
+    assert "train.conditional" not in found
 
 
 def test_rates_go_with_their_loss():
@@ -76,16 +73,16 @@ def test_a_node_is_not_asked_for_classes_that_it_may_lack():
 
 
 @pytest.mark.parametrize(
-    ("size", "color", "model"),
+    ("size", "color", "model", "site_model"),
     [
-        ((8, 8), (9, 9, 9), "mlp-digits"),
-        ((28, 28), (9, 9, 9), "res-28-gray"),
-        ((28, 28), (9, 99, 9), "res-32"),
-        ((90, 60), (9, 99, 9), "res-64"),
-        ((900, 700), (9, 9, 9), "res-128-gray"),
+        ((8, 8), (9, 9, 9), "mlp-digits", "mlp-digits"),
+        ((28, 28), (9, 9, 9), "res-28-gray", "projected-28-gray"),
+        ((28, 28), (9, 99, 9), "res-32", "projected-28"),
+        ((90, 60), (9, 99, 9), "res-64", "projected-60"),
+        ((900, 700), (9, 9, 9), "res-128-gray", "projected-128-gray"),
     ],
 )
-def test_the_model_fits_the_usual_image(tmp_path, size, color, model):
+def test_the_model_fits_the_usual_image(tmp_path, size, color, model, site_model):
     scans = tmp_path / "ward"
     scans.mkdir()
     for number in range(4):
@@ -93,13 +90,15 @@ def test_the_model_fits_the_usual_image(tmp_path, size, color, model):
     Image.new("L", (300, 300)).save(scans / "logo.png")
     (scans / "broken.png").write_bytes(b"no image")
     assert best("one node", data=str(scans))["model"] == model
-    assert best(dataset=f"sites:{tmp_path}")["model"] == model
+    assert best(dataset=f"sites:{tmp_path}")["model"] == site_model
+    assert best("one node", data=str(scans), algorithm="gossip-sites")["model"] == site_model
+    assert best(dataset=f"sites:{tmp_path}", algorithm="gossip-swap")["model"] == model
     assert "model" not in best(data=str(scans), model="cnn-celeba")
 
 
 def test_arrays_tell_their_size(tmp_path):
     np.save(tmp_path / "x.npy", np.full((6, 64, 64), 200, np.uint8))
-    assert best(data=str(tmp_path / "x.npy"))["model"] == "res-64-gray"
+    assert best(data=str(tmp_path / "x.npy"))["model"] == "projected-64-gray"
 
 
 def test_no_default_clashes_with_other_settings():

@@ -1,11 +1,12 @@
 """Detects the image source at a path: a folder, an archive, arrays, or a published data set."""
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import median_low
-from typing import Final
+from typing import Final, NamedTuple
 
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
@@ -15,7 +16,7 @@ from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
 from p2pgan.data.images.cache import private_folder
 from p2pgan.data.images.decode import native_shape
-from p2pgan.data.images.tree import ImageTree, images_below, plain, spellings
+from p2pgan.data.images.tree import ImageTree, classified, images_below, plain, spellings
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError, unknown_name
 
@@ -99,22 +100,40 @@ def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
 
 
 LOOKED_AT: Final = 24
-"""Evenly spaced files that `usual_shape` samples."""
+"""Evenly spaced files that `survey` samples."""
+
+
+class Survey(NamedTuple):
+    """What a first look at a set of images finds, without decoding all of them."""
+
+    shape: tuple[int, int, int]
+    """The median `(C, H, W)`, in color if any image is."""
+    labels: Counter[str]
+    """Images by class; empty without classes."""
+
+
+def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
+    """A first look at the images at a path or in memory; `None` if none is readable."""
+    with suppress(DataError):
+        found = images_at(place) if isinstance(place, Path) else Arrays(place)
+        labels = Counter[str]()
+        if isinstance(found, Arrays):
+            shapes = [part.images.shape[1:] for part in found.parts]
+            labels.update(label for part in found.parts for label in part.labels)
+        else:
+            shapes = _of_files(found)
+            with suppress(DataError):  # reading the images reports it, unless `classes` settles it
+                labels.update(file.label for file in classified(found).files if file.label)
+        if shapes:
+            channels, heights, widths = zip(*shapes, strict=True)
+            shape = 3 if max(channels) >= 3 else 1, median_low(heights), median_low(widths)
+            return Survey(shape, labels)
+    return None
 
 
 def usual_shape(path: Path) -> tuple[int, int, int] | None:
     """The median `(C, H, W)` at a path, in color if any image is; `None` if none is readable."""
-    with suppress(DataError):
-        found = images_at(path)
-        shapes = (
-            [part.images.shape[1:] for part in found.parts]
-            if isinstance(found, Arrays)
-            else _of_files(found)
-        )
-        if shapes:
-            channels, heights, widths = zip(*shapes, strict=True)
-            return 3 if max(channels) >= 3 else 1, median_low(heights), median_low(widths)
-    return None
+    return found.shape if (found := survey(path)) else None
 
 
 def _of_files(tree: ImageTree) -> list[tuple[int, ...]]:

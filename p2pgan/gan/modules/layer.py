@@ -115,7 +115,7 @@ class ModuleLayer(Layer):
     ) -> tuple[Tensor, Pullback]:
         """`vjp` of one node, without a node axis; or `batched`, of all."""
         with torch.inference_mode(False), torch.enable_grad():
-            x, *tensors = map(_recordable, (x, *tensors))
+            x, *tensors = map(recordable, (x, *tensors))
             trained = [tensor.requires_grad_() for tensor in tensors[: self.trained]]
             y = self._run(tensors, x.requires_grad_(), training=True, batched=batched)
 
@@ -196,7 +196,7 @@ def _vmapped(call: Callable[..., Sequence[Tensor]], *inputs: Tensor) -> list[Ten
         functorch._vmap_decrement_nesting()
 
 
-def _recordable(tensor: Tensor) -> Tensor:
+def recordable(tensor: Tensor) -> Tensor:
     """The same memory as a leaf for autograd, which takes no tensor of inference mode."""
     place = (tensor.storage_offset(), tensor.shape, tensor.stride())
     return tensor.new_empty(0).set_(tensor.untyped_storage(), *place)

@@ -11,6 +11,7 @@ Shape letters: B batch, C channels, H height, W width, M maps, F features.
 """
 
 import hashlib
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,7 +28,10 @@ from p2pgan.errors import CheckpointError, ConfigError
 # Files of pretrained networks: fetched once from a model hub, and known by their contents.
 #
 # They lie in the cache of the hub's own client, whose variables hold here as well: `HF_HOME` names
-# another folder, and with `HF_HUB_OFFLINE=1` nothing is asked of a network.
+# another folder, and with `HF_HUB_OFFLINE=1` nothing is asked of a network. A machine without
+# access to the hub takes them from the folder that `P2PGAN_WEIGHTS_DIR` names.
+
+FOLDER_VARIABLE = "P2PGAN_WEIGHTS_DIR"
 
 INSTEAD = "`score.scorer=random` needs no file"
 """The hint for a machine without the weights."""
@@ -46,32 +50,30 @@ class HubFile:
 
 
 def fetched(file: HubFile, scorer: str) -> Path:
-    """The path of a file, downloaded if need be; `scorer` also names the extra to install.
+    """The path of a file, downloaded if need be; `scorer` names what needs it, for errors.
 
     Raises:
-        ConfigError: without the extra, or where neither cache nor hub has the file.
+        ConfigError: if the file is in neither the user's folder, nor the cache, nor the hub.
         CheckpointError: if its contents are not those of the pinned one.
     """
+    folder = os.environ.get(FOLDER_VARIABLE, "").strip()
+    path = Path(folder, file.repository, file.name).expanduser()
     try:
-        from huggingface_hub import hf_hub_download
-    except ImportError:
-        raise ConfigError(
-            expected=f"the optional extra for `{scorer}`",
-            got="no module `huggingface_hub`",
-            at="score.scorer",
-            hint=f"`pip install 'p2pgan[{scorer}]'`; {INSTEAD}",
-        ) from None
-    try:
-        found = hf_hub_download(file.repository, file.name, revision=file.revision)
+        if folder:
+            path.stat()
+        else:
+            from huggingface_hub import hf_hub_download
+
+            path = Path(hf_hub_download(file.repository, file.name, revision=file.revision))
     except Exception as error:  # noqa: BLE001 - the client passes on those of what it rests on
         command = f"hf download {file.repository} {file.name} --revision {file.revision}"
         raise ConfigError(
-            expected=f"`{file.name}` of {file.repository}, from huggingface.co or its cache",
-            got=_reason(error),
-            at="score.scorer",
-            hint=f"`{command}` fetches it, and `HF_HOME` names a folder from elsewhere; {INSTEAD}",
+            expected=f"the pretrained weights {file.repository}",
+            got=f"no file {path}" if folder else _reason(error),
+            at=f"`{scorer}`",
+            hint=f"run `{command} --local-dir FOLDER/{file.repository}` on a machine with internet "
+            f"access, and set `{FOLDER_VARIABLE}=FOLDER` here",
         ) from None
-    path = Path(found)
     _check(path, file.sha256)
     return path
 
@@ -93,7 +95,7 @@ def _check(path: Path, sha256: str) -> None:
             expected=f"the SHA-256 `{sha256[:12]}…`",
             got=f"`{found[:12]}…`" if len(found) == len(sha256) else found,
             at=str(path),
-            hint="without the file, it is fetched again",
+            hint="the file is damaged; delete it and download it again",
         )
 
 
@@ -146,16 +148,19 @@ class ResNetFeatures(nn.Module):
         )
         mixing_MF = rng.standard_normal((MAPS[-1], FEATURES)) * SCALE / FEATURES**0.5
         self.mixing_MF = nn.Buffer(torch.from_numpy(mixing_MF.astype(np.float32)))
-        shape = (1, 3, 1, 1)
-        self.mean = nn.Buffer(torch.tensor(_MEAN).view(shape))
-        self.deviation = nn.Buffer(torch.tensor(_DEVIATION).view(shape))
 
     def forward(self, images_BCHW: Tensor) -> tuple[Tensor, Tensor]:
         """Logits `[B, 1]`, all 0, and features `[B, F]`."""
-        maps = functional.relu(self.first(self._scaled(images_BCHW)))
-        maps = self.blocks(functional.max_pool2d(maps, 3, stride=2, padding=1))
-        features_BF = maps.mean((2, 3)) @ self.mixing_MF
+        features_BF = self.stages(images_BCHW)[-1].mean((2, 3)) @ self.mixing_MF
         return features_BF.new_zeros(len(features_BF), 1), features_BF
+
+    def stages(self, images_BCHW: Tensor) -> list[Tensor]:
+        """The maps after each stage."""
+        maps = self.first(self._scaled(images_BCHW))
+        found = [functional.max_pool2d(maps, 3, stride=2, padding=1).relu()]
+        for block in self.blocks:
+            found.append(block(found[-1]))
+        return found[2::2]
 
     def _scaled(self, images_BCHW: Tensor) -> Tensor:
         """As the network was trained to see them: three channels, and no smaller than `SIDE`."""
@@ -164,8 +169,14 @@ class ResNetFeatures(nn.Module):
         if factor > 1:
             size = (round(factor * height), round(factor * width))
             images_BCHW = functional.interpolate(images_BCHW, size, mode="bilinear")
-        scaled: Tensor = ((images_BCHW + 1) / 2 - self.mean) / self.deviation
-        return scaled.contiguous(memory_format=torch.channels_last)
+        return normalised(images_BCHW)
+
+
+def normalised(images_BCHW: Tensor) -> Tensor:
+    """Grey or colour images in [-1, 1] as networks trained on ImageNet take them."""
+    mean, deviation = (images_BCHW.new_tensor(row)[:, None, None] for row in (_MEAN, _DEVIATION))
+    scaled: Tensor = ((images_BCHW + 1) / 2 - mean) / deviation
+    return scaled.contiguous(memory_format=torch.channels_last)
 
 
 class _Block(nn.Module):
@@ -183,8 +194,8 @@ class _Block(nn.Module):
         )
 
     def forward(self, maps: Tensor) -> Tensor:
-        inner = self.two(functional.relu(self.one(maps)))
-        return functional.relu(inner + self.shortcut(maps))
+        inner = self.two(self.one(maps).relu_())
+        return functional.relu(inner.add_(self.shortcut(maps)), inplace=True)
 
 
 def _convolution(tensors: Mapping[str, Tensor], name: str, norm: str, stride: int = 1) -> nn.Conv2d:
@@ -192,6 +203,7 @@ def _convolution(tensors: Mapping[str, Tensor], name: str, norm: str, stride: in
     scale = tensors[f"{norm}.weight"] / (tensors[f"{norm}.running_var"] + _EPSILON).sqrt()
     bias = tensors[f"{norm}.bias"] - tensors[f"{norm}.running_mean"] * scale
     weight = tensors[f"{name}.weight"] * scale.view(-1, 1, 1, 1)
+    weight = weight.contiguous(memory_format=torch.channels_last)
     outputs, inputs, side, _ = weight.shape
     folded = nn.Conv2d(inputs, outputs, side, stride=stride, padding=side // 2)
     folded.weight, folded.bias = nn.Parameter(weight), nn.Parameter(bias)

@@ -24,13 +24,13 @@ from torch import Tensor, nn
 from torch.nn import functional
 from torch.nn.utils.fusion import fuse_conv_bn_eval
 
+from p2pgan.config.scorers import DINO, RESNET, SCORERS, WITHOUT_CLASSES
 from p2pgan.config.scorers import INCEPTION as INCEPTION
 from p2pgan.config.scorers import RANDOM as RANDOM
-from p2pgan.config.scorers import RESNET, SCORERS, WITHOUT_CLASSES
 from p2pgan.config.scorers import usual_scorer as usual_scorer
 from p2pgan.errors import CheckpointError, ConfigError, unknown_name
 from p2pgan.gan.hardware import products_in
-from p2pgan.gan.scoring import resnet
+from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.scoring.resnet import INSTEAD, fetched
 from p2pgan.seeds import EVERYONE, stream
 
@@ -221,8 +221,8 @@ def load_scorer(
     """A scorer, its weights checked against its card.
 
     Args:
-        name: a data set with a scorer of its own, `random`, or one of an optional extra whose
-            weights are fetched once: `resnet18` or `inception`.
+        name: a data set with a scorer of its own, `random`, or one whose weights are fetched once:
+            `dinov2`, `resnet18` or `inception`.
         device: where it computes.
         folder: where the weights and cards lie; the package's own by default.
     Raises:
@@ -235,6 +235,9 @@ def load_scorer(
         rng = stream(0, EVERYONE, "scorer")
         if name == RANDOM:
             return _without_classes(name, RandomFeatures(rng), RANDOM_FEATURES, device)
+        if name == DINO:
+            network = dino.DinoFeatures(fetched(dino.WEIGHTS, DINO), rng)
+            return _without_classes(name, network, dino.FEATURES, device)
         weights = resnet.read_weights(fetched(resnet.WEIGHTS, RESNET))
         features = resnet.ResNetFeatures(weights, rng)
         return _without_classes(name, features, resnet.FEATURES, device)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from p2pgan.config.run import partition_of
 from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
@@ -84,6 +85,9 @@ def _head(summary: RunSummary) -> Iterator[str]:
 def _settings(settings: Mapping[str, Any]) -> str:
     """Such as `gossip on digits (iid), seed 0`, as far as they are known."""
     forms = {"algorithm": "{}", "dataset": " on {}", "partition": " ({})", "seed": ", seed {}"}
+    if "partition" in settings:
+        spread = partition_of(settings.get("dataset"), settings["partition"])
+        settings = {**settings, "partition": spread}
     told = [form.format(settings[name]) for name, form in forms.items() if name in settings]
     return "".join(told).lstrip(" ,")
 

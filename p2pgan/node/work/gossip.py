@@ -208,7 +208,10 @@ class CohortWork(ScoredWork):
                 if isinstance(order, do.OwnMix):
                     merged = self._own_mixer(order, net, own_E, parts)
                 else:
-                    merged = self._mixers[net](own_E, list(parts.values()), order.own)
+                    sent = {o.arrival.peer: parts[o.exchange] for o in whole if o.exchange in parts}
+                    vectors = {peer: came.vector_P for peer, came in sent.items()}
+                    with self._experiment.mixing(net, own_E, vectors):
+                        merged = self._mixers[net](own_E, list(parts.values()), order.own)
                 for exchange, share in zip(parts, merged, strict=True):
                     given[exchange] = _lesser(share, given.get(exchange, 1.0))
             # Adding half a difference can make a second moment negative.

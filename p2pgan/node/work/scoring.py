@@ -41,7 +41,8 @@ class ScoredWork(NodeWork):
         measured = plan.score(networks.generator, place.node, shared.real if shared else None)
         scores = scores_record(measured, shared, iterations=networks.iterations, epsilon=epsilon)
         fid = scores.fid if has_tests else scores.fid_all
-        keep_if_best(plan, place.checkpoint, networks, fid)
+        is_shared = plan.config.score.all_sites and shared is not None
+        keep_if_best(plan, place.checkpoint, networks, scores.fid_all if is_shared else fid)
         return NodeScores(
             fid=fid,
             ms=scores.ms,

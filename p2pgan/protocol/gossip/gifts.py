@@ -11,7 +11,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import Adopt, CancelTimer, SetTimer
 from p2pgan.protocol.links.handshake import Link
 from p2pgan.protocol.links.neighborhood import Neighborhood
-from p2pgan.protocol.messages import Fetch
+from p2pgan.protocol.messages import Fetch, Nets
 from p2pgan.protocol.vectors.exchanges import Exchanges, Parcel
 from p2pgan.types import NETS
 
@@ -76,7 +76,7 @@ class Gifts:
         """Whether a newcomer waits for our networks."""
         return link.peer in self._owed
 
-    def give(self, link: Link, *, round: int, iterations: int) -> None:
+    def give(self, link: Link, *, round: int, iterations: int, nets: Nets = NETS) -> None:
         """Sends our networks once the newcomer is reachable, at most once per `ASK_AGAIN_S`."""
         now, links = self._core.now, self._neighborhood.links
         self._owed &= links.keys()  # partial views forget links
@@ -87,7 +87,7 @@ class Gifts:
             self._owed.discard(link.peer)
             self._given_s[link.peer] = now
             parcel = Parcel(purpose="gift", number=iterations)
-            self._exchanges.send(link.peer, NETS, round=round, parcel=parcel)
+            self._exchanges.send(link.peer, nets, round=round, parcel=parcel)
         else:
             self._owed.add(link.peer)
 

@@ -276,7 +276,8 @@ class PeerMachine(Machine):
     def _give(self, link: Link) -> None:
         """Answers a newcomer's `Fetch`, once we have trained."""
         if self._has_trained and not self._reason:
-            self._gifts.give(link, round=self._round, iterations=self._iterations)
+            nets = self._settings.gift_nets
+            self._gifts.give(link, round=self._round, iterations=self._iterations, nets=nets)
 
     def _gift_adopted(self) -> None:
         """Continues at the giver's iteration."""

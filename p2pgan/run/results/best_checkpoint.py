@@ -12,13 +12,15 @@ from p2pgan.gan.checkpoint import Checkpoint, CheckpointHeader, Rating, about_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
+from p2pgan.run.results.collapse import failure
 from p2pgan.types import COORDINATOR
 
 BEST: Final = "best.safetensors"
 
 
 def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | None) -> None:
-    """Saves networks beside the checkpoint `last` if their FID is the node's best so far.
+    """Saves networks beside the checkpoint `last` if their FID is the node's best so far, and
+    the generator has not collapsed.
 
     The file holds its own score, so the rule outlasts a restart. It is not flushed to the disk,
     and a disk that refuses it stops no training.
@@ -27,6 +29,9 @@ def keep_if_best(plan: RunPlan, last: Path, networks: Checkpoint, fid: float | N
         return
     path = last.with_name(BEST)
     if (kept := _kept(plan, path)) is not None and kept[0] <= fid:
+        return
+    is_gan = plan.model.objective is None
+    if is_gan and failure(plan, networks.generator, networks.node, networks.iterations):
         return
     rating = Rating(fid=float(fid), scorer=plan.scorer_name, samples=plan.config.score.samples)
     data = encode(replace(networks, rating=rating), plan.model)

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 import numpy as np
@@ -55,7 +56,7 @@ class ChosenNode:
 def taken(run: Run, node: str | None) -> ChosenNode:
     """The node of that name, or else the one whose generator has the lowest FID: against
     the shared reference if all nodes have that score, since a node's own may be easier than
-    another's.
+    another's. A collapsed generator is taken only if there is no other, and with a warning.
 
     Raises:
         RecordError: if no node has saved networks, or several have and the log has no scores.
@@ -72,16 +73,29 @@ def taken(run: Run, node: str | None) -> ChosenNode:
     finite = {each: score for each, score in known.items() if score.fid is not None}
     if len(saved) > 1 and not finite:
         raise _without_best(run, has_scores=bool(known))
+    collapsed = _collapsed(run) & {*saved}
+    finite = {each: finite[each] for each in finite if each not in collapsed} or finite
     fids = {each: score.fid_all for each, score in finite.items()}
     if None in fids.values():
         fids = {each: score.fid for each, score in finite.items()}
     best = min(fids, key=lambda each: fids[each] or 0.0) if len(saved) > 1 else saved[0]
     scorer, at = run.config.scorer, best_at.get(best)
+    among = 1 if best in collapsed else len(saved)
+    if best in collapsed:
+        run.say(
+            printable(f"warning: the generator of node {best} has collapsed: its images repeat")
+        )
     if (score := known.get(best)) is None:
-        return ChosenNode(best, len(saved), None, None, 0, scorer, best_at=at)
-    return ChosenNode(
-        best, len(saved), score.fid, score.ms, score.samples, scorer, score.fid_all, at
-    )
+        return ChosenNode(best, among, None, None, 0, scorer, best_at=at)
+    return ChosenNode(best, among, score.fid, score.ms, score.samples, scorer, score.fid_all, at)
+
+
+def _collapsed(run: Run) -> set[str]:
+    """The nodes whose last generators have collapsed, as far as the run's summary says."""
+    with suppress(RecordError, AttributeError):
+        failures = run.directory.read_summary().get("unusable", {}) if run.kept == "last" else {}
+        return {node for node, word in failures.items() if word == "collapsed"}
+    return set()
 
 
 def ensemble(run: Run) -> list[str]:

@@ -51,11 +51,15 @@ def personalise(
     for node in nodes:
         source = COORDINATOR if run.saved_nodes == [COORDINATOR] else node
         shared, whole = run.checkpoint(source), prepared(node)
+        score = msgspec.structs.replace(whole.config.score, all_sites=False)
+        whole = replace(whole, config=msgspec.structs.replace(whole.config, score=score))
         config = msgspec.structs.replace(
             whole.config, train=train, replay=ReplayConfig(), start_from=str(run.file(source))
         )
         cohort = replace(whole, config=config).cohort([node])
         cohort.train(iterations)
+        for rows_1P in (cohort.vectors["G"], cohort.scored):
+            rows_1P[0] = whole.for_site(rows_1P[0], node)
         personal[node] = Checkpoint(
             vectors={net: rows_1P[0] for net, rows_1P in cohort.vectors.items()},
             ema=cohort.scored[0] if train.ema else None,

@@ -335,7 +335,10 @@ class Run:
         @cache
         def of_images(place: str | None) -> Experiment:
             whole = {} if place is None else {"partition": "iid", "images": None}
-            return prepare(msgspec.structs.replace(config, data=place, **whole), data_dir, self.say)
+            # Images that the user names are held against all that a generator makes.
+            own = msgspec.structs.replace(score, all_sites=score.all_sites and data is None)
+            changed = msgspec.structs.replace(config, data=place, score=own, **whole)
+            return prepare(changed, data_dir, self.say)
 
         def of_node(node: str) -> Experiment:
             if data is None and config.dataset == OWN:

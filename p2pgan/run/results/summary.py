@@ -1,15 +1,16 @@
 """The summary that a run ends with, and its warnings of collapsed generators."""
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Literal
 
 import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config.run import partition_of
 from p2pgan.data.partition import unheld
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import Quality
@@ -23,32 +24,19 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.results.best_checkpoint import best_summary
-from p2pgan.seeds import EVERYONE
+from p2pgan.run.results.collapse import COLLAPSED as COLLAPSED
+from p2pgan.run.results.collapse import SHORT_ITERATIONS as SHORT_ITERATIONS
+from p2pgan.run.results.collapse import VARIETY_IMAGES as VARIETY_IMAGES
+from p2pgan.run.results.collapse import failure
+from p2pgan.run.results.collapse import variety as variety
+from p2pgan.run.results.coverage import site_coverage
 from p2pgan.types import Net
 
-VARIETY_IMAGES: Final = 32
-"""Images of each generator that are examined for a collapse."""
 
-COLLAPSED: Final = 0.1
-"""Share of the real images' `variety` below which a generator has collapsed. On digits, collapsed
-ones have 0.04 or less, and one that has learned a single class has 0.5."""
-
-SHORT_ITERATIONS: Final = 500
-"""Many networks begin with little variety. In a shorter run they must have lost half of it too."""
-
-
-def variety(images_KCHW: Tensor) -> float:
-    """How much images differ: the root of the mean variance of a pixel."""
-    return float(images_KCHW.var(0, correction=0).mean().sqrt())
-
-
-def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
-    """A line for saved generators that have diverged, and one for those that have collapsed.
-
-    Pixels decide, so that it needs neither classes nor a scorer.
-    """
+def _failures(plan: RunPlan, directory: RunDirectory, iterations: int) -> dict[str, str]:
+    """The honest nodes whose saved generators have `collapsed` or `diverged`, with that word."""
     if not isinstance(plan, Experiment):
-        return []
+        return {}
     hubs = [hub for hub in plan.system.hubs if directory.checkpoint(hub).is_file()]
     saved = (
         (node, load(path, plan.model).generator)
@@ -56,24 +44,29 @@ def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -
         if node not in plan.attackers and (path := directory.checkpoint(node)).is_file()
     )
     if plan.model.objective is not None:
-        lost = names_text([node for node, vector_P in saved if not vector_P.isfinite().all()])
-        return [f"nodes that diverged: {lost}; lower `train.learning_rate`"] if lost else []
-    found = {
-        node: variety(plan.scoring.part_of_all(vector_P, node, VARIETY_IMAGES))
-        for node, vector_P in saved
+        return {node: "diverged" for node, vector_P in saved if not vector_P.isfinite().all()}
+    found = {node: failure(plan, vector_P, node, iterations) for node, vector_P in saved}
+    return {node: word for node, word in found.items() if word}
+
+
+def _warnings(plan: RunPlan, failures: Mapping[str, str]) -> list[str]:
+    if failures and plan.model.objective is not None:
+        return [f"nodes that diverged: {names_text([*failures])}; lower `train.learning_rate`"]
+    heads = {
+        "diverged": "nodes that diverged (no finite score)",
+        "collapsed": "collapsed, making nearly one image only",
     }
-    least = COLLAPSED * variety(plan.scoring.real_images(VARIETY_IMAGES))
-    if iterations < SHORT_ITERATIONS:
-        untrained_KCHW = plan.scoring.part_of_all(
-            plan.random_vectors["G"], EVERYONE, VARIETY_IMAGES
-        )
-        least = min(least, variety(untrained_KCHW) / 2)
-    lines = []
-    if diverged := [node for node, value in found.items() if not math.isfinite(value)]:
-        lines.append(f"nodes that diverged (no finite score): {names_text(diverged)}")
-    if collapsed := [node for node, value in found.items() if value < least]:
-        lines.append(f"collapsed, making nearly one image only: {names_text(collapsed)}")
+    lines = [
+        f"{head}: {names_text(nodes)}"
+        for word, head in heads.items()
+        if (nodes := [node for node in failures if failures[node] == word])
+    ]
     return [*lines, plan.system.collapse_hint] if lines else []
+
+
+def collapse_warnings(plan: RunPlan, directory: RunDirectory, iterations: int) -> list[str]:
+    """A line for saved generators that have diverged, and one for those that have collapsed."""
+    return _warnings(plan, _failures(plan, directory, iterations))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -167,20 +160,23 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
 
     `real` scores training images in place of generated ones, a bound for any generator; `together`
     scores all generators as an `Ensemble`. `hostile` members are left out of `scores` and
-    `consensus`. `unheld` are classes in no shard. `speed` has `Costs` in lockstep only, since
-    daemons train, send and log at the same time.
+    `consensus`. `unheld` are classes in no shard. `unusable` names the nodes whose generators have
+    collapsed or diverged, and `sites` is `site_coverage`. `speed` has `Costs` in lockstep only,
+    since daemons train, send and log at the same time.
     """
     config = design.config
     real, everybody = design.score_real(), Ensemble.of(design, directory)
     samples = real.samples if design.model.objective else config.score.samples
     after = outcome.standing.to_dict(samples)
     speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
+    failures = _failures(design, directory, outcome.iterations)
+    best = best_summary(design, directory)
     return {
         "run": directory.path.name,
         "algorithm": config.algorithm,
         "dataset": config.dataset,
         "data_note": design.dataset.note if isinstance(design, Experiment) else "",
-        "partition": config.partition,
+        "partition": partition_of(config.dataset, config.partition),
         "overlay": design.overlay.name,
         "model": config.model,
         "scorer": design.scorer_name,
@@ -190,11 +186,13 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "exchange_every": config.exchange_every,
         "seed": config.seed,
         "interrupted": outcome.interrupted,
-        "warnings": collapse_warnings(design, directory, outcome.iterations),
+        "warnings": _warnings(design, failures),
+        "unusable": failures,
         "unheld": _unheld(design),
         "hostile": [node for node in design.nodes if node in design.attackers],
         "scores": after["scores"],
-        "best": best_summary(design, directory),
+        "best": best,
+        "sites": _sites(design, directory, best, failures),
         "real": {"fid": real.fid, "ms": real.ms, "samples": real.samples},
         "together": everybody.scores() if everybody else None,
         "quality": quality_summary(design, outcome.standing.quality, everybody),
@@ -209,6 +207,18 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
             **(asdict(outcome.costs) if outcome.costs else {}),
         },
     }
+
+
+def _sites(
+    plan: RunPlan, directory: RunDirectory, best: Mapping[str, Any] | None, failed: Collection[str]
+) -> list[dict[str, Any]] | None:
+    """Each site's coverage by the last generator of the best node, where all sites are here."""
+    if not isinstance(plan, Experiment) or not plan.scoring.has_all_sites or best is None:
+        return None
+    path = directory.checkpoint(best["node"])
+    if best["node"] in failed or not path.is_file():
+        return None
+    return site_coverage(plan, load(path, plan.model).generator)
 
 
 def _unheld(plan: RunPlan) -> list[int]:

@@ -178,7 +178,9 @@ class NodewiseExchange:
                 if round_ is not None and self._experiment.algorithm.has_own_mixer:
                     used = self._own_mix(net, node, round_, incoming)
                 else:
-                    used = self._mixers[net][node](own_E, [*incoming.values()], own)
+                    sent = {self._experiment.nodes[j]: one.vector_P for j, one in incoming.items()}
+                    with self._experiment.mixing(net, own_E, sent):
+                        used = self._mixers[net][node](own_E, [*incoming.values()], own)
                 without_negative_moments(own_E, self._networks[net])
                 given[node] = np.minimum(given[node], used)
         columns = [np.append(sources, node) for node, (sources, _, _) in enumerate(heard)]

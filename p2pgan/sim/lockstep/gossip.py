@@ -141,6 +141,10 @@ class Lockstep(Simulation):
         for place in range(len(self.rank.own)):
             self.cohort.restore(place, next(pieces))
 
+    @property
+    def generator(self) -> Tensor:
+        return self.cohort.scored[0]
+
     def _nodes(self) -> Iterable[str]:
         return self.experiment.nodes
 
@@ -275,14 +279,14 @@ class Lockstep(Simulation):
         for round_ in range(1, schedule.rounds + 1):
             self.last_rounds = round_
             arrivals = asked[round_ - 1] if round_ <= len(asked) else self._arrivals()
-            log = self._exchange_log(NETS)
+            log = self._exchange_log(experiment.algorithm.shared)
             # Votes are scores, and dominate the time.
             with self._timed("score_s"):
                 entries = list(election.play(round_, arrivals, log))
             self._end_last_round([(log, entries)])
         origins = election.origins()
         with self._timed("exchange_s"):
-            for net in NETS:
+            for net in experiment.algorithm.shared:
                 self.rank.mix(copying_rows(origins), self.cohort.vectors[net])
             self.cohort.scored.copy_(self.cohort.vectors["G"])
         for voter in election.voters():

@@ -286,6 +286,10 @@ class MdGanLockstep(Simulation):
         for panel in self._panels:
             panel.restore(next(pieces))
 
+    @property
+    def generator(self) -> Tensor:
+        return self._generator
+
     def _nodes(self) -> Iterable[str]:
         return (COORDINATOR, *self.workers)
 

@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Literal
 
 import msgspec
@@ -22,6 +22,7 @@ from p2pgan.protocol.early_stopping import Patience
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
+from p2pgan.run import resume
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.results.summary import Costs, LastStep, Standing, consensus_record
@@ -133,6 +134,20 @@ class Simulation(ABC):
             self.measure()
         if self.experiment.config.final != "none":
             self._take_last_step()
+
+    def replan(self, rounds: int) -> None:
+        """Makes the run end after so many rounds, more than it has finished, and stores that."""
+        assert rounds > self.round
+        old = self.experiment
+        config = msgspec.structs.replace(old.config, iterations=rounds * old.exchange_every)
+        self.experiment = replace(old, config=config)
+        vars(self.experiment)["scoring"] = old.scoring  # it keeps the statistics of real images
+        resume.store(config, self.directory, ["iterations"])
+
+    @property
+    def generator(self) -> Tensor:
+        """The first generator of this rank, as it is scored, `(P,)`."""
+        raise NotImplementedError  # not abstract, so that older subclasses can still be made
 
     def offer_state(self) -> None:
         """Calls `on_state`, unless the last round is over.

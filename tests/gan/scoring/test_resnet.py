@@ -1,9 +1,11 @@
 """The pretrained network is the one that its authors trained, fed as it was; the hub's failures
 are told."""
 
+import hashlib
 import sys
 import types
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -125,12 +127,20 @@ def hub(monkeypatch: pytest.MonkeyPatch) -> Callable[[Callable[..., str]], None]
     return put
 
 
-def test_without_the_extra_it_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_folder_of_weights_replaces_the_hub(monkeypatch, tmp_path) -> None:
     monkeypatch.setitem(sys.modules, "huggingface_hub", None)
+    monkeypatch.setenv("P2PGAN_WEIGHTS_DIR", str(tmp_path))
+    path = tmp_path / "trial/net/a.safetensors"
+    file = replace(FILE, sha256=hashlib.sha256(b"weights").hexdigest())
     with pytest.raises(ConfigError) as caught:
-        load_scorer("resnet18")
-    assert "pip install 'p2pgan[resnet18]'" in str(caught.value)
-    assert "score.scorer=random" in str(caught.value)
+        fetched(file, "resnet18")
+    assert str(path) in caught.value.got
+    path.parent.mkdir(parents=True)
+    path.write_bytes(b"weights")
+    assert fetched(file, "resnet18") == path
+    path.write_bytes(b"weight")
+    with pytest.raises(CheckpointError, match="SHA-256"):
+        fetched(file, "resnet18")
 
 
 @pytest.mark.parametrize(

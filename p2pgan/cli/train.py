@@ -1,0 +1,76 @@
+"""`p2pgan train`: one generator of the images of some sites, with one command."""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.options import (
+    RUN_OPTIONS,
+    JsonOption,
+    NewRunOption,
+    Sources,
+    TrackOption,
+    with_sources,
+)
+from p2pgan.cli.runs import run_option
+from p2pgan.text.escaping import printable, shell_word
+
+_OFFERED = {"iterations", "seed", "device", "start_from"}
+"""The shared options that it has; `--set` reaches all other settings."""
+
+
+@with_sources(*RUN_OPTIONS.keys() - _OFFERED)
+def train(
+    sources: Sources,
+    paths: Annotated[
+        list[Path] | None,
+        typer.Argument(metavar="PATH...", help="Each site's images: a folder, archive or array."),
+    ] = None,
+    *,
+    minutes: Annotated[
+        float | None, typer.Option(help="Time by the clock.  [default: 10, unless -i is given]")
+    ] = None,
+    size: Annotated[
+        int | None,
+        typer.Option(metavar="PIXELS", help="Side of the images.  [default: theirs, up to 128]"),
+    ] = None,
+    out: NewRunOption = None,
+    resume: Annotated[
+        Path | None, run_option("Continue a stopped run; with --minutes also a finished one.")
+    ] = None,
+    json: JsonOption = False,
+    track: TrackOption = None,
+) -> None:
+    """Train one generator on your own images.
+
+    Each PATH is a site, simulated on this machine; one path trains alone. Subfolders are classes.
+
+    Example: p2pgan train ./north ./south ./east --minutes 20
+    """
+    from p2pgan.cli.show import print_results
+    from p2pgan.library.tracking import Tracking
+    from p2pgan.library.training import train_sites
+    from p2pgan.run.results.sheets import COMPARISON
+
+    sources = replace(sources, options={**sources.options, "size": size}).with_sites(paths or ())
+    with Tracking(track, "--track", resume) as tracking:
+        directory = train_sites(sources, minutes, out, resume, tracking)
+    summary, run = directory.read_summary(), shell_word(directory.path)
+    print_results(directory, summary, as_json=json, with_pictures=False)
+    more = "" if summary["interrupted"] else " --minutes 20"
+    lines = [
+        f"{directory.path / COMPARISON}  (shows real images)",
+        "",
+        "next:",
+        f"  p2pgan sample {run} --count 1000 --out samples",
+        f"  p2pgan score {run} --copies",
+        f"  p2pgan export {run} --out generator.pt2",
+        f"  p2pgan train --resume {run}{more}",
+    ]
+    if not json:
+        typer.echo("\n".join(map(printable, lines)))
+    if summary["interrupted"] or summary.get("unusable"):
+        raise typer.Exit(EXIT_INTERRUPTED if summary["interrupted"] else 1)

@@ -1,0 +1,1 @@
+"""The site models: one generator with a code for each site, and local discriminators."""

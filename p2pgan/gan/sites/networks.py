@@ -1,0 +1,157 @@
+"""The generator and the discriminator of the site models, as plain modules.
+
+A *group* is a cluster of similar images of one class at one site. The generator takes a code for
+the group beside its latent, and a site trains only the codes of its own groups. No discriminator
+then punishes the images of another site, so averaging generators forgets none of them.
+
+Shape letters: B batch, Z latent, C H W image, K classes, S slots, J clusters.
+"""
+
+import itertools
+import math
+from collections.abc import Sequence
+from typing import Final
+
+import torch
+from torch import Tensor, nn
+from torch.nn import functional
+
+
+class SiteGenerator(nn.Module):
+    """Makes images of all sites, each site's as often as it has images."""
+
+    # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
+    CHOOSERS, NOISE, CODE, SLOTS = 4, 64, 64, 256
+    """Latents that choose the group and that vary the image; a code's values; places for sites."""
+
+    def __init__(self, channels: int, side: int, classes: int) -> None:
+        super().__init__()
+        self.side, self.classes = side, classes
+        doublings = max(2, round(math.log2(side / 4)))
+        self.start = math.ceil(side / 2**doublings)
+        self.widths = [128, 96, 48, 24, 16, 8][:doublings]
+        self.style = nn.Linear(self.NOISE + self.CODE, 128)
+        self.first = nn.Linear(128, self.widths[0] * self.start**2)
+        self.film = nn.Linear(128, 2 * sum(self.widths))
+        pairs = zip(self.widths, self.widths[1:], strict=False)
+        self.up = nn.ModuleList([nn.ConvTranspose2d(a, b, 4, 2, 1) for a, b in pairs])
+        self.up.append(nn.Conv2d(self.widths[-1], 4 * channels, 3, 1, 1))
+        rows = max(1, classes)
+        self.sizes = nn.Buffer(torch.zeros(rows, self.SLOTS, max(1, min(16, 64 // rows))))
+        """How many images each group has, `(K, S, J)`."""
+
+    def forward(self, latents: Tensor) -> Tensor:
+        """Images of normal latents `(B, Z)`. With classes, their last K values are the one-hot
+        code of a class, or zeros for any class."""
+        # An angle is uniform, and stays the same when latents are scaled.
+        turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
+        sizes = self.sizes.flatten(1).clamp(min=0)
+        labels = self.pick(sizes.sum(1)[None], turns[:, 0])
+        if self.classes:
+            asked = latents[:, -self.classes :]
+            labels = torch.where(asked.sum(1) > 0, asked.argmax(1), labels)
+        groups = labels * sizes.shape[1] + self.pick(sizes[labels], turns[:, 1])
+        noise = latents[:, self.CHOOSERS : self.CHOOSERS + self.NOISE]
+        return self.decode(noise, self.code(groups))
+
+    def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
+        """For each number in [0, 1], an index that is as likely as its weight."""
+        sums = weights.cumsum(1)
+        return (sums < turns.clamp(1e-6, 1 - 1e-6)[:, None] * sums[:, -1:]).sum(1)
+
+    def code(self, groups: Tensor) -> Tensor:
+        """Fixed, nearly orthogonal codes of groups, by their flat indices in `sizes`. Those of one
+        class have a common part."""
+        rates = torch.arange(1, self.CODE + 1, device=groups.device) ** 3 * 7919 % 65521
+        keys = torch.stack([groups, 65000 - groups // self.sizes[0].numel()]) + 1
+        codes = torch.sin((keys[..., None] * rates % 65521) * (2 * math.pi / 65521))
+        return codes.sum(0) if self.classes else codes[0] * math.sqrt(2)
+
+    def decode(self, noise: Tensor, code: Tensor) -> Tensor:
+        """Images `(B, C, H, W)` in [-1, 1]."""
+        style = functional.leaky_relu(self.style(torch.cat([noise, code], 1)), 0.2)
+        maps = self.first(style).unflatten(1, (self.start, self.start, -1)).permute(0, 3, 1, 2)
+        films = self.film(style)[..., None, None].split([2 * width for width in self.widths], 1)
+        for up, film in zip(self.up, films, strict=True):
+            scale, shift = film.chunk(2, 1)
+            maps = torch.addcmul(shift, functional.group_norm(maps, 8), 1 + scale)
+            maps = up(functional.leaky_relu(maps, 0.2))
+        images: Tensor = functional.pixel_shuffle(maps, 2)[..., : self.side, : self.side]
+        return images.float().tanh()
+
+
+@torch.no_grad()
+def new_generator(channels: int, side: int, classes: int) -> SiteGenerator:
+    """A generator whose layers begin as smooth enlargements, which leave no checkerboard."""
+    generator = SiteGenerator(channels, side, classes)
+    *doublings, last = (layer.get_parameter("weight") for layer in generator.up)
+    line = torch.tensor([1.0, 3.0, 3.0, 1.0])
+    for weight in doublings:
+        mixing = torch.empty(*weight.shape[:2], 1, 1).normal_(std=0.5 / math.sqrt(len(weight)))
+        weight.mul_(0.3).add_(mixing * torch.outer(line, line) / 16)
+    last.copy_(last[::4].repeat_interleave(4, 0) / 2)
+    for tensor in (generator.up[-1].get_parameter("bias"), *generator.film.parameters()):
+        tensor.zero_()
+    return generator
+
+
+_WIDTH: Final = 48
+
+VIEW: Final = 64
+"""Side in pixels of what the discriminator looks at, whatever the size of the images."""
+
+
+def views_of(side: int) -> int:
+    """How many views of an image the discriminator gets: the whole, and of a large one a part."""
+    return 1 if side <= 1.5 * VIEW else 2
+
+
+class _UnitConv(nn.Module):
+    """A convolution whose filters have length 1, which bounds the slope of a discriminator."""
+
+    def __init__(self, inputs: int, outputs: int, *, halves: bool) -> None:
+        super().__init__()
+        kernel, self.steps = (4, (2, 1)) if halves else (1, (1, 0))
+        usual = nn.Conv2d(inputs, outputs, kernel)
+        # Channels lie innermost, as in the maps; otherwise every call would copy the filters.
+        self.weight = nn.Parameter(usual.weight.detach().permute(0, 2, 3, 1).contiguous())
+        self.bias = usual.bias
+
+    def forward(self, maps: Tensor) -> Tensor:
+        weight = self.weight / torch.linalg.vector_norm(self.weight, dim=(1, 2, 3), keepdim=True)
+        return functional.conv2d(maps, weight.permute(0, 3, 1, 2), self.bias, *self.steps)
+
+
+class _Head(nn.Module):
+    """Judges each patch of a feature map, given the code of its group (Miyato and Koyama 2018)."""
+
+    def __init__(self, widths: Sequence[int]) -> None:
+        super().__init__()
+        pairs = itertools.pairwise(widths)
+        self.halvings = nn.ModuleList(_UnitConv(a, b, halves=True) for a, b in pairs)
+        self.out = _UnitConv(widths[-1], 1, halves=False)
+        self.group = nn.Linear(SiteGenerator.CODE, widths[-1], bias=False)
+        nn.init.zeros_(self.group.weight)
+
+    def forward(self, maps: Tensor, code: Tensor) -> Tensor:
+        for halving in self.halvings:
+            maps = functional.leaky_relu(halving(maps), 0.2)
+        wanted = self.group(code)[..., None, None] / math.sqrt(code.shape[1] * maps.shape[1])
+        logits: Tensor = self.out(maps) + (maps * wanted).sum(1, keepdim=True)
+        return logits.flatten(1).float()
+
+
+class SiteDiscriminator(nn.Module):
+    """Small heads on frozen pretrained features (Sauer et al. 2021), or one head on pixels."""
+
+    def __init__(self, channels: int, views: int, *, is_projected: bool) -> None:
+        super().__init__()
+        of_view = [[64, _WIDTH, _WIDTH], [128, _WIDTH], [256, _WIDTH]]
+        of_view = of_view if is_projected else [[channels, 32, 64, 128, 128]]
+        self.heads = nn.ModuleList(_Head(widths) for widths in of_view * views)
+        self.warmth = nn.Buffer(torch.zeros(1))
+        """The share of the warm-up that the node has done."""
+
+    def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
+        """The logits `(B, patches)` of each head."""
+        return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]

@@ -1,0 +1,208 @@
+"""The training step of the site models, with ordinary modules and autograd.
+
+A node begins with a short warm-up, in which the generator learns the rough look of each group by
+regression on pixels. After it, the generator plays against the discriminator's heads, and also
+minimises the energy distance between a real and a generated batch, which keeps its images varied.
+
+Shape letters: B batch, C H W image, A axes of a cluster.
+"""
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Final
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+from p2pgan.gan.losses import Curve, Loss
+from p2pgan.gan.modules.layer import ModuleLayer, recordable
+from p2pgan.gan.modules.state import copied, tensors_of
+from p2pgan.gan.players import Player
+from p2pgan.gan.scoring import resnet
+from p2pgan.gan.sites.groups import Groups, SizeTable
+from p2pgan.gan.sites.networks import VIEW, SiteDiscriminator, SiteGenerator, views_of
+from p2pgan.gan.tasks import Losses
+from p2pgan.gan.training_step import Block, Feed
+
+_WARM_UP: Final = 128
+"""Iterations; a power of two, so that the shares of them add up exactly."""
+
+_PLACE_SHARE: Final = 0.95
+"""Correlation of a latent with an image's place in its cluster, during the warm-up."""
+
+_PIXEL_WEIGHT, _ENERGY_WEIGHT = 20.0, 10.0
+_ZOOM, _SHIFT, _CONTRAST, _BRIGHTNESS = 0.4, 6, 0.4, 0.2
+_FEATURE_SCALES: Final = (0.29, 0.39, 0.4)
+"""They bring the three stages of the pretrained network to a mean square of about 1."""
+
+
+@cache
+def _has_bfloat16() -> bool:
+    """Whether the processor multiplies in bfloat16 by itself; emulation is slower than float32."""
+    found: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()
+    return bool(found.get("avx512_bf16") or found.get("amx_bf16"))
+
+
+class _Bound:
+    """A copy of a network's module that computes with the tensors of the loaded node."""
+
+    def __init__(self, player: Player) -> None:
+        (layer,) = player.network.layers
+        assert isinstance(layer, ModuleLayer)
+        self.module = copied(layer.module).to(player.tensors[0].device)
+        self._player, self._entries = player, layer.entries
+        self._tensors = tensors_of(self.module, layer.entries)
+        self.trained = self._tensors[: layer.trained]
+        for entry, own, row in zip(self._entries, self._tensors, player.tensors, strict=True):
+            own.data = entry.for_module(recordable(row[0]))
+
+    def descend(self, loss: Tensor) -> None:
+        """One step of the node's optimiser along the gradient of a loss."""
+        gradients = torch.autograd.grad(loss, self.trained)
+        pairs = zip(self._entries, gradients, strict=False)
+        with torch.inference_mode():
+            self._player.step([entry.for_vector(g).contiguous()[None] for entry, g in pairs])
+
+
+@dataclass(frozen=True, kw_only=True)
+class SiteTask:
+    """Trains the nodes of a site model, one to a block."""
+
+    nodes: Sequence[str]
+    groups: Sequence[Groups]
+    table: SizeTable
+    loss: Loss
+    backbone: resnet.ResNetFeatures | None
+    """The frozen network that the discriminator looks through; `None`: it looks at pixels."""
+
+    def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
+        (index,) = nodes
+        with torch.inference_mode(False), torch.enable_grad():
+            networks = _Bound(block.generator), _Bound(block.critics.player)
+            sizes = networks[0].module.get_buffer("sizes")
+            self.table.write(sizes, self.nodes[index], self.groups[index].sizes_KJ)
+            losses = [self._iterate(block, feed, index, *networks) for _ in range(iterations)]
+        return Losses(*np.array(losses, np.float32).mean(0, keepdims=True).T)
+
+    def _iterate(
+        self, block: Block, feed: Feed, index: int, made_by: _Bound, judged_by: _Bound
+    ) -> tuple[float, float]:
+        """One step of each network; the discriminator's and the generator's loss."""
+        generator, discriminator = made_by.module, judged_by.module
+        assert isinstance(generator, SiteGenerator)
+        assert isinstance(discriminator, SiteDiscriminator)
+        batch, latents, _ = next(feed.real), next(feed.latents), next(feed.latents)
+        real, noise = batch.images[0], latents.z_NBZ[0, :, : generator.NOISE].clone()
+        labels = batch.labels_NB[0] * bool(generator.classes)
+        clusters, places_BA = (
+            part.to(real.device) for part in self.groups[index].locate(real, labels)
+        )
+        _, slots, per_slot = self.table.shape
+        slot = self.table.slot(self.nodes[index])
+        code = generator.code((labels * slots + slot) * per_slot + clusters)
+        if discriminator.warmth < 1:
+            discriminator.warmth.add_(1 / _WARM_UP)
+            along_BA = noise[:, : places_BA.shape[1]]
+            along_BA.copy_(
+                torch.where(
+                    places_BA == 0,
+                    along_BA,
+                    _PLACE_SHARE * places_BA + math.sqrt(1 - _PLACE_SHARE**2) * along_BA,
+                )
+            )
+            with _arithmetic(real):
+                loss_g = _PIXEL_WEIGHT * (generator.decode(noise, code) - real).abs().mean()
+            loss_d = torch.zeros(())
+        else:
+            with _arithmetic(real):
+                fake = generator.decode(noise, code)
+            loss_d, loss_g = self._play(block, feed, judged_by, (real, fake), code)
+        made_by.descend(loss_g)
+        with torch.inference_mode():
+            block.generator.correct()
+            block.critics.player.correct()
+            block.generator.follow()
+        return loss_d.item(), loss_g.item()
+
+    def _play(
+        self, block: Block, feed: Feed, judge: _Bound, images: tuple[Tensor, Tensor], code: Tensor
+    ) -> tuple[Tensor, Tensor]:
+        """Trains the discriminator on real and generated images; its loss, and the generator's."""
+        shown, count = torch.stack(images), len(code)
+        if (ada := block.augmenter) is not None:
+            shown = torch.cat([ada.draw(one, feed.proportions)(one) for one in shown[:, None]])
+        with _arithmetic(code):
+            views = _augmented(shown, feed.proportions)
+            real = self._features([view[0].detach() for view in views])
+            fake = self._features([view[1] for view in views])
+            both = [torch.cat([one, other.detach()]) for one, other in zip(real, fake, strict=True)]
+            logits = judge.module(both, code.repeat(2, 1))
+        loss_d = _total(self.loss.real, [each[:count] for each in logits])
+        loss_d = loss_d + _total(self.loss.fake, [each[count:] for each in logits])
+        judge.descend(loss_d)
+        if ada is not None:
+            ada.adapt(torch.cat(logits, 1)[:count].detach().mean(1)[None])
+        with _arithmetic(code):
+            loss_g = _total(self.loss.fooling, judge.module(fake, code))
+        loss_g = loss_g + _ENERGY_WEIGHT * _energy_distance(*images, 16)
+        for pair in zip(real, fake, strict=True) if self.backbone else ():
+            loss_g = loss_g + _ENERGY_WEIGHT * _energy_distance(*pair, 4) / len(views)
+        return loss_d, loss_g
+
+    def _features(self, views: Sequence[Tensor]) -> list[Tensor]:
+        """What each head of the discriminator looks at."""
+        if self.backbone is None:
+            return [view.contiguous(memory_format=torch.channels_last) for view in views]
+        return [
+            maps * scale
+            for view in views
+            for maps, scale in zip(self.backbone.stages(view), _FEATURE_SCALES, strict=True)
+        ]
+
+
+def _arithmetic(like: Tensor) -> torch.autocast:
+    is_on = like.is_cpu and _has_bfloat16()
+    return torch.autocast("cpu", torch.bfloat16, enabled=is_on, cache_enabled=False)
+
+
+def _total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:
+    return torch.stack([curve.value(of_head).mean() for of_head in logits]).sum()
+
+
+def _augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
+    """The views of real and generated images `(2, B, C, H, W)`, both changed in the same way.
+
+    The first view shows nearly the whole image, and that of a large image a part at its own
+    resolution. Without such changes the generator finds patterns that fool only the frozen network.
+    """
+    contrast, brightness = (2 * next(uniforms)[..., None, None, None] - 1 for _ in range(2))
+    mean = images.mean((2, 3, 4), keepdim=True)
+    images = (images - mean) * (_CONTRAST * contrast).exp() + mean + _BRIGHTNESS * brightness
+    views, side = [], images.shape[-1]
+    for number in range(views_of(side)):
+        zoom, down, across = (float(next(uniforms)[0, 0]) for _ in range(3))
+        wanted, whole = side if number else int(VIEW * (1 + _ZOOM * zoom)), images.flatten(0, 1)
+        if wanted != side:
+            whole = functional.interpolate(whole, wanted, mode="bilinear", antialias=wanted < side)
+        padded = functional.pad(whole, [_SHIFT] * 4, mode="reflect")
+        top, left = (int(share * (wanted + 2 * _SHIFT - VIEW + 1)) for share in (down, across))
+        views.append(torch.unflatten(padded[..., top : top + VIEW, left : left + VIEW], 0, (2, -1)))
+    return views
+
+
+def _energy_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
+    """Draws pooled generated maps to the real ones, and pushes them apart from each other.
+
+    It is the energy distance less a constant, in units of the distance between real maps.
+    """
+    x, y = (functional.adaptive_avg_pool2d(maps.float(), side).flatten(1) for maps in (real, fake))
+    between, among_real, among_fake = (
+        torch.cdist(a, b, compute_mode="donot_use_mm_for_euclid_dist")
+        for a, b in ((x, y), (x, x), (y, y))
+    )
+    pairs = len(x) * (len(x) - 1)
+    return (2 * between.mean() - among_fake.sum() / pairs) / (among_real.sum() / pairs + 1e-3)

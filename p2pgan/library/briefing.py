@@ -1,0 +1,95 @@
+"""What a run on a user's own images says before it trains: images, model, time and traffic."""
+
+import time
+from collections import Counter
+from typing import Final, NamedTuple
+
+from p2pgan.config.run import RunConfig
+from p2pgan.data.datasets import DATASETS
+from p2pgan.gan.models import is_site_model
+from p2pgan.inspect.progress import left_text
+from p2pgan.inspect.text import bytes_text, count_text, printable
+from p2pgan.library.paths import data_dir
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import Say, has_own
+from p2pgan.run.prepare import prepare_all
+from p2pgan.run.traffic_formulas import communication
+
+_TRIAL_S: Final = 0.4
+"""Processor time for which a node trains to measure its speed."""
+
+_LISTED_CLASSES: Final = 10
+
+
+class Forecast(NamedTuple):
+    """A prepared run, and the seconds by the clock that an iteration of all its nodes takes."""
+
+    experiment: Experiment
+    iteration_s: float
+
+    @classmethod
+    def of(cls, experiment: Experiment, *, is_one_node: bool = False) -> "Forecast":
+        """Measures the speed on networks that are thrown away."""
+        cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
+        if experiment.model.sites:  # its warm-up is cheaper than the iterations after it
+            cohort.vectors["D"][:, experiment.model.discriminator.parameters] = 1
+        cohort.train(1)
+        count, start_s = 0, time.thread_time()
+        while (spent_s := time.thread_time() - start_s) < _TRIAL_S:
+            cohort.train(2)
+            count += 2
+        nodes, threads = experiment.round_nodes, experiment.threads
+        if is_one_node:
+            nodes, threads = 1, experiment.config.daemon.threads
+        return cls(experiment, spent_s / count * nodes / min(nodes, threads))
+
+    def lines(self, iterations: int | None = None) -> list[str]:
+        """The model, and the time and traffic of so many iterations (default: the whole run)."""
+        experiment, config = self.experiment, self.experiment.config
+        iterations = iterations or config.iterations
+        total_s, shape = iterations * self.iteration_s, experiment.model.image_shape
+        size = " x ".join(map(str, shape[1:]))
+        kind = f" for {size} {'grey' if shape[0] == 1 else 'colour'} images" * (len(shape) == 3)
+        nodes = count_text(len(experiment.nodes), "node")
+        lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
+        if config.train.conditional and is_site_model(config.model):
+            lines.append(
+                f"classes: {len(experiment.class_names)}, whose names exports will hold; "
+                "`--set train.conditional=false` trains without them"
+            )
+        expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
+        each = communication(config)
+        sent = (each.worker_sends or 0) * each.with_coordinator
+        sent += (each.between_workers or 0) * each.among_workers * config.exchange.fanout
+        if sent and len(experiment.nodes) > 1:
+            sent = sent * iterations // config.iterations
+            rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
+            expected += f"; each node sends about {bytes_text(sent)} ({rate})"
+        return [*lines, expected]
+
+
+def survey_run(config: RunConfig, say: Say) -> Forecast:
+    """Reads the images of all nodes, says what they are, and measures the speed.
+
+    Raises:
+        P2PGanError: if the run cannot be prepared.
+    """
+    experiment = prepare_all(config, data_dir(), say)
+    if not has_own(config):  # sites have each said it already
+        data, names = experiment.dataset, experiment.own_classes or experiment.dataset.class_names
+        counts = Counter([*data.labels.tolist(), *data.test_labels.tolist()])
+        listed = [f"`{name}` {counts[place]:,}" for place, name in enumerate(names)]
+        if len(listed) > _LISTED_CLASSES:
+            listed[_LISTED_CLASSES:] = [f"{len(listed) - _LISTED_CLASSES:,} more classes"]
+        say(
+            f"{len(data.images):,} images to train on and {len(data.test_images):,} for tests"
+            + (f": {', '.join(listed)}" if listed else "")
+        )
+    return Forecast.of(experiment)
+
+
+def brief(config: RunConfig, say: Say) -> None:
+    """Says what a new run of all nodes will do, unless it trains on a built-in data set."""
+    if config.virtual.train == "networks" and (config.data or config.dataset not in DATASETS):
+        for line in survey_run(config, lambda line: say(printable(line))).lines():
+            say(line)

@@ -1,0 +1,178 @@
+"""`p2pgan.train`: one generator of the images of some sites, simulated on this machine."""
+
+import math
+import time
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, Unpack
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.values import check
+from p2pgan.errors import ConfigError
+from p2pgan.library.arguments import read_arguments, with_settings
+from p2pgan.library.briefing import survey_run
+from p2pgan.library.defaults import fresh
+from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
+from p2pgan.library.progress import round_progress, stderr_lines
+from p2pgan.library.remarks import warn
+from p2pgan.library.resuming import resumed
+from p2pgan.library.run import Run
+from p2pgan.library.settings import Settings
+from p2pgan.library.sources import Sources, check_clock
+from p2pgan.library.tracking import Tracking
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run import defaults
+from p2pgan.run.images import Say
+from p2pgan.run.results import saved, sheets
+from p2pgan.run.resume import stored_config
+from p2pgan.sim.interrupt import deferred_sigterm
+from p2pgan.sim.lockstep import run as lockstep
+from p2pgan.sim.lockstep.simulation import Simulation
+
+_MINUTES: Final = 10.0
+_PREVIEW_EVERY_S: Final = 30.0
+_PACE_ROUNDS: Final = 4
+"""The latest rounds, whose duration predicts that of the next ones."""
+
+
+@with_settings
+def train(
+    *paths: PathLike,
+    minutes: float | None = None,
+    out: PathLike | None = None,
+    resume: PathLike | None = None,
+    config: PathLike | None = None,
+    progress: bool = True,
+    **settings: Unpack[Settings],
+) -> Run:
+    """Trains one generator of all images at these paths, as `p2pgan train` does.
+
+    Args:
+        paths: the images of each site; one path trains alone.
+        minutes: the time by the clock. Left out: 10, unless `iterations` is given.
+        out: the run directory, new or empty. Left out: one that is removed when Python ends.
+        resume: the directory of a run to continue, for `minutes` more if they are given.
+        config: a TOML file of settings; arguments win over it.
+        progress: whether stderr or a notebook shows what was found, and how far the run is.
+        settings: any other key of the configuration, such as `size` or `seed`.
+    Raises:
+        P2PGanError: for settings that cannot be run, and files that cannot be read or written.
+    """
+    sources = read_arguments(settings, config).sources.with_sites(paths)
+    new, old = (None if path is None else absolute(path) for path in (out, resume))
+    with deferred_sigterm():
+        place = new or (None if old else temporary("train"))
+        directory = train_sites(sources, minutes, place, old, is_shown=progress)
+    run = Run(saved.Run.open(directory.path))
+    warn("; ".join(run.summary["warnings"]))
+    if run.interrupted:
+        warn(f"interrupted; what was trained so far is in {run.path}")
+    return run
+
+
+def train_sites(
+    sources: Sources,
+    minutes: float | None,
+    out: Path | None,
+    resume: Path | None,
+    tracking: Tracking | None = None,
+    *,
+    is_shown: bool = True,
+) -> RunDirectory:
+    """Trains in lockstep, and draws real beside generated images; the run's directory."""
+    start_s, given = time.monotonic(), sources.given()
+    say = stderr_lines(is_shown=is_shown)
+    if minutes is not None:
+        is_time = isinstance(minutes, int | float) and 0 < minutes < math.inf
+        check(is_time, "--minutes", "a number of minutes above 0", minutes)
+        check("iterations" not in given, "--minutes", "no time beside `iterations`", minutes)
+    place: Path | RunDirectory | None = out
+    if resume:
+        old = resumed(
+            resume, _longer(given, resume, minutes), out=out, recipe=None, wanted_clock="lockstep"
+        )
+        check(old.clock == "lockstep", "--resume", "a run in lockstep", old.clock)
+        if old.is_over:
+            say("the run has finished; `--minutes M` trains it for M minutes more")
+            return old.directory
+        config, place = old.config, old.directory
+    else:
+        config = _new_config(sources, say if is_shown else warn)
+        minutes = minutes or (None if "iterations" in given else _MINUTES)
+    forecast, iterations = survey_run(config, say), None
+    if minutes:
+        every = forecast.experiment.exchange_every
+        rounds = max(2, round(60 * minutes / forecast.iteration_s / every))
+        iterations = rounds * every
+        if not resume:
+            scored = config.score.every or max(1, round(rounds / config.score.times))
+            planned = {"iterations": iterations, "score.every": scored}
+            config = defaults.with_settings(config, planned)
+    for line in forecast.lines(iterations):
+        say(line)
+    watch = _Watch(start_s, minutes, say)
+    with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
+        finished = lockstep.simulate(
+            config, data_dir(), place, partial(watch.after_round, on_round), on_interrupt
+        )
+    best = finished.summary["best"] or {
+        "node": saved.Run.open(finished.directory.path).saved_nodes[0]
+    }
+    sheets.draw_comparison(forecast.experiment, finished.directory, best["node"])
+    return finished.directory
+
+
+def _new_config(sources: Sources, say: Say) -> RunConfig:
+    config = sources.config()
+    if not config.dataset.startswith("sites:"):
+        hint = "give the folder of each site, such as `p2pgan train ./scans`, or `--resume RUN`"
+        raise ConfigError(expected="images to train on", got="no path", at="PATH", hint=hint)
+    check_clock(config, "lockstep")
+    config = fresh(config, sources, "all nodes", say)
+    if unread := sources.unread(config):
+        say(unread)
+    return config
+
+
+def _longer(given: Mapping[str, Any], run: Path, minutes: float | None) -> Mapping[str, Any]:
+    """The settings with one more round, if the run is given more time."""
+    if minutes is None:
+        return given
+    stored = stored_config(RunDirectory.open(run))
+    return {**given, "iterations": stored.iterations + (stored.exchange_every or 1)}
+
+
+class _Watch:
+    """Fits the number of rounds to the time that is left, and keeps a preview of the samples."""
+
+    def __init__(self, start_s: float, minutes: float | None, say: Say) -> None:
+        self._start_s, self._minutes, self._say = start_s, minutes, say
+        self._busy_s: list[float] = []
+        self._previewed_s = -math.inf
+        self._score_s = self._scores_s = 0.0
+
+    def after_round(self, then: Callable[[Simulation], None], simulation: Simulation) -> None:
+        now_s = time.monotonic()
+        if now_s >= self._previewed_s + _PREVIEW_EVERY_S:
+            path = sheets.draw_preview(
+                simulation.experiment, simulation.directory, simulation.generator
+            )
+            if self._previewed_s < 0:
+                self._say(f"samples so far, renewed every {_PREVIEW_EVERY_S:g} seconds: {path}")
+            self._previewed_s = now_s
+        if self._minutes and simulation.round < simulation.experiment.rounds:
+            simulation.replan(simulation.round + self._rounds_left(simulation, self._minutes))
+        then(simulation)
+
+    def _rounds_left(self, simulation: Simulation, minutes: float) -> int:
+        """The end of a run takes about three scorings. Training gets at least half of the time."""
+        self._busy_s = [*self._busy_s[-_PACE_ROUNDS:], simulation.busy_s]
+        if len(self._busy_s) == 1:
+            self._scores_s = simulation.costs.score_s
+            return max(2, simulation.experiment.rounds - simulation.round)
+        self._score_s = simulation.costs.score_s - self._scores_s or self._score_s
+        self._scores_s = simulation.costs.score_s
+        round_s = (self._busy_s[-1] - self._busy_s[0]) / (len(self._busy_s) - 1)
+        training_s = max(60 * minutes - 3 * self._score_s, 30 * minutes)
+        return max(1, round((self._start_s + training_s - time.monotonic()) / round_s))

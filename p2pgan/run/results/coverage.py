@@ -1,0 +1,62 @@
+"""How well one generator covers the images of each site of a simulation.
+
+Shape letters: K generated images, M test images, F features.
+"""
+
+from typing import Any, Final
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.gan.scoring.quality import Manifold
+from p2pgan.gan.scoring.scores import activations
+from p2pgan.pixels import to_float
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import site_names
+from p2pgan.seeds import EVERYONE
+
+_TESTS_MAX: Final = 600
+"""Test images of all sites together; each site has its share of them, and at least two."""
+
+
+def site_coverage(plan: Experiment, generator_P: Tensor) -> list[dict[str, Any]]:
+    """A row for each site.
+
+    `coverage` is the share of its test images that have a sample as near as their third-nearest
+    test image (Naeem et al. 2020), and `real_coverage` is the same with training images as samples.
+    `share` is that of the samples whose nearest test image is the site's, and `due` is the site's
+    share of the training images.
+    """
+    scoring, count = plan.scoring, plan.config.score.samples
+
+    def features(images: Tensor) -> Tensor:
+        return activations(scoring.scorer, images)[1]
+
+    step = -(-len(plan.dataset.test_images) // _TESTS_MAX)
+    chosen = {node: tests[:: min(step, len(tests) // 2)] for node, tests in plan.tests.items()}
+    tests = {
+        node: Manifold.of(features(torch.from_numpy(to_float(plan.dataset.test_images[places]))))
+        for node, places in chosen.items()
+    }
+    made_KF = features(scoring.part_of_all(generator_P, EVERYONE, count))
+    real_KF = features(scoring.real_images(count))
+    nearest = [torch.cdist(made_KF, own.centers_MF).amin(1) for own in tests.values()]
+    shares = np.bincount(torch.stack(nearest).argmin(0), minlength=len(tests)) / count
+    names = site_names(plan.config, plan.nodes)
+    return [
+        {
+            "node": node,
+            "name": names[node],
+            "due": len(plan.shards[node]) / len(plan.dataset.images),
+            "share": float(share),
+            "coverage": _covered(own, made_KF),
+            "real_coverage": _covered(own, real_KF),
+        }
+        for (node, own), share in zip(tests.items(), shares, strict=True)
+    ]
+
+
+def _covered(tests: Manifold, samples_KF: Tensor) -> float:
+    squared_M = torch.cdist(tests.centers_MF, samples_KF).amin(1).square()
+    return float((squared_M <= tests.squared_radii_M).double().mean())

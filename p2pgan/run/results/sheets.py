@@ -1,0 +1,43 @@
+"""The pictures of `p2pgan train`: samples during the run, and real beside generated images."""
+
+from pathlib import Path
+from typing import Final
+
+from torch import Tensor
+
+from p2pgan.data.sheets import png_sheet
+from p2pgan.errors import RecordError
+from p2pgan.files import write_atomic
+from p2pgan.gan.checkpoint import load
+from p2pgan.inspect.pictures import image_rows
+from p2pgan.pixels import to_float
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import site_names
+from p2pgan.run.scoring import spread_out
+from p2pgan.seeds import EVERYONE, stream
+
+PREVIEW: Final = "preview.png"
+COMPARISON: Final = "real-and-generated.png"
+"""It lies outside `pictures/`, since it shows real images and those are made to be passed on."""
+
+_COLUMNS, _SITES_MAX = 10, 6
+
+
+def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor) -> Path:
+    """Replaces the picture of a generator's samples, and returns its path."""
+    images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
+    write_atomic(directory.path / PREVIEW, png_sheet(images_KCHW.numpy(), _COLUMNS), RecordError)
+    return directory.path / PREVIEW
+
+
+def draw_comparison(plan: Experiment, directory: RunDirectory, node: str) -> None:
+    """Draws real images of each site, and below them what a node's generator makes for it."""
+    generator_P = load(directory.checkpoint(node), plan.model).generator
+    names, rows = site_names(plan.config, plan.nodes), {}
+    for site in spread_out(plan.nodes, _SITES_MAX):
+        chosen = stream(plan.config.seed, site, "sheet").permutation(plan.shards[site])[:_COLUMNS]
+        rows[f"{names[site]}: real"] = to_float(plan.dataset.images[chosen])
+        made_KCHW = plan.scoring.part_of_all(plan.for_site(generator_P, site), site, _COLUMNS)
+        rows[f"{names[site]}: generated"] = made_KCHW.numpy()
+    image_rows(rows, directory.path / COMPARISON)

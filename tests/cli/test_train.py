@@ -1,0 +1,158 @@
+"""`p2pgan train`, and `--data` for the commands that start all nodes."""
+
+import json
+from pathlib import Path
+
+import pytest
+from PIL import Image
+from typer.testing import CliRunner
+
+import p2pgan
+from p2pgan.cli.app import app
+from p2pgan.errors import CheckpointError, ConfigError, DataError
+from p2pgan.gan.sites.networks import SiteGenerator
+from p2pgan.library import training
+from p2pgan.run.results import collapse
+from tests.sites import write_shaded
+
+QUICK = ("--set", "batch_size=2", "--set", "score.samples=16", "--set", "exchange_every=2")
+
+
+@pytest.fixture(autouse=True)
+def sites(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_shaded(Path("north"), "dark")
+    write_shaded(Path("south"), "light", side=32, mode="RGB")
+
+
+@pytest.fixture
+def offline(tmp_path, monkeypatch):
+    monkeypatch.setenv("P2PGAN_WEIGHTS_DIR", str(tmp_path / "weights"))
+
+
+def run(*words):
+    return CliRunner().invoke(app, list(words))
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_unlike_sites_give_one_generator_and_a_sheet():
+    result = run("train", "north", "south", "-i", "4", "--out", "run", *QUICK)
+    assert result.exit_code == 0, result.output
+    for said in ("north: ", "`dark` 24", "model: projected-32 for", "Mbit/s", "p2pgan export run"):
+        assert said in result.output
+    assert "iid" not in result.output
+    opened = p2pgan.open("run")
+    assert (opened.classes, opened.summary["scorer"]) == (("dark", "light"), "dinov2")
+    assert [site["name"] for site in opened.summary["sites"]] == ["north", "south"]
+    for picture in ("preview.png", "real-and-generated.png"):
+        Image.open(Path("run", picture)).close()
+
+
+@pytest.mark.usefixtures("offline")
+def test_without_weights_another_model_takes_over_and_says_so():
+    result = run("train", "north", "-i", "2", "--size", "16", "--json", *QUICK)
+    summary = json.loads(result.stdout)
+    assert (summary["model"], summary["scorer"], summary["nodes"]) == ("pixel-16-gray", "random", 1)
+    assert "less realistic" in result.stderr
+    assert "P2PGAN_WEIGHTS_DIR" in result.stderr
+
+
+@pytest.mark.usefixtures("offline")
+def test_a_named_model_needs_its_weights_and_damaged_ones_are_refused():
+    assert isinstance(run("train", "north", "--set", "model=projected-32").exception, ConfigError)
+    damaged = Path("weights/timm/resnet18.a1_in1k/model.safetensors")
+    damaged.parent.mkdir(parents=True)
+    damaged.write_bytes(b"half a download")
+    error = run("train", "north").exception
+    assert isinstance(error, CheckpointError)
+    assert error.at.endswith(str(damaged))
+    assert not Path("runs").exists()
+
+
+@pytest.mark.usefixtures("offline")
+@pytest.mark.filterwarnings("ignore:this run takes")
+def test_the_clock_decides_the_iterations_and_a_run_can_get_more_time(monkeypatch):
+    """On this clock a round takes 10 seconds, and all else none."""
+    now = [0.0]
+    play = training.Simulation.replan
+    monkeypatch.setattr(training, "time", type("Clock", (), {"monotonic": lambda: now[0]}))
+    monkeypatch.setattr(training.Simulation, "busy_s", property(lambda self: 10.0 * self.round))
+
+    def replan(simulation, rounds):
+        now[0] += 10
+        play(simulation, rounds)
+
+    monkeypatch.setattr(training.Simulation, "replan", replan)
+    small = {"batch_size": 2, "exchange_every": 1, "size": 16, "score": {"every": 0}}
+    first = p2pgan.train("north", minutes=1, out="run", progress=False, **small)
+    assert first.summary["iterations"] == first.settings["iterations"] in (6, 7, 8)
+    before = first.summary["iterations"]
+    longer = p2pgan.train(resume="run", minutes=1, progress=False)
+    assert longer.summary["iterations"] - before in (5, 6, 7)
+    assert not longer.interrupted
+
+
+@pytest.mark.usefixtures("offline")
+def test_a_collapsed_generator_fails_the_command_and_is_not_the_best(monkeypatch):
+    decode = SiteGenerator.decode
+    monkeypatch.setattr(SiteGenerator, "decode", lambda self, z, code: decode(self, 0 * z, code))
+    monkeypatch.setattr(collapse, "SHORT_ITERATIONS", 0)
+    result = run("train", "north", "south", "-i", "2", "--size", "16", "--out", "run", *QUICK)
+    assert result.exit_code == 1
+    assert "collapsed" in result.output
+    assert not [*Path("run").rglob("best.safetensors")]
+    sampled = run("sample", "run", "--out", "some.png").output
+    assert "collapsed" in sampled
+    assert "best" not in sampled
+
+
+@pytest.mark.usefixtures("offline")
+@pytest.mark.parametrize(
+    ("words", "kind", "at"),
+    [
+        (("train", "north", "--minutes", "0"), ConfigError, "--minutes"),
+        (("train", "north", "--minutes", "nan"), ConfigError, "--minutes"),
+        (("train", "north", "--minutes", "1", "-i", "5"), ConfigError, "--minutes"),
+        (("train", "north", "--size", "512"), ConfigError, "--size"),
+        (("train", "north", "--set", "dataset=digits"), ConfigError, "dataset"),
+        (("train",), ConfigError, "PATH"),
+        (("train", "north", "west"), DataError, "west"),
+        (("train", "north", "./north"), DataError, "the list of sites"),
+        (("train", "single"), DataError, "single"),
+        (("simulate", "--data", "north", "--dataset", "mnist"), ConfigError, "dataset"),
+        (("up", "--data", "west"), DataError, "west"),
+    ],
+)
+def test_wrong_input_is_refused_before_anything_is_written(words, kind, at):
+    write_shaded(Path("single"), "dark", 1)
+    error = run(*words).exception
+    assert isinstance(error, kind)
+    assert error.at.endswith(at)
+    assert not Path("runs").exists()
+
+
+@pytest.mark.usefixtures("offline")
+@pytest.mark.parametrize(
+    ("words", "nodes"),
+    [
+        (("simulate", "--data", "north", "-n", "3"), 3),
+        (("simulate", "--data", "north", "--data", "south", "--clock", "virtual"), 2),
+        (("up", "--data", "north", "--data", "south"), 2),
+    ],
+)
+def test_other_commands_take_paths_and_say_what_they_will_do(words, nodes):
+    result = run(*words, "-i", "4", "--set", "size=16", "--json", "--no-pictures", *QUICK)
+    assert result.exit_code == 0, result.output
+    summary = json.loads(result.stdout)
+    assert (summary["algorithm"], summary["nodes"]) == ("gossip-sites", nodes)
+    for said in ("images to train on", "model: pixel-16", "expected: about"):
+        assert said in result.stderr
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_config_shows_what_a_run_gets():
+    listed = json.loads(run("config", "--data", "north", "--data", "south", "--json").stdout)
+    values = {setting["key"]: setting["value"] for setting in listed}
+    assert (values["model"], values["algorithm"]) == ("projected-32", "gossip-sites")
+    assert (values["train.loss"], values["exchange_every"]) == ("hinge", 24)
+    assert '"hinge", plain "nonsaturating"' in run("config", "train.loss").stdout

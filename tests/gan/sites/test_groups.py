@@ -1,0 +1,57 @@
+"""Clusters of a site's images, and the table of their sizes."""
+
+import numpy as np
+import pytest
+import torch
+
+from p2pgan.gan.sites.groups import Groups, SizeTable
+from p2pgan.pixels import to_float
+
+
+def images_of(levels):
+    rng = np.random.default_rng(0)
+    noise = rng.integers(0, 20, (len(levels), 1, 16, 16))
+    return (np.array(levels)[:, None, None, None] + noise).astype(np.uint8)
+
+
+def groups_of(images, labels=None, seed=0):
+    labels = np.zeros(len(images), np.int64) if labels is None else labels
+    return Groups.of(images, labels, np.arange(len(images)), (2, 16), np.random.default_rng(seed))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_rare_images_get_no_code_of_their_own(seed):
+    sizes = groups_of(images_of([10] * 200 + [120] * 100 + [230] * 3), seed=seed).sizes_KJ
+    assert sizes[sizes > 0].min() >= 16
+    assert float(sizes.sum()) == pytest.approx(303, rel=0.1)
+
+
+def test_an_image_is_located_among_the_clusters_of_its_class():
+    images, labels = images_of([10] * 60 + [200] * 60), np.repeat([0, 1], 60)
+    groups = groups_of(images, labels)
+    clusters, places = groups.locate(torch.from_numpy(to_float(images)), torch.from_numpy(labels))
+    assert not clusters.any()
+    torch.testing.assert_close(places[:60].T.cov(correction=0), torch.eye(12), atol=1e-4, rtol=0)
+
+
+def test_equal_images_make_one_cluster():
+    groups = groups_of(np.zeros((100, 1, 16, 16), np.uint8))
+    assert int((groups.sizes_KJ > 0).sum()) == 1
+    assert not groups.axes_KJDA.any()
+
+
+@pytest.mark.parametrize("count", [3, 256, 300])
+def test_nodes_share_a_slot_only_when_none_is_free(count):
+    table = SizeTable.of((1, 256, 16), map(str, range(count)), is_trusting=True)
+    assert len({*table.slots.values()}) == min(count, 256)
+
+
+def test_under_a_robust_rule_a_sender_sets_its_own_slot_alone():
+    table = SizeTable.of((1, 256, 2), ["own", "liar"], is_trusting=False)
+    own, lie = torch.zeros(600), torch.full((600,), 1e6)
+    table.write(table.view(own), "own", torch.tensor([[30.0, 10.0]]))
+    with table.guarded(own, {"liar": lie}):
+        own.copy_(lie)
+    sizes = table.view(own)[0]
+    assert sizes[table.slot("own")].tolist() == [0.75, 0.25]
+    assert float(sizes.sum()) == 2

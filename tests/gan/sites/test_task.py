@@ -1,0 +1,132 @@
+"""Site models learn each site's images, under every clock, and send no discriminator."""
+
+import json
+import runpy
+
+import pytest
+import torch
+
+import p2pgan
+from p2pgan.errors import ConfigError
+from p2pgan.gan.sites import task
+from p2pgan.record.rundir import RunDirectory, records_of
+from p2pgan.record.schema import VectorSent
+from p2pgan.run.results.saved import Run
+from tests.sites import write_shaded
+
+# These images are noise around one grey, and a few iterations learn the grey alone.
+pytestmark = pytest.mark.filterwarnings("ignore:collapsed")
+
+SMALL = {"batch_size": 4, "progress": False, "score": {"scorer": "random", "samples": 32}}
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory):
+    root = tmp_path_factory.mktemp("sites")
+    write_shaded(root / "a", "dark", 72)
+    write_shaded(root / "b", "light", 24)
+    return f"sites:{root}"
+
+
+@pytest.fixture(autouse=True)
+def short_warm_up(monkeypatch):
+    monkeypatch.setattr(task, "_WARM_UP", 2)
+
+
+def simulate(sites, **settings):
+    usual = {"model": "pixel-24-gray", "iterations": 6, "exchange_every": 2, **SMALL}
+    return p2pgan.simulate(dataset=sites, **(usual | settings))
+
+
+def generators(run):
+    saved = Run.open(run.path)
+    return [saved.checkpoint(node).generator for node in saved.saved_nodes]
+
+
+@pytest.mark.parametrize("conditional", [False, True])
+def test_one_generator_makes_both_sites_in_their_shares(sites, monkeypatch, conditional):
+    monkeypatch.setattr(task, "_WARM_UP", 64)
+    run = simulate(sites, iterations=68, exchange_every=4, train={"conditional": conditional})
+    brightness = run.sample(400).mean((1, 2, 3))
+    assert float((brightness < -0.3).float().mean()) == pytest.approx(0.75, abs=0.08)
+    assert float((brightness > 0.3).float().mean()) == pytest.approx(0.25, abs=0.08)
+    if conditional:
+        assert run.sample(20, label="light").mean((1, 2, 3)).min() > 0.3
+
+
+@pytest.mark.parametrize("clock", ["lockstep", "virtual"])
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"final": "agree", "train": {"augment": True}},
+        {"robust": {"generator": "clipped-gossip"}},
+    ],
+    ids=["agree", "robust"],
+)
+def test_only_generators_travel(sites, clock, settings):
+    run = simulate(sites, clock=clock, **settings)
+    sent = [r.body for r in records_of(RunDirectory(run.path)) if isinstance(r.body, VectorSent)]
+    assert {tuple(vector.nets) for vector in sent} == {("G",)}
+    for node in run.nodes:
+        assert int(run.generator(node).layers.sizes.sum((0, 2)).count_nonzero()) == 2
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_a_resumed_run_equals_an_uninterrupted_one(sites, tmp_path):
+    settings = {"model": "projected-24-gray", "train": {"augment": True}}
+    whole = simulate(sites, **settings)
+    simulate(sites, iterations=4, out=tmp_path / "run", **settings)
+    resumed = p2pgan.simulate(resume=tmp_path / "run", iterations=6, progress=False)
+    assert all(map(torch.equal, generators(whole), generators(resumed)))
+
+
+@pytest.mark.usefixtures("pretrained")
+def test_large_images_train_in_bfloat16_too(sites, monkeypatch):
+    monkeypatch.setattr(task, "_has_bfloat16", lambda: True)
+    settings = {"iterations": 3, "batch_size": 2, "engine": {"threads": 1}, "final": "none"}
+    run = simulate(sites, model="projected-100", **settings)
+    assert run.sample(2).isfinite().all()
+
+
+def test_the_energy_distance_is_that_of_a_plain_loop():
+    real, fake = torch.linspace(-1, 1, 160).view(2, 5, 1, 4, 4).sin().mul(7).cos()
+
+    def mean(ones, others):
+        pairs = [(a.double() - b).norm() for a in ones for b in others if not torch.equal(a, b)]
+        return sum(pairs) / len(pairs)
+
+    expected = (2 * mean(real, fake) - mean(fake, fake)) / (mean(real, real) + 1e-3)
+    assert float(task._energy_distance(real, fake, 4)) == pytest.approx(float(expected), rel=1e-5)
+
+
+@pytest.mark.parametrize("ending", [".pt2", ".safetensors", ".onnx"])
+def test_an_export_makes_the_same_images_without_naming_sites(sites, tmp_path, ending):
+    run, path = simulate(sites), tmp_path / f"generator{ending}"
+    run.export(path)
+    latents, labels = torch.linspace(-9, 9, 5 * 68).sin().view(5, 68), torch.tensor([0, 1, 1, 0, 1])
+    if ending == ".onnx":
+        session = pytest.importorskip("onnxruntime").InferenceSession(path)
+        inputs = {"latents": latents.numpy(), "labels": labels.numpy()}
+        made = torch.from_numpy(session.run(None, inputs)[0])
+    elif ending == ".pt2":
+        made = torch.export.load(path).module()(latents, labels)
+    else:
+        made = runpy.run_path(path.with_suffix(".py"))["generator"](latents, labels)
+    torch.testing.assert_close(made, run.generator()(latents, labels), atol=1e-4, rtol=0)
+    assert sites.removeprefix("sites:") not in json.dumps(path.with_suffix(".json").read_text())
+
+
+@pytest.mark.parametrize(
+    ("settings", "at"),
+    [
+        ({"algorithm": "md-gan"}, "--algorithm"),
+        ({"privacy": {"noise": 1.0}}, "privacy.noise"),
+        ({"train": {"loss": "wgan-gp"}}, "train.loss"),
+        ({"batch_size": 1}, "batch_size"),
+        ({"size": 32}, "size"),
+    ],
+)
+def test_what_a_site_model_cannot_do_is_refused(sites, settings, at):
+    with pytest.raises(ConfigError) as caught:
+        simulate(sites, **settings)
+    assert caught.value.at.startswith(at)
