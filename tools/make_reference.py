@@ -53,7 +53,8 @@ CONFIGURATION_HEAD = """\
 `--config FILE.toml` (`loss` in `[train]`), a recipe, the default. A period (`exchange_every` or
 `exchange_epochs`) replaces both in weaker sources. A run's `run.toml` holds the resolved values and
 works as `--config`. `P2PGAN_DATA_DIR` and `P2PGAN_WEIGHTS_DIR`, the folders of data sets and
-pretrained weights, are no keys. The values below are plain; a new run gets [better ones](defaults.md).
+pretrained weights, are no keys. The values below are plain; a new run gets
+[better ones](defaults.md).
 
 A key has the type of its default, unless one is named. Keys that end in `_s` are seconds.
 """
@@ -73,8 +74,8 @@ Exit status:
   `train` after a generator has collapsed or diverged.
 - 2: an unknown or missing command, option or argument.
 - 3: `node start` has finished without ever meeting a neighbor.
-- 130: `train`, `simulate`, `compare` or `up` has saved after SIGTERM or Ctrl-C (simulations finish their
-  round), or a second Ctrl-C has ended `node start` without saving.
+- 130: `train`, `simulate`, `compare` or `up` has saved after SIGTERM or Ctrl-C (simulations finish
+  their round), or a second Ctrl-C has ended `node start` without saving.
 """
 
 COMPATIBILITY_HEAD = """\
@@ -273,8 +274,8 @@ DEFAULTS_HEAD = """\
 A new run takes these values for the keys that you leave unset, and stores them in `run.toml`.
 `p2pgan config` shows the result for your options. `--set defaults=plain` selects the values of the
 [configuration page](configuration.md) instead, as all recipes except `quickstart` do. Runs with
-differential privacy and asynchronous MD-GAN stay plain. A comparison takes only the values that suit
-all its runs, and keeps them when it is extended.
+differential privacy and asynchronous MD-GAN stay plain. A comparison takes only the values that
+suit all its runs, and keeps them when it is extended.
 
 The rows apply from top to bottom, and the first that sets a key wins. A row is passed over if it
 names another loss than the run has, or if it [does not go with](compatibility.md) your settings.
@@ -286,6 +287,7 @@ DEFAULTS_FOOT = """
 - *Class folders* means that every site has classes, 2 to 50 in all, with 20 images each on average.
 - *All classes seen* means `iid` shards, `centralised` or `gossip-swap`.
 - *Many nodes* are more than 20.
+- *Other draw* is a permutation or a schedule. *Joins* means that you set `membership.joins=true`.
 - `simulate` and `up` also set `samples.nodes=32`, for the dashboard.
 
 ## Under `node start`
@@ -293,7 +295,8 @@ DEFAULTS_FOOT = """
 A node must pair with one of the previous release that was given the same options. It therefore
 holds back the site models, classes, the scorer and whatever else the handshake compares, and with a
 coordinator all rows. It prints the options that you can add at every node. With
-`--algorithm gossip-sites` it holds back only the classes, whose names peers would learn.
+`--algorithm gossip-sites` it holds back only the classes, whose names peers would learn, and the
+last step, with which no newcomer could join.
 """
 
 

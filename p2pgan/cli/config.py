@@ -128,7 +128,7 @@ def _as_toml(found: Sequence[Setting]) -> Iterator[str]:
         for setting in group:
             meaning = _wrapped(f"{setting.meaning} ({setting.type})", "## ")
             name = setting.key.rpartition(".")[2]
-            yield f"{meaning}\n# {name} = {setting.default_text}".rstrip()
+            yield f"{meaning}\n# {name} = {setting.value_text}".rstrip()
 
 
 def _wrapped(text: str, indent: str) -> str:

@@ -85,9 +85,9 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     defaults: Literal["best", "plain"] = "best"
     """`best`: a new run takes the best known values of the keys that are not set, as
     `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
-    revision: int = 2
+    revision: int = 3
     """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
-    records."""
+    records. Runs stored with 2 keep their shorter last step."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()
@@ -113,7 +113,7 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     def __post_init__(self) -> None:
         if self.nodes is not None:
             check_least("nodes", self.nodes, 1)
-        check(self.revision in (1, 2), "revision", "1 or 2", self.revision)
+        check(self.revision in (1, 2, 3), "revision", "1, 2 or 3", self.revision)
         check_least("iterations", self.iterations, 1)
         if self.images is not None:
             check_least("images", self.images, 1)

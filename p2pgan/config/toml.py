@@ -89,7 +89,8 @@ def config_from(tables: Mapping[str, Any], *, at: str) -> RunConfig:
 
 LOCAL_KEYS: Final = (
     *("daemon", "data", "device", "engine", "gate", "keys", "log", "membership", "overlay"),
-    *("defaults", "privacy", "revision", "samples", "score", "site", "start_from", "virtual"),
+    *("defaults", "privacy", "revision", "samples", "score", "site", "size", "start_from"),
+    "virtual",
 )
 """Keys and tables that may differ between the nodes of one run."""
 

@@ -130,6 +130,8 @@ def settings_of(charter: Charter) -> dict[str, Any]:
     score = tables.get("score")
     if tables.get("dataset") == OWN and isinstance(score, dict) and "scorer" in score:
         common["score"] = {"scorer": score["scorer"]}  # the handshake refuses any other
+        if score.get("all_sites") is True:
+            common["score"]["all_sites"] = True
     members = tables.get("membership")
     if isinstance(members, dict) and members.get("views") == "partial":
         shared = ("views", "active", "passive")

@@ -11,6 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
 from p2pgan.gan.models import Model
@@ -93,6 +94,15 @@ class Sampler:
 
     def _parts(self, count: int, label: int | None, first: int = 0) -> Iterator[tuple[str, Floats]]:
         counts = even_shares(count, len(self.generators), first)
+        for node, vector_P in self.generators.items() if self.model.sites and count else ():
+            sizes_KSJ = vector_P[self.model.generator.parameters :].view(self.model.sites)
+            if label is not None and sizes_KSJ[label].sum() <= 0:
+                raise CheckpointError(
+                    expected="a class that the generator has learned",
+                    got=f"`{self.class_names[label]}`, which none of its sites has",
+                    at=f"node `{node}`",
+                    hint="ask for the other classes with `--class`",
+                )
         for node, share in zip(self.generators, counts, strict=True):
             name = node if label is None else f"{node}/{label}"  # no node's name has a slash
             rng = stream(self.seed, name, "sample")

@@ -5,11 +5,11 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 from p2pgan.config.run import RunConfig
-from p2pgan.data.datasets import DATASETS
 from p2pgan.gan.models import is_site_model
 from p2pgan.inspect.progress import left_text
 from p2pgan.inspect.text import bytes_text, count_text, printable
 from p2pgan.library.paths import data_dir
+from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, has_own
 from p2pgan.run.prepare import prepare_all
@@ -58,10 +58,10 @@ class Forecast(NamedTuple):
                 "`--set train.conditional=false` trains without them"
             )
         expected = f"expected: about {left_text(total_s)} for {count_text(iterations, 'iteration')}"
-        each = communication(config)
+        each, fanout = communication(config), min(config.exchange.fanout, len(experiment.nodes) - 1)
         sent = (each.worker_sends or 0) * each.with_coordinator
-        sent += (each.between_workers or 0) * each.among_workers * config.exchange.fanout
-        if sent and len(experiment.nodes) > 1:
+        sent += (each.between_workers or 0) * each.among_workers * fanout
+        if sent:
             sent = sent * iterations // config.iterations
             rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
             expected += f"; each node sends about {bytes_text(sent)} ({rate})"
@@ -90,6 +90,6 @@ def survey_run(config: RunConfig, say: Say) -> Forecast:
 
 def brief(config: RunConfig, say: Say) -> None:
     """Says what a new run of all nodes will do, unless it trains on a built-in data set."""
-    if config.virtual.train == "networks" and (config.data or config.dataset not in DATASETS):
+    if config.virtual.train == "networks" and not is_built_in(config):
         for line in survey_run(config, lambda line: say(printable(line))).lines():
             say(line)

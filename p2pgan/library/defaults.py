@@ -73,7 +73,8 @@ def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> s
     """
     wanted = best_settings(config, flat(sources.given()), "all nodes", data_dir())
     keys = [key for key in wanted if wanted[key] != best.get(key)]
-    keys = ["algorithm"] if "algorithm" in keys else [key for key in keys if "score." not in key]
+    keys = [key for key in keys if not key.startswith(("score.", "final"))]
+    keys = ["algorithm"] if "algorithm" in keys else keys
     texts = {key: wanted[key] for key in keys}
     texts |= {key: json.dumps(value) for key, value in texts.items() if not isinstance(value, str)}
     options = " ".join(f"--set {shell_word(f'{key}={text}')}" for key, text in texts.items())

@@ -601,7 +601,7 @@ class Settings(TypedDict, total=False):
     `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
     revision: int
     """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
-    records."""
+    records. Runs stored with 2 keep their shorter last step."""
     train: TrainSettings
     exchange: ExchangeSettings
     swap: SwapSettings

@@ -10,6 +10,7 @@ from typing import Any, Final, Unpack
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
+from p2pgan.gan.models import is_single
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import survey_run
 from p2pgan.library.defaults import fresh
@@ -100,6 +101,16 @@ def train_sites(
     else:
         config = _new_config(sources, say if is_shown else warn)
         minutes = minutes or (None if "iterations" in given else _MINUTES)
+    hint = "a single network makes no images: train it with `p2pgan simulate`"
+    if is_single(config.model):
+        raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)
+    if config.privacy.is_on and (minutes or config.model is None):
+        raise ConfigError(
+            expected="a model and a number of iterations, on which the cost of privacy depends",
+            got="a time" if config.model else "no model",
+            at="privacy",
+            hint="give them, such as `--set model=cnn-mnist-small -i 3000`",
+        )
     forecast, iterations = survey_run(config, say), None
     if minutes:
         every = forecast.experiment.exchange_every
@@ -109,17 +120,14 @@ def train_sites(
             scored = config.score.every or max(1, round(rounds / config.score.times))
             planned = {"iterations": iterations, "score.every": scored}
             config = defaults.with_settings(config, planned)
-    for line in forecast.lines(iterations):
+    for line in forecast.lines(iterations) if minutes or not resume else ():
         say(line)
     watch = _Watch(start_s, minutes, say)
     with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
         finished = lockstep.simulate(
             config, data_dir(), place, partial(watch.after_round, on_round), on_interrupt
         )
-    best = finished.summary["best"] or {
-        "node": saved.Run.open(finished.directory.path).saved_nodes[0]
-    }
-    sheets.draw_comparison(forecast.experiment, finished.directory, best["node"])
+    sheets.draw_comparison(forecast.experiment, finished.directory)
     return finished.directory
 
 

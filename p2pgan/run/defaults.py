@@ -7,6 +7,7 @@
 
 from collections import Counter
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
 
@@ -28,6 +29,7 @@ from p2pgan.data.examples import Examples
 from p2pgan.data.folder import class_names
 from p2pgan.data.images.sources import Survey, survey
 from p2pgan.data.own import site_places
+from p2pgan.errors import OverlayError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.models import (
     BUILT_IN,
@@ -39,10 +41,12 @@ from p2pgan.gan.models import (
     model,
 )
 from p2pgan.mixing.algorithms import algorithm
+from p2pgan.overlay.schedules import schedule_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
+from p2pgan.run.systems import System, system_of
 from p2pgan.types import NETS
 
 Shell = Literal["all nodes", "one node"]
@@ -60,6 +64,7 @@ _CLASS_IMAGES_MIN: Final = 20
 """More subfolders, or smaller ones on average, are more likely patients or days than classes."""
 
 _MANY_NODES: Final = 20
+"""Among more, averaging in pairs is too slow for the usual period."""
 
 
 def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, Any]:
@@ -113,18 +118,22 @@ TABLE: Final = (
     Row(("site model",), {"algorithm": "gossip-sites"}),
     Row(("gossip-sites",), {"codec.format": "int8"}),
     Row(("gossip-sites",), {"exchange.draw": "push", "exchange.fanout": 2}, unless=("other draw",)),
-    Row(("gossip-sites",), {"final": "average"}, unless=("early stopping",)),
+    Row(("gossip-sites",), {"final": "average"}, unless=("early stopping", "joins")),
+    Row(("gossip", "built-in GAN", "built-in data", "many nodes"), {"exchange_every": 5},
+        unless=("period in passes",)),
     *(Row((name,), values) for name, values in OPTIMISERS.items()),
     Row(("mlp-digits", "swaps, feedback or images"), _adam("nonsaturating", 3e-3, 3e-3, 0.0)),
     Row(("relativistic", "built-in GAN"), {"train.gradient_penalty": _PENALTY}),
-    Row(("built-in GAN",), {"train.ema": 0.997}, unless=("averaging coordinator",)),
+    Row(("built-in GAN",), System.best_settings, unless=("averaging coordinator",)),
     Row(("built-in GAN", "built-in data", "all classes seen"), {"train.conditional": True}),
     Row(("site model", "class folders"), {"train.conditional": True}),
     Row(("built-in GAN", "conditional"), {"classes": _CLASSES}),
     Row(("built-in GAN", "built-in data", "all classes seen", "hinge or nonsaturating"),
         {"train.projection": True}),
     Row(("own images", "over 16 pixels"),
-        {"score.scorer": DINO, "score.samples": 256, "score.times": 4}, unless=("single network",)),
+        {"score.scorer": DINO, "score.samples": 256}, unless=("single network",)),
+    Row(("own images", "over 16 pixels"), {"score.times": 4},
+        unless=("single network", "early stopping")),
     Row(("own images",), {"score.all_sites": True}, unless=("single network",)),
     Row(("single network",), SINGLE),
     # The layers of a user's network follow the scale of its data, which no gate knows.
@@ -162,12 +171,14 @@ def best_settings(
     if config.defaults == "plain" or (_is_untuned(config) and not is_single(config.model)):
         return best
     sites, held = _surveys(config, data_dir), _held_back(config, shell)
-    traits = _traits(config, sites)
+    fixed = {"joins"} if "membership.joins" in given and config.membership.joins else set()
+    traits = _traits(config, sites) | fixed
     for row in TABLE:
         if not traits.issuperset(row.when) or not traits.isdisjoint(row.unless):
             continue
         values = {key: value for key, value in row.values.items() if key not in {*given, *best}}
-        if values.get("model") in held or not held.isdisjoint(values.keys() - {"train.beta1"}):
+        is_same = {key for key in values if values[key] == value_of(config, key)}
+        if values.get("model") in held or held & values.keys() - is_same - {"train.beta1"}:
             continue
         values = {
             key: _resolved(value, config, sites, data_dir) if isinstance(value, Found) else value
@@ -178,7 +189,7 @@ def best_settings(
         changed = with_settings(config, values)
         has_its_loss = row.values.get("train.loss", changed.train.loss) == changed.train.loss
         if values and has_its_loss and _conflicts(changed) <= _conflicts(config):
-            config, best, traits = changed, best | values, _traits(changed, sites)
+            config, best, traits = changed, best | values, _traits(changed, sites) | fixed
     return best
 
 
@@ -186,6 +197,11 @@ def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:
     """The configuration with other values of some keys."""
     changes = (nested(key, value) for key, value in values.items())
     return config_from(merge(to_tables(config), *changes), at="defaults")
+
+
+def is_built_in(config: RunConfig) -> bool:
+    """Whether a run trains on a public data set, and not on a user's own images."""
+    return config.dataset in DATASETS and config.data is None
 
 
 def _is_untuned(config: RunConfig) -> bool:
@@ -196,13 +212,13 @@ def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
     """The words by which rows refer to a run, among them its model, algorithm and loss."""
     name, chosen = with_model(config).model or "", algorithm(config.algorithm)
     is_own, labels = "model" in own_code(config), sum((site.labels for site in sites), Counter())
-    is_built_in = config.dataset in DATASETS and config.data is None
     are_classes = 2 <= len(labels) <= min(_CLASSES_MAX, labels.total() / _CLASS_IMAGES_MIN)
     sees_all = config.partition == "iid" or chosen.is_pooled or bool(chosen.swapped)
+    sides = [min(site.shape[1:]) for site in sites]
     holds = {
-        "own images": not is_built_in,
-        "built-in data": is_built_in,
-        "over 16 pixels": bool(config.size) or any(min(site.shape[1:]) > 16 for site in sites),
+        "own images": not is_built_in(config),
+        "built-in data": is_built_in(config),
+        "over 16 pixels": is_site_model(name) or bool(config.size) or max(sides, default=0) > 16,
         "class folders": are_classes and all(site.labels for site in sites),
         "all classes seen": sees_all and len(config.classes) in (0, len(DIGITS)),
         "site model": is_site_model(name),
@@ -212,12 +228,21 @@ def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
         "swaps, feedback or images": not chosen.traits.is_tuned,
         "averaging coordinator": chosen.is_federated,
         "many nodes": (config.nodes or 0) > _MANY_NODES,
+        "period in passes": config.exchange_epochs is not None,
         "conditional": config.train.conditional,
         "hinge or nonsaturating": config.train.loss in ("hinge", "nonsaturating"),
-        "other draw": config.exchange.draw not in ("auto", "push"),
+        "other draw": chosen.name == "gossip-sites" and _has_other_draw(config),
         "early stopping": config.score.patience > 0,
     }
     return {name, chosen.name, config.train.loss, *(trait for trait in holds if holds[trait])}
+
+
+def _has_other_draw(config: RunConfig) -> bool:
+    """Whether the user or the overlay's schedule says who sends to whom."""
+    with suppress(OverlayError):  # preparing the run reports it
+        if config.exchange.draw == "auto" and config.overlay != "complete":
+            return schedule_of(system_of(config).overlay(), config.seed) is not None
+    return config.exchange.draw not in ("auto", "push")
 
 
 def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Path) -> Any:
@@ -232,8 +257,7 @@ def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Pa
         return fitting_model(sized) if sized else None
     if config.data is None and kind_of(config.dataset) == FOLDER:
         return class_names(folder_at(config.dataset.partition(":")[2], data_dir))
-    is_built_in = config.dataset in DATASETS and config.data is None
-    return list(DIGITS) if is_built_in and not pair.classes else None
+    return list(DIGITS) if is_built_in(config) and not pair.classes else None
 
 
 def _conflicts(config: RunConfig) -> set[tuple[int, str]]:
@@ -255,7 +279,8 @@ def _held_back(config: RunConfig, shell: Shell) -> set[object]:
     if shell == "all nodes":
         return set()
     if chosen.name == "gossip-sites" or is_site_model(config.model):
-        return {"train.conditional"}  # peers would be told the names of the classes
+        # Peers would be told the names of the classes, and a last step admits no newcomers.
+        return {"train.conditional", "final"}
     if is_single(config.model):
         return set()
     if chosen.has_coordinator:  # its handshake holds all settings
@@ -301,7 +326,7 @@ def _of_start(config: RunConfig) -> dict[str, Any]:
         values |= {key: stored.get(key, value) for key, value in plain.items()}
     elif about.layout != pair.digest():
         values["train.conditional"] = True
-        if config.dataset in DATASETS and config.data is None:
+        if is_built_in(config):
             values["classes"] = list(DIGITS)
     elif not pair.classes:
         values["train.conditional"] = False

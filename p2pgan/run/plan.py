@@ -38,6 +38,10 @@ from p2pgan.types import NETS, Net
 DISTANCE = "distance"
 """The scorer of stand-ins: a node's distance from the common optimum, in place of FID."""
 
+_AVERAGING_MIN = 10
+"""Rounds of a last step among nodes at their own pace. They mix a vector a round after it was sent,
+so they need several rounds even where every node hears all others."""
+
 
 @dataclass(frozen=True)
 class RunPlan(ABC):
@@ -335,7 +339,9 @@ class RunPlan(ABC):
         rounds = averaging_rounds if self.config.final == "average" else spreading_rounds
         draw = self.algorithm.draw(self.config.exchange, lockstep=False)
         rng = stream(self.config.seed, EVERYONE, "rehearsal")
-        return rounds(draw, self.overlay.neighbor_indices(), rng)
+        rehearsed = rounds(draw, self.overlay.neighbor_indices(), rng)
+        is_lagging = self.config.final == "average" and self.config.revision > 2
+        return max(rehearsed, _AVERAGING_MIN) if is_lagging else rehearsed
 
     def is_scored(self, round_: int) -> bool:
         """Whether scores are due after that round (counted from 1); always after the last."""

@@ -47,7 +47,7 @@ class System:
     consensus_nets: ClassVar[tuple[Net, ...]] = NETS
     """Networks that nodes hold between rounds, and that have a consensus distance therefore."""
     best_settings: ClassVar[Mapping[str, float]] = {"train.ema": 0.997}
-    """What the system adds to the defaults of a new run."""
+    """The running mean of a new run, which `run.defaults` sets unless a coordinator averages."""
 
     def overlay(self) -> Overlay:
         """The overlay of the nodes with shards; `OverlayError` if there is none of that size."""
@@ -165,7 +165,6 @@ class Star(System):
     """Workers around a coordinator, which owns the only model."""
 
     hubs = (COORDINATOR,)
-    best_settings: ClassVar[Mapping[str, float]] = {}
 
     def overlay(self) -> Overlay:
         if not is_family(self.config.overlay):
@@ -201,6 +200,7 @@ class FlGan(Star):
     """The coordinator averages the networks of some workers in every round."""
 
     consensus_nets = ()
+    best_settings: ClassVar[Mapping[str, float]] = {}
 
     def round_nodes(self, nodes: int) -> int:
         return fl_gan.count(self.config.fl.fraction, nodes)

@@ -34,7 +34,7 @@ def complete(tmp_path, monkeypatch, capsys):
     [
         ("over", "overlay"),
         ("simulate quick", "quickstart"),
-        ("simulate --algorithm gossip-s", "gossip-swap gossip-samples"),
+        ("simulate --algorithm gossip-s", "gossip-sites gossip-swap gossip-samples"),
         ("simulate --model=mlp-d", "mlp-digits"),
         ("simulate --device c", "cpu cuda"),
         ("simulate --set train.be", "train.beta1 train.beta2"),

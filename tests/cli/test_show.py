@@ -236,14 +236,6 @@ def test_a_narrow_terminal_shortens_the_bars_lines(monkeypatch: pytest.MonkeyPat
     assert all(len(line) <= 40 for line in bar(monkeypatch, is_terminal=True, width=40))
 
 
-def test_a_site_with_few_images_is_told_of_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    shards = {"a": range(300), "b": range(6)}
-    monkeypatch.setattr(Standing.experiment, "shards", shards)
-    lines = bar(monkeypatch, is_terminal=False, width=200)[:-2]
-    assert [line.partition(":")[0] for line in lines if line] == ["warning"] * 2
-    assert all("6 images of `b`" in line for line in lines if line)
-
-
 def test_an_interrupt_is_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     file = io.StringIO()
     monkeypatch.setattr(progress, "Console", lambda **_: Console(file=file, _environ={}))

@@ -18,6 +18,7 @@ from p2pgan.sim.parallel.ranks import Place
 TINY = ["-n", "2", "-i", "20", "--set", "score.samples=50", "--device", "cpu"]
 
 OWN = {
+    "--data",
     "--track",
     *("--clock", "--train", "--replay", "--resume"),
     *("--list", "--out", "--json", "--pictures", "--no-pictures"),

@@ -41,6 +41,7 @@ def test_unlike_sites_give_one_generator_and_a_sheet():
     for said in ("north: ", "`dark` 24", "model: projected-32 for", "Mbit/s", "p2pgan export run"):
         assert said in result.output
     assert "iid" not in result.output
+    assert result.output.count("learned by heart") == 2
     opened = p2pgan.open("run")
     assert (opened.classes, opened.summary["scorer"]) == (("dark", "light"), "dinov2")
     assert [site["name"] for site in opened.summary["sites"]] == ["north", "south"]
@@ -156,3 +157,16 @@ def test_config_shows_what_a_run_gets():
     assert (values["model"], values["algorithm"]) == ("projected-32", "gossip-sites")
     assert (values["train.loss"], values["exchange_every"]) == ("hinge", 24)
     assert '"hinge", plain "nonsaturating"' in run("config", "train.loss").stdout
+
+
+@pytest.mark.usefixtures("offline")
+@pytest.mark.parametrize(
+    ("settings", "at"),
+    [
+        (("model=classifier-mnist",), "model"),
+        (("privacy.epsilon=2",), "privacy"),
+        (("privacy.epsilon=2", "model=mlp-digits"), "privacy"),
+    ],
+)
+def test_what_cannot_be_trained_by_the_clock_is_refused(settings, at):
+    assert run("train", "north", *(f"--set={one}" for one in settings)).exception.at == at

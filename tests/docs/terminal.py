@@ -36,7 +36,8 @@ NOT_RUN = {
     "p2pgan simulate --clock virtual --train none -n 10000 ": "takes minutes",
     "torchrun --nnodes 2 ": "needs another machine",
     "p2pgan compare --cluster slurm ": "needs Slurm",
-    "hf download ": "downloads weights",
+    "hf download timm/": "downloads weights",
+    "hf download facebook/": "downloads weights",
     "ssh ": "needs another machine",
     "p2pgan dashboard --member ": "needs another machine",
 }

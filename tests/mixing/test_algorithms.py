@@ -50,7 +50,7 @@ def exchange(
 
 def test_names() -> None:
     gossip = {"gossip", "gossip-ind", "gosgd", "push-sum", "ad-psgd"}
-    gossip |= {"gossip-swap", "gossip-samples", "gossip-feedback"}
+    gossip |= {"gossip-sites", "gossip-swap", "gossip-samples", "gossip-feedback"}
     others = {"gossipgrad", "braintorrent", "fl-gan", "asgd", "adacomp", "md-gan"}
     assert set(ALGORITHMS) == {"standalone", "centralised", *gossip, *others}
     assert all(algorithm(name).name == name for name in ALGORITHMS)
@@ -60,11 +60,11 @@ def test_names() -> None:
 
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_no_network_is_exchanged_twice(name: str) -> None:
-    """Where discriminators judge the images of neighbors, they stay."""
+    """Where discriminators judge the images of neighbors, and in `gossip-sites`, they stay."""
     value = algorithm(name)
     nets = [net for group in (*value.groups, value.swapped) for net in group]
     assert len(nets) == len(set(nets))
-    assert set(nets) in ({"G", "D"}, {"G"} if value.asks else set())
+    assert set(nets) in ({"G", "D"}, {"G"} if value.asks or name == "gossip-sites" else set())
 
 
 @pytest.mark.parametrize("name", ["standalone", "centralised"])

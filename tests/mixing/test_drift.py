@@ -69,7 +69,7 @@ def test_only_those_who_push_watch_what_they_push(name: str) -> None:
         **{name: {"G", "D"} for name in ("gossip", "gossip-ind", "gosgd", "push-sum")},
     }
     watched |= dict.fromkeys(("gossipgrad", "braintorrent"), watched["gossip"])
-    watched["gossip-feedback"] = {"G"}
+    watched["gossip-feedback"] = watched["gossip-sites"] = {"G"}
     found = movement(algorithm(name), config, own)
     assert (found and set(found.memory())) == watched.get(name)
     assert movement(algorithm(name), ExchangeConfig(), own) is None

@@ -146,3 +146,14 @@ def test_a_folder_names_its_classes(tmp_path):
 def test_training_is_checked_for_every_algorithm(algorithm, train):
     with pytest.raises(ConfigError, match=r"train\.(loss|augment)"):
         prepare(config_from({"algorithm": algorithm, "train": train}, at="test"), Path("nowhere"))
+
+
+def test_many_nodes_exchange_more_often_unless_the_period_is_given():
+    assert best(nodes=50)["exchange_every"] == 5
+    assert "exchange_every" not in best(nodes=50, exchange_epochs=1.0) | best(nodes=20)
+
+
+def test_a_node_keeps_the_rates_of_the_previous_release_and_admits_newcomers():
+    assert best("one node", algorithm="gossip-samples")["train.learning_rate_g"] == 3e-3
+    assert "final" not in best("one node", algorithm="gossip-sites")
+    assert "final" not in best(algorithm="gossip-sites", membership={"joins": True})

@@ -1,8 +1,7 @@
 """Features of DINOv2-small (Oquab et al. 2023), the scorer of a user's own images.
 
 No discriminator uses this network, so a generator cannot learn to please it. To keep a score cheap,
-it sees small images and runs only its first blocks. `docs/results/own-images.md` compares it with the
-whole network.
+it sees small images and runs only its first blocks.
 
 Shape letters: B batch, C H W image, T tokens, M width of a token, F features.
 """

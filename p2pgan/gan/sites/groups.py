@@ -20,8 +20,8 @@ from p2pgan.pixels import to_float
 _CLUSTERED_MAX: Final = 2000
 """Images of a class that its clusters are fitted to."""
 
-_CLUSTER_USUAL, _CLUSTER_MIN = 40, 16
-"""Images of a cluster. A smaller one would get a code for a few images, and give them away."""
+_CLUSTER_USUAL, _CLUSTER_MIN = 100, 16
+"""Mean and least images of a cluster. A smaller one would give its few images away."""
 
 _AXES: Final = 12
 _SIZE_UNIT: Final = 10_000
@@ -69,14 +69,14 @@ class Groups:
         return cls(centres, axes, (4 * sizes.log2()).round().div(4).exp2())
 
     def locate(self, images_BCHW: Tensor, labels_B: Tensor) -> tuple[Tensor, Tensor]:
-        """Each image's cluster `(B,)` and its standardised place in it `(B, A)`, on the CPU."""
+        """Each image's cluster `(B,)` and its standardised place in it `(B, A)`."""
         labels_B = labels_B.cpu()
         offsets_BJD = _thumbnails(images_BCHW)[:, None] - self.centres_KJD[labels_B]
         distances_BJ = offsets_BJD.norm(dim=2).masked_fill(self.sizes_KJ[labels_B] == 0, torch.inf)
         clusters_B = distances_BJ.argmin(1)
         offsets_BD = offsets_BJD[torch.arange(len(labels_B)), clusters_B]
         places_BA = torch.einsum("bd,bda->ba", offsets_BD, self.axes_KJDA[labels_B, clusters_B])
-        return clusters_B, places_BA.float()
+        return clusters_B.to(images_BCHW.device), places_BA.to(images_BCHW)
 
 
 def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:
@@ -139,7 +139,7 @@ class SizeTable:
         table_KSJ = self.view(own_P).clone()
         yield
         for sender, vector_P in arrivals.items():
-            self.write(table_KSJ, sender, self.view(vector_P)[:, self.slot(sender)])
+            self.write(table_KSJ, sender, self.view(vector_P)[:, self.slot(sender)].to(own_P))
         self.view(own_P).copy_(table_KSJ)
 
     def only(self, vector_P: Tensor, node: str) -> Tensor:

@@ -7,7 +7,6 @@ minimises the energy distance between a real and a generated batch, which keeps 
 Shape letters: B batch, C H W image, A axes of a cluster.
 """
 
-import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -34,7 +33,7 @@ _WARM_UP: Final = 128
 _PLACE_SHARE: Final = 0.95
 """Correlation of a latent with an image's place in its cluster, during the warm-up."""
 
-_PIXEL_WEIGHT, _ENERGY_WEIGHT = 20.0, 10.0
+_PIXEL_WEIGHT, _ENERGY_WEIGHT = 20.0, 15.0
 _ZOOM, _SHIFT, _CONTRAST, _BRIGHTNESS = 0.4, 6, 0.4, 0.2
 _FEATURE_SCALES: Final = (0.29, 0.39, 0.4)
 """They bring the three stages of the pretrained network to a mean square of about 1."""
@@ -98,22 +97,15 @@ class SiteTask:
         batch, latents, _ = next(feed.real), next(feed.latents), next(feed.latents)
         real, noise = batch.images[0], latents.z_NBZ[0, :, : generator.NOISE].clone()
         labels = batch.labels_NB[0] * bool(generator.classes)
-        clusters, places_BA = (
-            part.to(real.device) for part in self.groups[index].locate(real, labels)
-        )
+        clusters, places_BA = self.groups[index].locate(real, labels)
         _, slots, per_slot = self.table.shape
         slot = self.table.slot(self.nodes[index])
         code = generator.code((labels * slots + slot) * per_slot + clusters)
         if discriminator.warmth < 1:
             discriminator.warmth.add_(1 / _WARM_UP)
-            along_BA = noise[:, : places_BA.shape[1]]
-            along_BA.copy_(
-                torch.where(
-                    places_BA == 0,
-                    along_BA,
-                    _PLACE_SHARE * places_BA + math.sqrt(1 - _PLACE_SHARE**2) * along_BA,
-                )
-            )
+            # The first latents tell roughly where the image lies in its cluster.
+            share_BA, along_BA = _PLACE_SHARE * (places_BA != 0), noise[:, : places_BA.shape[1]]
+            along_BA.mul_((1 - share_BA**2).sqrt()).add_(share_BA * places_BA)
             with _arithmetic(real):
                 loss_g = _PIXEL_WEIGHT * (generator.decode(noise, code) - real).abs().mean()
             loss_d = torch.zeros(())

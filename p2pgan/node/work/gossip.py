@@ -251,7 +251,9 @@ class CohortWork(ScoredWork):
 
     def _replace(self, arrival: Arrival) -> None:
         for net in arrival.nets:
-            self._own(net).copy_(self._vector(arrival, net))
+            vector_E = self._vector(arrival, net)
+            with self._experiment.mixing(net, self._own(net), {arrival.peer: vector_E}):
+                self._own(net).copy_(vector_E)
             self._mixers[net].begin(self._own(net))
 
     def describe(self) -> bytes:

@@ -47,8 +47,9 @@ def failure(
     images_KCHW = plan.scoring.part_of_all(vector_P, node, count)
     if not images_KCHW.isfinite().all():
         return "diverged"
-    found = measure(images_KCHW)
-    if found >= COLLAPSED * measure(plan.scoring.real_images(count)):
+    found, real_KCHW = measure(images_KCHW), plan.scoring.real_images(count)
+    # A coordinator may have no images to compare with.
+    if len(real_KCHW) < 2 or found >= COLLAPSED * measure(real_KCHW):
         return ""
     if iterations >= SHORT_ITERATIONS:
         return "collapsed"

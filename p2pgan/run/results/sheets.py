@@ -14,6 +14,7 @@ from p2pgan.pixels import to_float
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import site_names
+from p2pgan.run.results.saved import Run
 from p2pgan.run.scoring import spread_out
 from p2pgan.seeds import EVERYONE, stream
 
@@ -31,8 +32,10 @@ def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor)
     return directory.path / PREVIEW
 
 
-def draw_comparison(plan: Experiment, directory: RunDirectory, node: str) -> None:
-    """Draws real images of each site, and below them what a node's generator makes for it."""
+def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
+    """Draws real images of each site, and below them the best node's images for that site."""
+    best = directory.read_summary()["best"]
+    node = best["node"] if best else Run.open(directory.path).saved_nodes[0]
     generator_P = load(directory.checkpoint(node), plan.model).generator
     names, rows = site_names(plan.config, plan.nodes), {}
     for site in spread_out(plan.nodes, _SITES_MAX):

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 import p2pgan
-from p2pgan.errors import ConfigError
+from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.gan.sites import task
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import VectorSent
@@ -130,3 +130,21 @@ def test_what_a_site_model_cannot_do_is_refused(sites, settings, at):
     with pytest.raises(ConfigError) as caught:
         simulate(sites, **settings)
     assert caught.value.at.startswith(at)
+
+
+def test_nodes_at_their_own_pace_end_with_nearly_one_generator(sites):
+    one, other = generators(simulate(sites, clock="virtual"))
+    apart, before = generators(simulate(sites, clock="virtual", final="none"))
+    assert (one - other).norm() < 0.1 * (apart - before).norm()
+
+
+def test_a_class_that_no_site_has_is_not_sampled(sites):
+    run = simulate(sites, classes=["dark", "light", "absent"])
+    with pytest.raises(CheckpointError, match="absent"):
+        run.sample(2, label="absent")
+
+
+def test_an_overlay_keeps_its_schedule(sites):
+    assert (
+        simulate(sites, overlay="one-peer-exponential").settings["exchange"]["draw"] == "schedule"
+    )
