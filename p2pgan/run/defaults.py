@@ -73,7 +73,7 @@ def _adam(loss: str, rate_g: float, rate_d: float, beta1: float) -> dict[str, An
 
 
 OPTIMISERS: Final[Mapping[str, Mapping[str, Any]]] = {
-    "site model": _adam("hinge", 2e-3, 2e-3, 0.0),
+    "site model": _adam("hinge", 1e-3, 2e-3, 0.0),
     "mlp-digits": _adam("hinge", 3e-3, 3e-3, 0.0),
     "mlp-mnist-small": _adam("hinge", 4e-3, 4e-3, 0.0),
     "mlp-mnist": _adam("hinge", 2e-3, 2e-3, 0.0),

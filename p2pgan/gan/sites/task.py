@@ -34,7 +34,7 @@ _PLACE_SHARE: Final = 0.95
 """Correlation of a latent with an image's place in its cluster, during the warm-up."""
 
 _PIXEL_WEIGHT, _ENERGY_WEIGHT = 20.0, 15.0
-_ZOOM, _SHIFT, _CONTRAST, _BRIGHTNESS = 0.4, 6, 0.4, 0.2
+_ZOOM, _SHIFT = 0.4, 6
 _FEATURE_SCALES: Final = (0.29, 0.39, 0.4)
 """They bring the three stages of the pretrained network to a mean square of about 1."""
 
@@ -171,9 +171,6 @@ def _augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
     The first view shows nearly the whole image, and that of a large image a part at its own
     resolution. Without such changes the generator finds patterns that fool only the frozen network.
     """
-    contrast, brightness = (2 * next(uniforms)[..., None, None, None] - 1 for _ in range(2))
-    mean = images.mean((2, 3, 4), keepdim=True)
-    images = (images - mean) * (_CONTRAST * contrast).exp() + mean + _BRIGHTNESS * brightness
     views, side = [], images.shape[-1]
     for number in range(views_of(side)):
         zoom, down, across = (float(next(uniforms)[0, 0]) for _ in range(3))
