@@ -286,6 +286,7 @@ DEFAULTS_FOOT = """
 - A *site model* is a `projected-` or `pixel-` [model](models.md#site-models).
 - *Class folders* means that every site has classes, 2 to 50 in all, with 20 images each on average.
 - *All classes seen* means `iid` shards, `centralised` or `gossip-swap`.
+- *No plain averaging* is `gossip-swap`, `gossip-feedback`, `gossip-samples` or `md-gan`.
 - *Many nodes* are more than 20.
 - *Other draw* is a permutation or a schedule. *Joins* means that you set `membership.joins=true`.
 - `simulate` and `up` also set `samples.nodes=32`, for the dashboard.

@@ -18,7 +18,7 @@ from p2pgan.cli.options import (
 from p2pgan.cli.runs import run_option
 from p2pgan.text.escaping import printable, shell_word
 
-_OFFERED = {"iterations", "seed", "device", "start_from"}
+_OFFERED = {"seed", "device", "start_from"}
 """The shared options that it has; `--set` reaches all other settings."""
 
 
@@ -27,11 +27,13 @@ def train(
     sources: Sources,
     paths: Annotated[
         list[Path] | None,
-        typer.Argument(metavar="PATH...", help="Each site's images: a folder, archive or array."),
+        typer.Argument(metavar="PATH", help="Each site's images: a folder, archive or array."),
     ] = None,
     *,
-    minutes: Annotated[
-        float | None, typer.Option(help="Time by the clock.  [default: 10, unless -i is given]")
+    minutes: Annotated[float | None, typer.Option(help="Time by the clock.  [default: 10]")] = None,
+    iterations: Annotated[
+        int | None,
+        typer.Option("--iterations", "-i", help="Steps of each site, instead of a time."),
     ] = None,
     size: Annotated[
         int | None,
@@ -55,7 +57,8 @@ def train(
     from p2pgan.library.training import train_sites
     from p2pgan.run.results.sheets import COMPARISON
 
-    sources = replace(sources, options={**sources.options, "size": size}).with_sites(paths or ())
+    options = {**sources.options, "size": size, "iterations": iterations}
+    sources = replace(sources, options=options).with_sites(paths or ())
     with Tracking(track, "--track", resume) as tracking:
         directory = train_sites(sources, minutes, out, resume, tracking)
     summary, run = directory.read_summary(), shell_word(directory.path)

@@ -103,7 +103,7 @@ _CLASSES: Final = Found("the names in the data")
 _PENALTY: Final = Found(f"{GAMMA} up to 28 x 28, and in proportion to the pixels above")
 
 
-class Row(NamedTuple):
+class _Row(NamedTuple):
     """Settings for the runs that have all traits in `when` and none in `unless`; see `_traits`."""
 
     when: tuple[str, ...]
@@ -113,31 +113,32 @@ class Row(NamedTuple):
 
 # fmt: off
 TABLE: Final = (
-    Row(("own images", "over 16 pixels"), {"model": _SITE_MODEL}),
-    Row(("own images",), {"model": _SMALL_MODEL}),
-    Row(("site model",), {"algorithm": "gossip-sites"}),
-    Row(("gossip-sites",), {"codec.format": "int8"}),
-    Row(("gossip-sites",), {"exchange.draw": "push", "exchange.fanout": 2}, unless=("other draw",)),
-    Row(("gossip-sites",), {"final": "average"}, unless=("early stopping", "joins")),
-    Row(("gossip", "built-in GAN", "built-in data", "many nodes"), {"exchange_every": 5},
+    _Row(("own images", "over 16 pixels"), {"model": _SITE_MODEL}),
+    _Row(("own images",), {"model": _SMALL_MODEL}),
+    _Row(("site model",), {"algorithm": "gossip-sites"}),
+    _Row(("gossip-sites",), {"codec.format": "int8"}),
+    _Row(("gossip-sites",), {"exchange.draw": "push", "exchange.fanout": 2},
+        unless=("other draw",)),
+    _Row(("gossip-sites",), {"final": "average"}, unless=("early stopping", "joins")),
+    _Row(("gossip", "built-in GAN", "built-in data", "many nodes"), {"exchange_every": 5},
         unless=("period in passes",)),
-    *(Row((name,), values) for name, values in OPTIMISERS.items()),
-    Row(("mlp-digits", "swaps, feedback or images"), _adam("nonsaturating", 3e-3, 3e-3, 0.0)),
-    Row(("relativistic", "built-in GAN"), {"train.gradient_penalty": _PENALTY}),
-    Row(("built-in GAN",), System.best_settings, unless=("averaging coordinator",)),
-    Row(("built-in GAN", "built-in data", "all classes seen"), {"train.conditional": True}),
-    Row(("site model", "class folders"), {"train.conditional": True}),
-    Row(("built-in GAN", "conditional"), {"classes": _CLASSES}),
-    Row(("built-in GAN", "built-in data", "all classes seen", "hinge or nonsaturating"),
+    *(_Row((name,), values) for name, values in OPTIMISERS.items()),
+    _Row(("mlp-digits", "no plain averaging"), _adam("nonsaturating", 3e-3, 3e-3, 0.0)),
+    _Row(("relativistic", "built-in GAN"), {"train.gradient_penalty": _PENALTY}),
+    _Row(("built-in GAN",), System.best_settings, unless=("averaging coordinator",)),
+    _Row(("built-in GAN", "built-in data", "all classes seen"), {"train.conditional": True}),
+    _Row(("site model", "class folders"), {"train.conditional": True}),
+    _Row(("built-in GAN", "conditional"), {"classes": _CLASSES}),
+    _Row(("built-in GAN", "built-in data", "all classes seen", "hinge or nonsaturating"),
         {"train.projection": True}),
-    Row(("own images", "over 16 pixels"),
+    _Row(("own images", "over 16 pixels"),
         {"score.scorer": DINO, "score.samples": 256}, unless=("single network",)),
-    Row(("own images", "over 16 pixels"), {"score.times": 4},
+    _Row(("own images", "over 16 pixels"), {"score.times": 4},
         unless=("single network", "early stopping")),
-    Row(("own images",), {"score.all_sites": True}, unless=("single network",)),
-    Row(("single network",), SINGLE),
+    _Row(("own images",), {"score.all_sites": True}, unless=("single network",)),
+    _Row(("single network",), SINGLE),
     # The layers of a user's network follow the scale of its data, which no gate knows.
-    Row(("single network", "own code"), {"gate.norm": 0.0}),
+    _Row(("single network", "own code"), {"gate.norm": 0.0}),
 )
 """The first row that sets a key wins. A row is passed over if it names another loss than the run
 has, or if `compatibility` would refuse the run because of it."""
@@ -225,7 +226,7 @@ def _traits(config: RunConfig, sites: list[Survey]) -> set[str]:
         "single network": is_single(name),
         "built-in GAN": not is_own and not is_single(name),
         "own code": is_own,
-        "swaps, feedback or images": not chosen.traits.is_tuned,
+        "no plain averaging": not chosen.traits.is_tuned,
         "averaging coordinator": chosen.is_federated,
         "many nodes": (config.nodes or 0) > _MANY_NODES,
         "period in passes": config.exchange_epochs is not None,

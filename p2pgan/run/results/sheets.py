@@ -18,7 +18,7 @@ from p2pgan.run.results.saved import Run
 from p2pgan.run.scoring import spread_out
 from p2pgan.seeds import EVERYONE, stream
 
-PREVIEW: Final = "preview.png"
+_PREVIEW: Final = "preview.png"
 COMPARISON: Final = "real-and-generated.png"
 """It lies outside `pictures/`, since it shows real images and those are made to be passed on."""
 
@@ -28,8 +28,8 @@ _COLUMNS, _SITES_MAX = 10, 6
 def draw_preview(plan: Experiment, directory: RunDirectory, generator_P: Tensor) -> Path:
     """Replaces the picture of a generator's samples, and returns its path."""
     images_KCHW = plan.scoring.part_of_all(generator_P, EVERYONE, 4 * _COLUMNS)
-    write_atomic(directory.path / PREVIEW, png_sheet(images_KCHW.numpy(), _COLUMNS), RecordError)
-    return directory.path / PREVIEW
+    write_atomic(directory.path / _PREVIEW, png_sheet(images_KCHW.numpy(), _COLUMNS), RecordError)
+    return directory.path / _PREVIEW
 
 
 def draw_comparison(plan: Experiment, directory: RunDirectory) -> None:
