@@ -9,6 +9,7 @@ import pytest
 from typer.testing import CliRunner
 
 from p2pgan.cli.app import app, main
+from p2pgan.cli.completion import built_in
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import flat, keys, to_tables
 
@@ -42,11 +43,13 @@ def test_an_unknown_key_names_the_nearest():
     assert config("train.lsos").exception.hint == "did you mean `train.loss`?"
 
 
-def test_the_file_sets_nothing_and_shows_the_defaults():
+def test_the_file_sets_nothing_and_shows_what_a_new_run_gets():
     text = config("--toml").stdout
     assert flat(tomllib.loads(text)) == {}
     uncommented = tomllib.loads(re.sub(r"(?m)^# (\w+ = )", r"\1", text))
-    assert uncommented == json.loads(json.dumps(to_tables(RunConfig())))
+    plain = flat(json.loads(json.dumps(to_tables(RunConfig()))))
+    assert flat(uncommented) == plain | built_in()["new run"]
+    assert flat(uncommented)["train.loss"] != plain["train.loss"]
 
 
 @pytest.mark.parametrize(("word", "written"), [("--toml", "ε".encode()), ("privacy", rb"\u03b5")])
