@@ -75,8 +75,7 @@ def held_back(config: RunConfig, sources: Sources, best: Mapping[str, Any]) -> s
     keys = [key for key in wanted if wanted[key] != best.get(key)]
     keys = [key for key in keys if not key.startswith(("score.", "final"))]
     keys = ["algorithm"] if "algorithm" in keys else keys
-    texts = {key: wanted[key] for key in keys}
-    texts |= {key: json.dumps(value) for key, value in texts.items() if not isinstance(value, str)}
+    texts = {k: wanted[k] if isinstance(wanted[k], str) else json.dumps(wanted[k]) for k in keys}
     options = " ".join(f"--set {shell_word(f'{key}={text}')}" for key, text in texts.items())
     return options and f"for better images, add these options at every node: {options}"
 

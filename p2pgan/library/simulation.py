@@ -86,10 +86,14 @@ def simulate(
         with Tracking(track, resumed=path) as tracking, deferred_sigterm():
             if not old.is_over:
                 _play(old.config, old.clock, old.directory, tracking, is_shown=progress)
-    run = Run(saved.Run.open(path), given.images)
+    return _with_warnings(Run(saved.Run.open(path), given.images))
+
+
+def _with_warnings(run: Run) -> Run:
+    """Warns of what went wrong in a run that has just ended, and returns it."""
     warn("; ".join(run.summary["warnings"]))
     if run.interrupted:
-        warn(f"interrupted; what was trained so far is in {path}")
+        warn(f"interrupted; what was trained so far is in {run.path}")
     return run
 
 

@@ -20,6 +20,7 @@ from p2pgan.library.remarks import warn
 from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
+from p2pgan.library.simulation import _with_warnings
 from p2pgan.library.sources import Sources, check_clock
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
@@ -65,11 +66,7 @@ def train(
     with deferred_sigterm():
         place = new or (None if old else temporary("train"))
         directory = train_sites(sources, minutes, place, old, is_shown=progress)
-    run = Run(saved.Run.open(directory.path))
-    warn("; ".join(run.summary["warnings"]))
-    if run.interrupted:
-        warn(f"interrupted; what was trained so far is in {run.path}")
-    return run
+    return _with_warnings(Run(saved.Run.open(directory.path)))
 
 
 def train_sites(

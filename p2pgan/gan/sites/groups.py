@@ -20,6 +20,9 @@ from p2pgan.pixels import to_float
 _CLUSTERED_MAX: Final = 2000
 """Images of a class that its clusters are fitted to."""
 
+_AT_ONCE: Final = 100
+"""Images that are held as floats at their full size."""
+
 _CLUSTER_USUAL, _CLUSTER_MIN = 100, 16
 """Mean and least images of a cluster. A smaller one would give its few images away."""
 
@@ -57,7 +60,8 @@ class Groups:
         axes = torch.zeros(*shape_KJ, values, _AXES).double()
         for label in np.unique(labels[shard]):
             places = rng.permutation(shard[labels[shard] == label])
-            parts = np.array_split(places[:_CLUSTERED_MAX], -(-len(places[:_CLUSTERED_MAX]) // 100))
+            fitted = places[:_CLUSTERED_MAX]
+            parts = np.split(fitted, range(_AT_ONCE, len(fitted), _AT_ONCE))
             x_MD = torch.cat([_thumbnails(torch.from_numpy(to_float(images[p]))) for p in parts])
             for cluster, own_MD in enumerate(_clusters(x_MD, shape_KJ[1])):
                 centres[label, cluster] = centre_D = own_MD.mean(0)
