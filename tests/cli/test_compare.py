@@ -143,8 +143,9 @@ def test_a_setting_beside_the_axes_is_of_another_comparison(
 ) -> None:
     run(app, *SMALL)
     told = complaint(app, "--out", "here", "--seeds", "2", "-i", "8")
-    assert "expected `iterations` to be `4` and `exchange_every` to be `2` and `score." in told
-    assert "as they are there, got `8` and `None` and `10000` - at here/compare.toml" in told
+    assert "expected `iterations` to be `4` and `score.final_samples` to be `20`" in told
+    assert "as they are there, got `8` and `10000` - at here/compare.toml" in told
+    assert "`exchange_every` to be `2`" in complaint(app, "--out", "here", "--exchange-every", "3")
     assert "with axes alone, the settings there are taken" in told
     monkeypatch.setenv("P2PGAN_ITERATIONS", "8")
     assert "expected `iterations` to be `4`" in complaint(app, "--out", "here", "--seeds", "2")
