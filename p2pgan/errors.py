@@ -19,6 +19,8 @@ line prints it and exits with status 1. `assert` is kept for mistakes of our own
 
 import difflib
 from collections.abc import Iterable
+from functools import partial
+from typing import Self
 
 from p2pgan.text.escaping import printable
 
@@ -31,23 +33,32 @@ class P2PGanError(Exception):
         got: what came instead, with literals in backticks.
         at: the place: a file and position, an option, a peer and round.
         hint: what to do about it; empty when the rest already says it.
+        message: what happened, where "expected X, got Y" would not say it well.
     """
 
-    def __init__(self, *, expected: str, got: str, at: str, hint: str = "") -> None:
+    def __init__(
+        self, *, at: str, expected: str = "", got: str = "", hint: str = "", message: str = ""
+    ) -> None:
         self.expected, self.got, self.at, self.hint = expected, got, at, hint
+        self.message = message
         super().__init__(expected, got, at, hint)
 
     def __str__(self) -> str:
-        line = f"expected {self.expected}, got {self.got} - at {self.at}"
+        line = f"{self.message or f'expected {self.expected}, got {self.got}'} - at {self.at}"
         return printable(f"{line} (hint: {self.hint})" if self.hint else line)
 
     def __reduce__(self) -> tuple[object, ...]:
         """Pickling between our own processes keeps the keyword-only fields."""
-        return _rebuild, (type(self), self.expected, self.got, self.at, self.hint)
+        return partial(type(self), at=self.at), (), vars(self) | {"args": self.args}
 
+    @property
+    def fields(self) -> dict[str, str]:
+        """The arguments that build this error."""
+        return {name: getattr(self, name) for name in ("expected", "got", "at", "hint", "message")}
 
-def _rebuild(kind: type[P2PGanError], expected: str, got: str, at: str, hint: str) -> P2PGanError:
-    return kind(expected=expected, got=got, at=at, hint=hint)
+    def changed(self, **fields: str) -> Self:
+        """Returns the same error with another place, hint or other field."""
+        return type(self)(**self.fields | fields)
 
 
 class ConfigError(P2PGanError):

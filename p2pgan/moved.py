@@ -16,7 +16,7 @@ from typing import Any, Final, cast
 PACKAGE: Final = "p2pgan"
 
 MOVED: Final = {
-    "checks": "run.validation",
+    "checks": "run.validation run.compatibility",
     "cli.grid_progress": "library.grid_progress",
     "cli.lines": "cli.terminal",
     "cli.members": "cli.dashboard",
@@ -177,6 +177,9 @@ MOVED: Final = {
     "node.outbox": "node.wire",
     "node.outgoing": "node.wire",
     "node.roles": "node.roles",
+    "comparison.grid": "comparison.grid",
+    "run.compatibility": "run.compatibility",
+    "run.validation": "run.compatibility",
     "node.samples": "node.saving",
     "node.seat": "node.saving node.wire",
     "node.speaking": "node.vectors",
@@ -495,7 +498,7 @@ def names_of(module: str) -> Callable[[str], Any]:
             wanted = RENAMED.get(f"{old}.{name}", name)
             if wanted in (own := vars(sys.modules[module])):
                 return own[wanted]
-            for place in MOVED[old].split():
+            for place in (*MOVED[old].split(), "retired"):
                 names = vars(importlib.import_module(f"{PACKAGE}.{place}"))
                 if wanted in names:
                     return names[wanted]

@@ -41,6 +41,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "dashboard": RUN | {"comparison"},
     "library": RUN | {"node", "sim", "daemon", "comparison"},
     "cli": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "library"},
+    "retired": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "library"},
     "__main__": {"cli"},
 }
 """For each part of the package, the other parts that it may import."""

@@ -24,6 +24,7 @@ from p2pgan.cli.options import RUN_OPTIONS
 from p2pgan.comparison.recipes import names, recipe
 from p2pgan.config.reference import Setting, table_meanings
 from p2pgan.config.robust import FORMS, SAME
+from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import SCORERS
 from p2pgan.config.toml import keys
 from p2pgan.data.datasets import DATASETS
@@ -38,8 +39,9 @@ from p2pgan.mixing import own
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.own_calls import OwnCode
 from p2pgan.overlay import files, generate
-from p2pgan.run import defaults
-from p2pgan.run.compatibility import TABLE, Refusal
+from p2pgan.run import compatibility, defaults
+from p2pgan.run.compatibility import Refusal
+from p2pgan.run.components import ALL, ALWAYS, COMPONENTS, PROPERTIES, Component
 
 FOLDER = Path(__file__).parents[1] / "docs" / "reference"
 
@@ -81,22 +83,53 @@ Exit status:
 COMPATIBILITY_HEAD = """\
 # What goes with what
 
-Which keys an algorithm reads, and which settings it refuses before a run begins. "Own draw" and
-"own mixer" are [algorithms of your own](../guides/own-code.md) with that function. Limits that
-depend on sizes, networks or images are not listed.
+A setting is used, refused before the run begins, or reported as `without effect`. Limits that
+depend on sizes, networks or images are not listed. "Own draw" and "own mixer" are
+[algorithms of your own](../guides/own-code.md) with that function.
 
-## Keys that only some algorithms read
+## Features by algorithm
 
-With other algorithms they change nothing in a simulation: the command line says so, and `compare`
-runs them once. A last step (`final`) reads the keys of the draw and of the codec too, and daemons
-read all of `fl` and `coordinator`. Of `fl.secure`, lockstep has only the rounding.
+In lockstep, **yes** works, **no** is refused, and **idle** is accepted with a note.
 """
 
-REFUSALS_HEAD = """
-## Refusals
+PROPERTIES_HEAD = """
+## Conflicts between features
 
-Each reads "refused settings → what is expected". A key alone means any value but its default,
-`+` joins conditions, and `table.{a,b}` is either key."""
+Every feature in the second column is refused beside every feature in the third.
+
+| what is needed | needed by | ruled out by |
+| --- | --- | --- |"""
+
+REFUSALS_HEAD = """
+## Other refusals
+
+A key alone means any value but its default, `table.{a,b}` is either key, and `/` separates values.
+
+| algorithms | settings | expected instead |
+| --- | --- | --- |"""
+
+READERS_HEAD = """
+## Settings that only some runs read
+
+`compare` runs the values of a key that the algorithm does not read only once. A last step (`final`)
+reads the keys of the draw and of the codec too. Of `fl.secure`, lockstep has only the rounding.
+
+| keys | read by |
+| --- | --- |"""
+
+FEATURES = {
+    "privacy": {"privacy.noise": 1.0},
+    "secure sum": {"fl.secure": True},
+    "robust rule": {"robust.generator": "median"},
+    "rounding": {"codec.format": "int8"},
+    "sparse": {"codec.sparse": "top:0.1"},
+    "tracking": {"train.tracking": True},
+    "classes": {"train.conditional": True},
+    "augment": {"train.augment": True},
+    "last average": {"final": "average"},
+    "site model": {"model": "projected-64"},
+}
+"""The columns of the first table."""
 
 
 def built_in_json() -> str:
@@ -209,24 +242,66 @@ def _line(parameter: Any) -> str:
 
 
 def compatibility_page() -> str:
-    """Which algorithms read which keys, and the refusals of each clock."""
+    """Which features each algorithm has, what conflicts, and who reads which keys."""
+    lines = [COMPATIBILITY_HEAD, _row("algorithm", *FEATURES, "daemons")]
+    lines.append(_row(*["---"] * (len(FEATURES) + 2)))
+    for name in ALGORITHMS:
+        cells = [_support(name, settings, "lockstep") for settings in FEATURES.values()]
+        lines.append(_row(f"`{name}`", *cells, _support(name, {}, "daemons")))
+    lines.append(PROPERTIES_HEAD)
+    for name, wanted in PROPERTIES.items():
+        needy = [one for one in COMPONENTS if name in one.needs.split()]
+        losers = [one for one in COMPONENTS if name in one.loses.split()]
+        lines.append(_row(wanted, _features(needy), _features(losers)))
+    lines.append(REFUSALS_HEAD)
+    tables = {
+        "": [row for row in compatibility.ROWS if not row.reason],
+        "an overlay with a schedule": compatibility.SCHEDULE,
+        "a schedule with shares (`base`)": compatibility.SHARES,
+        "a coordinator without images": compatibility.WITHOUT_IMAGES,
+    }
+    for where, rows in tables.items():
+        for row in rows:
+            settings = " and ".join(filter(None, (_conditions(row.when), where)))
+            lines.append(_row(_algorithms(row.concerns), settings, _expected(row)))
+    lines.append(READERS_HEAD)
     read_by = defaultdict(list)
     for key in keys():
-        read_by[_algorithms(partial(Algorithm.reads, key=key))].append(key)
+        read_by[_algorithms(partial(Algorithm.reads, key=key)) or "`fl-gan`"].append(key)
     del read_by["all"]
-    lines = [COMPATIBILITY_HEAD]
-    for readers, read in read_by.items():
-        lines.append(f"- {', '.join(_by_table(read))}: {readers or 'daemons of `fl-gan`'}")
-    lines.append(REFUSALS_HEAD)
-    for where, rows in TABLE.items():
-        lines.append(f"\n### Refused {where}\n")
-        refused = defaultdict(list)
-        for row in rows:
-            refused[_algorithms(row.concerns)].append(_refusal(row))
-        for algorithms, texts in sorted(refused.items(), key=lambda pair: len(pair[0])):
-            between = " " if len(texts) == 1 else "\n  - "
-            lines.append(between.join([f"- **{algorithms}**:", *texts]))
+    lines += [_row(", ".join(_by_table(read)), readers) for readers, read in read_by.items()]
+    for reader in {one.reads: one for one in COMPONENTS if one.reads}.values():
+        names = (re.sub(r"([._])$", r"\1*", name) for name in reader.reads.split())
+        lines.append(_row(", ".join(f"`{name}`" for name in names), reader.title))
     return "\n".join([*lines, "", GENERATED, ""])
+
+
+def _row(*cells: str) -> str:
+    return f"| {' | '.join(cell.replace('|', '/') for cell in cells)} |"
+
+
+def _support(name: str, settings: dict[str, Any], clock: Any) -> str:
+    config = defaults.with_settings(RunConfig(algorithm=name), settings)
+    if compatibility.conflicts(config, clock, ALGORITHMS[name]):
+        return "no"
+    return "idle" if compatibility.idle(config, clock, settings) else "yes"
+
+
+def _features(components: list[Component]) -> str:
+    """The algorithms among the components, then the others by title or by their settings."""
+    kinds = {kind for one in components if one.when == ALWAYS for kind in one.kinds or ()}
+    names = [_algorithms(lambda one: bool(one.kinds & kinds))] if kinds else []
+    for one in components:
+        if one.when != ALWAYS:
+            only = _algorithms(lambda chosen, one=one: bool(chosen.kinds & (one.kinds or ALL)))
+            name = _conditions(one.when) if "this setting" in one.title else one.title
+            names.append(name if only.startswith("all") else f"{name} (with {only})")
+    return "; ".join(names)
+
+
+def _conditions(when: str) -> str:
+    conditions = (condition for condition in when.split(" & ") if condition != ALWAYS)
+    return " and ".join(" or ".join(_by_table(one.split(" or "))) for one in conditions)
 
 
 def _by_table(terms: list[str]) -> Iterator[str]:
@@ -241,16 +316,10 @@ def _by_table(terms: list[str]) -> Iterator[str]:
             yield f"`{table}.{{{','.join(term.partition('.')[2] for term in found)}}}`"
 
 
-def _refusal(row: Refusal) -> str:
-    conditions = [
-        " or ".join(_by_table(condition.split(" or ")))
-        for condition in row.when.split(" & ")
-        if condition != "algorithm=*"
-    ]
+def _expected(row: Refusal) -> str:
     expected = row.expected.replace(" with `{name}`, whose", ": its").replace(" with `{name}`", "")
     expected = expected.replace("`{name}`", "this algorithm")
-    expected = re.sub(r"={config.*?}", "", re.sub("`?{default}`?", "the default", expected))
-    return f"{' + '.join(conditions) or 'always'} → {expected}"
+    return re.sub(r"={config.*?}", "", re.sub("`?{default}`?", "the default", expected))
 
 
 def _algorithms(is_meant: Callable[[Algorithm], bool]) -> str:

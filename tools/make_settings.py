@@ -42,7 +42,7 @@ def module_text() -> str:
         classes = [node for node in ast.parse(text).body if isinstance(node, ast.ClassDef)]
         structs |= {node.name: (node, text.splitlines()) for node in classes}
     fields = [node for node in structs["RunConfig"][0].body if isinstance(node, ast.AnnAssign)]
-    kinds = {f"{ast.unparse(field.target)}.": ast.unparse(field.annotation) for field in fields}
+    kinds = {f"{ast.unparse(field.target)}.": ast.unparse(_bare(field)) for field in fields}
     tables = {prefix: kind for prefix, kind in kinds.items() if kind in structs} | {"": "RunConfig"}
     parts = ["\n".join(_lines(structs[kind], prefix)) + "\n" for prefix, kind in tables.items()]
     return "\n\n".join([HEAD, *parts])
@@ -56,12 +56,18 @@ def _lines(struct: Struct, prefix: str) -> Iterator[str]:
         if isinstance(part, ast.AnnAssign):
             name = ast.unparse(part.target)
             if (key := prefix + name) not in NAMED:
-                written = ast.get_source_segment("\n".join(source), part.annotation) or ""
+                written = ast.get_source_segment("\n".join(source), _bare(part)) or ""
                 yield f"    {name}: {WIDER.get(key) or _type(written)}"
         elif isinstance(part, ast.Expr) and key not in NAMED:
             yield from source[part.lineno - 1 : part.end_lineno]
             if not key:
                 yield ""
+
+
+def _bare(field: ast.AnnAssign) -> ast.expr:
+    """The type of a field without its range and marks."""
+    kind = field.annotation
+    return kind.slice.elts[0] if ast.unparse(kind).startswith("Annotated[") else kind
 
 
 def _type(annotation: str) -> str:

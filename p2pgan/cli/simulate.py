@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Mapping
-from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -18,7 +17,6 @@ from p2pgan.cli.options import (
     PicturesOption,
     Sources,
     TrackOption,
-    data_dir,
     with_sources,
 )
 from p2pgan.cli.recipes import RecipeArgument, print_recipes, recipe_layers
@@ -27,7 +25,6 @@ from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, keys_without_code, merge, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
-from p2pgan.library.sources import check_clock
 from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
@@ -110,11 +107,14 @@ def simulate(
         return
     config = _trained(sources.config(*recipe_layers(recipe)), clock, train)
     from p2pgan.library.briefing import brief
-    from p2pgan.library.defaults import fresh
+    from p2pgan.library.starting import new_config
+    from p2pgan.run.images import unheard
 
-    config = fresh(config, sources, "all nodes", say)
-    sources.tell_unread(config)
-    if place is None or place.rank == 0:
+    is_first = place is None or place.rank == 0
+    config = new_config(
+        config, sources, "torchrun" if place else clock, say if is_first else unheard
+    )
+    if is_first:
         brief(config, say)
     with tracking:
         _play(config, clock, out, place, tracking, json=json, pictures=pictures)
@@ -153,16 +153,13 @@ def _play(
 
         run_virtual(config, out, as_json=json, with_pictures=pictures, tracking=tracking)
         return
-    from p2pgan.cli.show import print_results, round_progress
-    from p2pgan.sim.lockstep.run import simulate as run
+    from p2pgan.cli.show import print_results
+    from p2pgan.library.starting import run_lockstep
     from p2pgan.sim.parallel.ranks import joined
 
-    silence = nullcontext((lambda simulation: None, lambda: None))
     with joined(place, config.device, config.engine.rank_timeout_s) as ranks:
         try:
-            progress = round_progress(tracking=tracking) if ranks.is_first else silence
-            with progress as (on_round, on_interrupt):
-                finished = run(config, data_dir(), out, on_round, on_interrupt, ranks)
+            finished = run_lockstep(config, out, tracking, ranks.is_first, ranks)
         except P2PGanError as error:
             if ranks.is_first or isinstance(error, RankLostError):
                 raise
@@ -180,7 +177,6 @@ def _play(
 
 def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:
     """The configuration with `--train`, which needs virtual time."""
-    check_clock(config, clock)
     if train is None:
         return config
     if clock != "virtual":

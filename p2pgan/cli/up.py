@@ -108,10 +108,9 @@ def _config_and_directory(
     if resume is None:
         from p2pgan.cli.terminal import say
         from p2pgan.library.briefing import brief
-        from p2pgan.library.defaults import fresh
+        from p2pgan.library.starting import new_config
 
-        config = fresh(sources.config(), sources, "all nodes", say)
-        sources.tell_unread(config)
+        config = new_config(sources.config(), sources, "daemons", say)
         brief(config, say)
         return config, None
     from p2pgan.daemon.up.supervisor import config_of

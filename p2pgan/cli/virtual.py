@@ -7,18 +7,15 @@ import typer
 from rich.console import Console
 
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
-from p2pgan.cli.options import data_dir
 from p2pgan.cli.show import print_results
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.inspect.text import count_text
+from p2pgan.library import starting
 from p2pgan.library.progress import STOPPING_ALL
-from p2pgan.library.progress import virtual_progress as progress
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import replay
-from p2pgan.sim.virtual import run as virtual
-from p2pgan.sim.virtual.replay import resume
 
 STOPPING = STOPPING_ALL
 
@@ -37,11 +34,7 @@ def run_virtual(
     Raises:
         typer.Exit: with 130, if it was interrupted.
     """
-    with progress(tracking=tracking) as (on_progress, on_interrupt):
-        if isinstance(out, RunDirectory):
-            finished = resume(config, data_dir(), out, on_progress, on_interrupt)
-        else:
-            finished = virtual.simulate(config, data_dir(), out, on_progress, on_interrupt, name)
+    finished = starting.run_virtual(config, out, tracking, name=name)
     pictures = with_pictures and config.virtual.train == "networks"
     print_results(finished.directory, finished.summary, as_json=as_json, with_pictures=pictures)
     if finished.summary["interrupted"]:
@@ -86,10 +79,6 @@ def check_replay(first: Path, node: str | None) -> int:
         )
     config, name = replay.first_play(first)
     is_shown = Console(stderr=True).is_terminal  # a check has no use for lines of scores
-    with (
-        TemporaryDirectory(prefix="p2pgan-replay-") as folder,
-        progress(is_shown=is_shown) as (on_progress, stop),
-    ):
-        out = Path(folder) / name
-        second = virtual.simulate(config, data_dir(), out, on_progress, stop, name).directory
+    with TemporaryDirectory(prefix="p2pgan-replay-") as folder:
+        second = starting.run_virtual(config, Path(folder) / name, None, is_shown, name).directory
         return replay.check_same(RunDirectory(first), second, _warn_of_drift)

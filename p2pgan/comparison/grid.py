@@ -191,21 +191,6 @@ def irrelevant(chosen: Algorithm, config: RunConfig) -> set[str]:
     return chosen.unread(config)
 
 
-def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
-    """Keys that the user has set and that the run's algorithm ignores in every clock.
-
-    Args:
-        config: of the run.
-        given: the user's settings, by key; a repeated default does not count.
-    """
-    chosen = algorithm(config.algorithm)
-    spared = irrelevant(chosen, config) & given.keys()
-    spared -= {"overlay", "allow_disconnected"}  # which may say how many nodes there are
-    spared = {key for key in spared if not chosen.daemons_read(key)}
-    default = RunConfig()
-    return sorted(key for key in spared if value_of(config, key) != value_of(default, key))
-
-
 def _combinations(vary: Mapping[str, Sequence[Any]]) -> Iterator[dict[str, Any]]:
     for values in itertools.product(*vary.values()):
         yield dict(zip(vary, values, strict=True))
@@ -296,7 +281,7 @@ def _check_values(key: str, values: Sequence[Any]) -> None:
             check(not (is_torn and isinstance(taken, str)), key, "text", value)
         except ConfigError as error:
             hint = "put semicolons between values that hold commas" if is_torn else error.hint
-            raise ConfigError(expected=error.expected, got=error.got, at=at, hint=hint) from None
+            raise error.changed(at=at, hint=hint) from None
 
 
 def _check_same(first: Cell, second: Cell) -> None:

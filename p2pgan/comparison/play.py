@@ -148,7 +148,7 @@ def _resolved(planned: PlannedRun, data_dir: Path) -> PlannedRun:
         return PlannedRun(planned.cell, prepared(planned.config, data_dir).config)
     except P2PGanError as error:
         at = f"{error.at}, in the run `{planned.cell.run}`"
-        raise type(error)(expected=error.expected, got=error.got, at=at, hint=error.hint) from None
+        raise error.changed(at=at) from None
 
 
 def _resolved_for_job(planned: PlannedRun, data_dir: Path) -> PlannedRun:

@@ -95,7 +95,7 @@ class _Readable:
 
     def leave_out(self, row: Row, error: P2PGanError) -> None:
         """Notes what is wrong with a run, the first time."""
-        what = f"expected {error.expected}, got {error.got} - at {error.at}"
+        what = str(error.changed(hint=""))
         remedy = (
             f"remove {self._directory.run(row.cell)} and run the same command to train it again"
         )

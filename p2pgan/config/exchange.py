@@ -2,20 +2,31 @@
 
 import math
 from contextlib import suppress
-from typing import Literal
+from typing import Annotated, Literal
 
-import msgspec
+from p2pgan.config.values import (
+    AMOUNT,
+    BELOW_ONE,
+    LATER,
+    POSITIVE,
+    SOME,
+    UP_TO_ONE,
+    Range,
+    Table,
+    between,
+    check,
+)
 
-from p2pgan.config.values import check, check_least
+_FACTOR = Range("0, or a number above 1", lambda value: value == 0 or 1 < value < math.inf)
 
 
-class SwapConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class SwapConfig(Table, frozen=True, kw_only=True):
     """How `gossip-swap` moves discriminators."""
 
-    every: int = 1
+    every: Annotated[int, SOME] = 1
     """Rounds between swaps. Where shards differ much, a discriminator forgets other shards within a
     few iterations."""
-    average_every: int = 1
+    average_every: Annotated[int, SOME] = 1
     """Rounds between averages of generators, which follow `[exchange]`."""
     draw: Literal["tour", "random"] = "tour"
     """The partner. `tour`: the neighbor that the discriminator has not visited for longest;
@@ -23,21 +34,15 @@ class SwapConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     moments: Literal["travel", "reset", "stay"] = "travel"
     """Adam's moments of a moving discriminator `travel` (triple traffic), `reset` to 0, or `stay`
     for the next."""
-    kept: float = 0.05
+    kept: Annotated[float, BELOW_ONE] = 0.05
     """Share of a node's discriminator mixed into the one it receives. A little helps with similar
     shards and is harmless with others, if generators are averaged every round; else take 0."""
-    wait_s: float = 10.0
+    wait_s: Annotated[float, POSITIVE] = 10.0
     """A daemon's wait for a partner before it trains on. One unreachable for so long amid a swap
     counts as dead."""
 
-    def __post_init__(self) -> None:
-        check_least("swap.every", self.every, 1)
-        check_least("swap.average_every", self.average_every, 1)
-        check(0 <= self.kept < 1, "swap.kept", "a share in [0, 1)", self.kept)
-        check(0 < self.wait_s < math.inf, "swap.wait_s", "more than 0 seconds", self.wait_s)
 
-
-class CodecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class CodecConfig(Table, frozen=True, kw_only=True):
     """Compression of networks, equal on all nodes, for algorithms that average or swap them."""
 
     format: Literal["float32", "bfloat16", "int8"] = "float32"
@@ -49,19 +54,17 @@ class CodecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     feedback: bool = False
     """Add what the last message left out to the next, so that errors cancel. Not for swapped
     discriminators; sparse gossip has it by itself."""
-    sparse: str = "auto"
+    sparse: Annotated[str, LATER] = "auto"
     """Send changes instead of networks: `top:SHARE`, the largest of each tensor, `rank:R`, or
     `none`. `auto`: `top:0.01` for `adacomp`, else `none`. Whole networks keep `codec.format`."""
-    bits: int = 5
+    bits: Annotated[int, between(2, 8), LATER] = 5
     """Bits of a sparse value, 2 to 8, before entropy coding."""
-    copies: int = 16
+    copies: Annotated[int, SOME, LATER] = 16
     """Neighbors for which sparse gossip keeps a copy; others get whole networks."""
 
-    def __post_init__(self) -> None:
+    def _check(self) -> None:
         if self.sparse not in ("auto", "none"):
             sparse_of(self.sparse)
-        check(2 <= self.bits <= 8, "codec.bits", "a whole number from 2 to 8", self.bits)
-        check_least("codec.copies", self.copies, 1)
 
 
 def sparse_of(text: str) -> tuple[float, int]:
@@ -76,20 +79,16 @@ def sparse_of(text: str) -> tuple[float, int]:
     return share, rank
 
 
-class GateConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class GateConfig(Table, frozen=True, kw_only=True):
     """Checks of arriving vectors. Sender, id, size, digest and finiteness are always checked."""
 
-    norm: float = 10.0
+    norm: Annotated[float, _FACTOR] = 10.0
     """Refuse a vector if a layer's norm exceeds this multiple of the receiver's usual one, which
     follows accepted vectors; 0: off. With `fl.secure` the mean is checked, and a refused round
     repeated. Not in lockstep."""
 
-    def __post_init__(self) -> None:
-        factor = self.norm
-        check(factor == 0 or 1 < factor < math.inf, "gate.norm", "0, or a number above 1", factor)
 
-
-class ExchangeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class ExchangeConfig(Table, frozen=True, kw_only=True):
     """Partners and weights of an exchange."""
 
     draw: Literal["auto", "permutation", "push", "schedule"] = "auto"
@@ -99,40 +98,28 @@ class ExchangeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     pairs."""
     fixed_points: bool = True
     """A permutation may pair a node with itself, as in the thesis."""
-    fanout: int = 1
+    fanout: Annotated[int, SOME] = 1
     """Neighbors per push. More mix faster, with proportional traffic."""
-    probability: float = 1.0
+    probability: Annotated[float, UP_TO_ONE] = 1.0
     """Chance that a node pushes or asks for a pair after a round (GoSGD's p)."""
     staleness: str = "none"
     """`none`, or `polynomial:A`: `gossip` and `gossip-ind` weigh a vector s rounds older than the
     receiver's by `(1+s)^-A`. Lockstep has no older ones."""
-    weighting: Literal["auto", "samples", "uniform"] = "auto"
+    weighting: Annotated[Literal["auto", "samples", "uniform"], LATER] = "auto"
     """A node's weight in `gossip`: its number of images (`samples`), or `uniform`. `auto`:
     `samples` with own images and without `robust`."""
-    threshold: float = 0.0
+    threshold: Annotated[float, AMOUNT] = 0.0
     """Send only once a network has moved by this share of its norm since the last send; 0: every
     round. For `gossip`, `gossip-ind`, `gosgd` and `push-sum`."""
     moments: Literal["stay", "reset", "travel"] = "stay"
     """Adam's moments `stay`, `reset` to 0 (on every node after every round), or `travel` and are
     mixed (triple traffic)."""
 
-    def __post_init__(self) -> None:
-        check_least("exchange.fanout", self.fanout, 1)
-        chance, threshold = self.probability, self.threshold
-        check(0 <= threshold < math.inf, "exchange.threshold", "0 or more", threshold)
-        check(0 < chance <= 1, "exchange.probability", "a probability in (0, 1]", chance)
-        check(
-            0 <= self.staleness_exponent < math.inf,
-            "exchange.staleness",
-            "`none` or `polynomial:A` with a number A of at least 0",
-            self.staleness,
-        )
-        check(
-            self.draw != "permutation" or chance == 1,
-            "exchange.probability",
-            "1 with a permutation, in which everybody sends",
-            chance,
-        )
+    def _check(self) -> None:
+        expected = "`none` or `polynomial:A` with a number A of at least 0"
+        check(AMOUNT.holds(self.staleness_exponent), "exchange.staleness", expected, self.staleness)
+        chance, expected = self.probability, "1 with a permutation, in which everybody sends"
+        check(self.draw != "permutation" or chance == 1, "exchange.probability", expected, chance)
 
     @property
     def staleness_exponent(self) -> float:

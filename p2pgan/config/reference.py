@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import cache
 from itertools import pairwise
 from types import NoneType, UnionType
-from typing import Any, Literal, get_args, get_origin
+from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -61,8 +61,9 @@ def _tables() -> dict[str, type[msgspec.Struct]]:
 
 
 def _settings_of(table: type[msgspec.Struct], name: str) -> Iterator[Setting]:
+    kinds_of = get_type_hints(table)
     for field in msgspec.structs.fields(table):
-        kind: Any = field.type
+        kind = kinds_of[field.name]
         if isinstance(field.default, msgspec.Struct):
             continue
         if get_origin(kind) is Literal:

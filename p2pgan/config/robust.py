@@ -9,12 +9,15 @@ What each rule does is written in `p2pgan.mixing.robust`.
 
 import math
 from dataclasses import dataclass
-from typing import Final, Literal
-
-import msgspec
+from typing import Annotated, Final, Literal
 
 from p2pgan.config.distributions import number
-from p2pgan.config.values import check, check_least
+from p2pgan.config.values import (
+    AMOUNT,
+    SOME,
+    Range,
+    Table,
+)
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import is_own
@@ -76,7 +79,10 @@ def _fits(letter: str, text: str) -> bool:
     return letter in ("TAU", "K") or value.is_integer()
 
 
-class RobustConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+_FACTOR = Range("0, or a factor of at least 1", lambda value: value == 0 or 1 <= value < math.inf)
+
+
+class RobustConfig(Table, frozen=True, kw_only=True):
     """Mixing rules that withstand hostile members."""
 
     generator: str = "mean"
@@ -88,13 +94,11 @@ class RobustConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     mixed."""
     discriminator: str = "same"
     """The rule for discriminators; `same`: the generators'. `md-gan` mixes none."""
-    score_gate: float = 0.0
+    score_gate: Annotated[float, _FACTOR] = 0.0
     """`gossip`, `gossip-ind`: drop a network that does this many times worse than the node's own on
     100 local images; 0: off. At 3, honest ones pass. Costs a few passes per arrival."""
 
-    def __post_init__(self) -> None:
-        is_factor = self.score_gate == 0 or 1 <= self.score_gate < math.inf
-        check(is_factor, "robust.score_gate", "0, or a factor of at least 1", self.score_gate)
+    def _check(self) -> None:
         rule_text(self.generator, "robust.generator")
         if self.discriminator != SAME:
             rule_text(self.discriminator, "robust.discriminator")
@@ -126,7 +130,7 @@ DATA_KINDS: Final = frozenset({"wrong-labels", "one-class", "inverted-images", "
 """Attacks that poison the training images and send the result unchanged."""
 
 
-class AttackConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class AttackConfig(Table, frozen=True, kw_only=True):
     """Hostile members that poison vectors or training images, and otherwise behave. Their scores do
     not count."""
 
@@ -149,20 +153,14 @@ class AttackConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     everything); `free-rider` its arrivals, untrained, with noise S times their size. Poisoned
     training: `wrong-labels` (each class as the next), `one-class`, `inverted-images`,
     `noise-images`."""
-    strength: float | None = None
+    strength: Annotated[float | None, AMOUNT] = None
     """S; `None`: by the kind."""
-    nodes: int = 1
+    nodes: Annotated[int, SOME] = 1
     """Number of hostile members, drawn from the seed."""
     members: tuple[str, ...] = ()
     """Ids of hostile members, such as `["3","7"]`, instead of drawn ones."""
     nets: Literal["both", "G", "D"] = "both"
     """The poisoned networks."""
-
-    def __post_init__(self) -> None:
-        check_least("attack.nodes", self.nodes, 1)
-        strength = self.strength
-        is_number = strength is None or 0 <= strength < math.inf
-        check(is_number, "attack.strength", "0 or more", strength)
 
     @property
     def poisoned(self) -> tuple[Net, ...]:

@@ -5,10 +5,7 @@ model of a data set, the learning rate of a model) are left `None` here and reso
 prepared; `run.toml` holds the resolved ones.
 """
 
-import math
-from typing import Literal
-
-import msgspec
+from typing import Annotated, Literal
 
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
 from p2pgan.config.daemon import DaemonConfig, LogConfig, MembershipConfig
@@ -25,19 +22,19 @@ from p2pgan.config.training import (
     SiteConfig,
     TrainConfig,
 )
-from p2pgan.config.values import check, check_least
+from p2pgan.config.values import LATER, LOCAL, POSITIVE, SOME, Table, between, check
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
 
 
-class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class RunConfig(Table, frozen=True, kw_only=True):
     """Everything that decides a run, the machine apart."""
 
     algorithm: str = "gossip"
     """What nodes exchange; as an option also your own, `FILE.py:NAME`."""
-    nodes: int | None = None
+    nodes: Annotated[int | None, SOME] = None
     """Number of nodes; `None`: the overlay file's, else 10."""
-    overlay: str = "complete"
+    overlay: Annotated[str, LOCAL] = "complete"
     """A family such as `watts-strogatz:4,0.1` or a name of `p2pgan overlay list`, or a file."""
     allow_disconnected: bool = False
     """Accept an overlay in several pieces."""
@@ -45,47 +42,47 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """`digits`, `mnist`, `cifar10`; `folder:PATH`: any images, cut into shards; `sites:PATH`: a
     private subfolder per node, or with `sites:A|B|` a path for each; `own`: each daemon's `data`.
     Subfolders with images are classes."""
-    data: str | None = None
+    data: Annotated[str | None, LOCAL] = None
     """A daemon's own images: a folder, `.npz`, `.npy`, or files of a known data set. The path stays
     private. `None`: its shard of `dataset`."""
-    classes: tuple[str, ...] = ()
+    classes: Annotated[tuple[str, ...], LATER] = ()
     """Ordered class names for own images; a node may lack some. Empty: the overlay file's, or the
     first node's."""
-    images: int | None = None
+    images: Annotated[int | None, SOME] = None
     """Total training images, chosen at random; `None`: all. Fewer show long-run effects sooner."""
     partition: str = "iid"
     """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
     model: str | None = None
     """The networks; as an option also your own, `FILE.py:FUNCTION`. `None`: by the data set."""
-    size: int | None = None
+    size: Annotated[int | None, between(16, 256), LOCAL, LATER] = None
     """Side in pixels, 16 to 256, of the model that a new run chooses for your own images. `None`:
     theirs, up to 128."""
-    start_from: str | None = None
+    start_from: Annotated[str | None, LOCAL] = None
     """A checkpoint of the same model that all nodes start from (`--from`), with new optimisers and
     iteration count."""
-    iterations: int = 3000
+    iterations: Annotated[int, SOME] = 3000
     """Generator steps per node; with `fl.fraction`, if it is in every round."""
-    exchange_every: int | None = None
+    exchange_every: Annotated[int | None, SOME] = None
     """Iterations between exchanges; `None`: by `exchange_epochs`, else 20 (`gossip-sites` 24,
     `gossip-swap` 1, `gossip-feedback` 5)."""
-    exchange_epochs: float | None = None
+    exchange_epochs: Annotated[float | None, POSITIVE] = None
     """Passes over the shard between exchanges; excludes `exchange_every`."""
-    batch_size: int | None = None
+    batch_size: Annotated[int | None, SOME] = None
     """Images per step; `None`: by the model."""
     final: Literal["none", "agree", "average"] = "none"
     """A last step by gossip: `agree` on the best networks, or `average` without training until all
     are nearly equal."""
     seed: int = 0
     """Decides every random draw."""
-    device: Literal["auto", "cpu", "cuda"] = "auto"
+    device: Annotated[Literal["auto", "cpu", "cuda"], LOCAL] = "auto"
     """Where to train."""
-    keys: str = "auto"
+    keys: Annotated[str, LOCAL] = "auto"
     """Folder of `p2pgan keys new`, to encrypt and authenticate daemons, or `none`. `auto`: the
     run's folder `keys` if there is one; `up` makes it."""
-    defaults: Literal["best", "plain"] = "best"
+    defaults: Annotated[Literal["best", "plain"], LOCAL] = "best"
     """`best`: a new run takes the best known values of the keys that are not set, as
     `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
-    revision: int = 3
+    revision: Annotated[int, between(1, 3), LOCAL] = 3
     """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
     records. Runs stored with 2 keep their shorter last step."""
     train: TrainConfig = TrainConfig()
@@ -94,38 +91,23 @@ class RunConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     codec: CodecConfig = CodecConfig()
     replay: ReplayConfig = ReplayConfig()
     judges: JudgesConfig = JudgesConfig()
-    score: ScoreConfig = ScoreConfig()
-    samples: SamplesConfig = SamplesConfig()
-    site: SiteConfig = SiteConfig()
+    score: Annotated[ScoreConfig, LOCAL] = ScoreConfig()
+    samples: Annotated[SamplesConfig, LOCAL] = SamplesConfig()
+    site: Annotated[SiteConfig, LOCAL] = SiteConfig()
     coordinator: CoordinatorConfig = CoordinatorConfig()
     fl: FederatedConfig = FederatedConfig()
     md: SplitConfig = SplitConfig()
     robust: RobustConfig = RobustConfig()
-    privacy: PrivacyConfig = PrivacyConfig()
-    virtual: VirtualConfig = VirtualConfig()
-    daemon: DaemonConfig = DaemonConfig()
-    membership: MembershipConfig = MembershipConfig()
-    gate: GateConfig = GateConfig()
-    engine: EngineConfig = EngineConfig()
-    log: LogConfig = LogConfig()
+    privacy: Annotated[PrivacyConfig, LOCAL] = PrivacyConfig()
+    virtual: Annotated[VirtualConfig, LOCAL] = VirtualConfig()
+    daemon: Annotated[DaemonConfig, LOCAL] = DaemonConfig()
+    membership: Annotated[MembershipConfig, LOCAL] = MembershipConfig()
+    gate: Annotated[GateConfig, LOCAL] = GateConfig()
+    engine: Annotated[EngineConfig, LOCAL] = EngineConfig()
+    log: Annotated[LogConfig, LOCAL] = LogConfig()
     attack: AttackConfig = AttackConfig()
 
-    def __post_init__(self) -> None:
-        if self.nodes is not None:
-            check_least("nodes", self.nodes, 1)
-        check(self.revision in (1, 2, 3), "revision", "1, 2 or 3", self.revision)
-        check_least("iterations", self.iterations, 1)
-        if self.images is not None:
-            check_least("images", self.images, 1)
-        if self.size is not None:
-            check(16 <= self.size <= 256, "size", "16 to 256 pixels", self.size)
-        if self.exchange_every is not None:
-            check_least("exchange_every", self.exchange_every, 1)
-        if self.exchange_epochs is not None:
-            epochs = self.exchange_epochs
-            check(0 < epochs < math.inf, "exchange_epochs", "a number above 0", epochs)
-        if self.batch_size is not None:
-            check_least("batch_size", self.batch_size, 1)
+    def _check(self) -> None:
         names = "names that differ, none of them empty"
         is_list = "" not in self.classes and len({*self.classes}) == len(self.classes)
         check(is_list, "classes", names, ", ".join(self.classes))

@@ -5,11 +5,10 @@ import tomllib
 from collections.abc import Mapping
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Literal, get_args, get_origin
-
-import msgspec
+from typing import Any, get_args, get_origin
 
 from p2pgan.config.run import RunConfig
+from p2pgan.config.values import declared
 from p2pgan.errors import ConfigError
 from p2pgan.text.notes import note
 from p2pgan.text.numbers import GROUPED, ambiguous, readings
@@ -103,14 +102,10 @@ def _as_text(value: Any) -> Any:
 
 
 @cache
-def _types(struct: Any = RunConfig, table: str = "") -> dict[str, set[Any]]:
-    """What each key takes, `None` apart."""
-    found: dict[str, set[Any]] = {}
-    for field in msgspec.structs.fields(struct):
-        kind, key = field.type, table + field.name
-        if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-            found |= _types(kind, f"{key}.")
-        elif get_origin(kind) is not Literal:
-            kinds = get_args(kind) if isinstance(kind, UnionType) else (kind,)
-            found[key] = {get_origin(one) or one for one in kinds} - {NoneType}
-    return found
+def _types() -> dict[str, set[Any]]:
+    """The types that each key accepts, apart from `None`."""
+    kinds = {
+        key: get_args(one) if type(one) is UnionType else [one]
+        for key, one, _ in declared(RunConfig)
+    }
+    return {key: {get_origin(one) or one for one in kinds[key]} - {NoneType} for key in kinds}

@@ -14,6 +14,7 @@ import tomli_w
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import check_number, fitted
+from p2pgan.config.values import LATER, LOCAL, declared
 from p2pgan.errors import ConfigError, nearest
 from p2pgan.text.decoding import decode, syntax_hint
 from p2pgan.text.numbers import GROUPED
@@ -80,40 +81,18 @@ def config_from(tables: Mapping[str, Any], *, at: str) -> RunConfig:
     try:
         return msgspec.convert(fitted(tables), RunConfig, strict=False)
     except ConfigError as error:
-        raise ConfigError(
-            expected=error.expected, got=error.got, at=f"{at}: {error.at}", hint=error.hint
-        ) from None
+        raise error.changed(at=f"{at}: {error.at}") from None
     except msgspec.ValidationError as error:
         raise _explained(error, tables, at) from None
 
 
-LOCAL_KEYS: Final = (
-    *("daemon", "data", "device", "engine", "gate", "keys", "log", "membership", "overlay"),
-    *("defaults", "privacy", "revision", "samples", "score", "site", "size", "start_from"),
-    "virtual",
-)
+LOCAL_KEYS: Final = tuple(key for key, _, marks in declared(RunConfig) if LOCAL in marks)
 """Keys and tables that may differ between the nodes of one run."""
 
 CODE_KEYS: Final = ("model", "algorithm", "train.loss", "robust.generator", "robust.discriminator")
 """The keys that take a user's code."""
 
-ADDED: Final = (
-    "engine.resumable",
-    "score.patience",
-    "score.all_sites",
-    "classes",
-    "size",
-    "exchange.weighting",
-    *("fl.step_size", "fl.elastic", "fl.fairness", "fl.staleness", "fl.buffer"),
-    *("codec.sparse", "codec.bits", "codec.copies"),
-    "train.augment",
-    "train.projection",
-    "train.optimizer",
-    "train.learning_rate",
-    "md.images",
-    *("membership.views", "membership.active", "membership.passive"),
-    "virtual.check_nodes",
-)
+ADDED: Final = tuple(key for key, _, marks in declared(RunConfig) if LATER in marks)
 """Keys that 0.1.0 does not have. They count where they are set, so that names and handshakes
 of other runs are those of that version."""
 
@@ -230,9 +209,7 @@ _KINDS = {"int": "a whole number", "float": "a number", "str": "text", "bool": "
 
 def _field_type(key: str) -> str:
     """The type of a key in words that `_KINDS` translates; choices are listed, `None` left out."""
-    kind: Any = RunConfig
-    for name in key.split("."):
-        kind = next(f.type for f in msgspec.structs.fields(kind) if f.name == name)
+    kind = next(kind for name, kind, _ in declared(RunConfig) if name == key)
     if get_origin(kind) is tuple:
         return 'a list of texts, such as `["a", "b"]`'
     if get_origin(kind) is Literal:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from functools import cache, partial
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import torch
 from torch import nn
@@ -530,3 +530,8 @@ def is_single(name: str | None) -> bool:
     """Whether a name is that of a single network which this process knows."""
     is_known = name is not None and (name in CLASSIFIERS or name in OWN_MODELS)
     return is_known and model(name or "").objective is not None
+
+
+def task_of(name: str | None) -> Literal["gan", "sites", "single"]:
+    """Returns the kind of training step that a model takes."""
+    return "single" if is_single(name) else "sites" if is_site_model(name) else "gan"

@@ -273,7 +273,7 @@ def _range(ends: tuple[float, float], kind: np.dtype[Any], at: str) -> tuple[flo
     try:
         found = arrays.range_of(*ends, is_float=kind.kind == "f", at=at)
     except DataError as error:
-        raise DataError(expected=error.expected, got=error.got, at=at, hint=SCALE_HINT) from None
+        raise error.changed(at=at, hint=SCALE_HINT) from None
     if kind != np.uint8 and 1 < ends[1] < DARK:
         expected = "values in 0 … 1, -1 … 1 or 0 … 255 that come near white"
         raise DataError(expected=expected, got=_text(ends), at=at, hint=SCALE_HINT)

@@ -51,6 +51,9 @@ def plan_node(
     Raises:
         P2PGanError: if it cannot run.
     """
+    if options.run is not None and (options.run in ("", ".", "..") or {*"/\\"} & {*options.run}):
+        hint = "`--out` takes the path of the run directory"
+        raise ConfigError(expected="a name", got=f"`{options.run}`", at="--run", hint=hint)
     plan, experiment = (
         _plan(sources, options, say) if member is None else _joining(sources, member, options, say)
     )
@@ -80,7 +83,9 @@ def _plan(sources: Sources, options: NodeOptions, say: Say) -> tuple[NodePlan, E
     if there is None and (advice := held_back(config, sources, best)):
         say(advice)
     config = _with_agreed_classes(with_settings(config, best), options)
-    experiment = prepare(config, data_dir(), say, is_coordinator=is_hub)
+    if line := sources.unread(config, "daemons"):
+        say(line)
+    experiment = prepare(config, data_dir(), say, is_coordinator=is_hub, clock="daemons")
     roles.check_algorithm(experiment)
     if options.id is not None and options.id in experiment.shards:
         tell_of_shard(experiment.dataset, experiment.shards[options.id], say)
@@ -221,15 +226,15 @@ def _joining(
     new = joining.newcomer(charter, options.id)
     config = options.local(sources.config(*layers))
     config = _with_known_data(config, directory, new.node)
+    if line := sources.unread(config, "daemons"):
+        say(line)
     try:
         experiment = prepare(joining.settle(config, directory, new, member), data_dir(), say)
     except MissingDataError as error:
         if kind_of(config.dataset) != FOLDER or "dataset" in sources.given():
             raise
         hint = "that is the member's folder: name yours with `--dataset folder:PATH`"
-        raise MissingDataError(
-            expected=error.expected, got=error.got, at=error.at, hint=hint
-        ) from None
+        raise error.changed(hint=hint) from None
     if new.is_worker:
         experiment = with_worker(experiment, new.node, new.since)
     join_directory(experiment, directory, charter.run, new.node, resume=options.resume)

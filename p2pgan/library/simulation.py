@@ -3,25 +3,22 @@
 from pathlib import Path
 from typing import Literal, Unpack
 
-from p2pgan.config.run import RunConfig
 from p2pgan.library.argument_types import AlgorithmLike, Data, ModelLike, OverlayLike
-from p2pgan.library.arguments import Arguments, read_arguments, with_settings
+from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import brief
-from p2pgan.library.defaults import fresh
 from p2pgan.library.grids import recipe_layers
-from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
-from p2pgan.library.progress import round_progress, stderr_lines, virtual_progress
+from p2pgan.library.paths import PathLike, absolute, temporary
+from p2pgan.library.progress import stderr_lines
 from p2pgan.library.remarks import warn
 from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
-from p2pgan.library.sources import check_clock
+from p2pgan.library.starting import new_config, run_lockstep, run_virtual
 from p2pgan.library.tracking import Track, Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run.prepare import with_model
 from p2pgan.run.results import saved
 from p2pgan.sim.interrupt import deferred_sigterm
-from p2pgan.sim.lockstep import run as lockstep
 
 
 @with_settings
@@ -76,16 +73,27 @@ def simulate(
     """
     named = {"nodes": nodes, "algorithm": algorithm, "overlay": overlay, "model": model}
     given = read_arguments({**settings, **named, "data": data}, config)
+    target: Path | RunDirectory | None
     if resume is None:
-        with Tracking(track) as tracking:
-            path = _begin(given, recipe, clock, out, tracking, is_shown=progress)
+        tracking = Tracking(track)
+        wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
+        wanted = new_config(wanted, given.sources, clock, warn)
+        if given.images is not None:
+            given.warn_of_fitting(with_model(wanted))
+        if progress:
+            brief(wanted, stderr_lines())
+        path = target = temporary(wanted.algorithm) if out is None else absolute(out)
     else:
         path = absolute(resume)
         old = resumed(path, given.sources.given(), out=out, recipe=recipe, wanted_clock=clock)
         warn("; ".join(old.notes))
-        with Tracking(track, resumed=path) as tracking, deferred_sigterm():
-            if not old.is_over:
-                _play(old.config, old.clock, old.directory, tracking, is_shown=progress)
+        tracking, wanted, clock = Tracking(track, resumed=path), old.config, old.clock
+        target = None if old.is_over else old.directory
+    with tracking, deferred_sigterm():
+        if target is not None:
+            (run_virtual if clock == "virtual" else run_lockstep)(
+                wanted, target, tracking, progress
+            )
     return _with_warnings(Run(saved.Run.open(path), given.images))
 
 
@@ -95,44 +103,3 @@ def _with_warnings(run: Run) -> Run:
     if run.interrupted:
         warn(f"interrupted; what was trained so far is in {run.path}")
     return run
-
-
-def _begin(
-    given: Arguments,
-    recipe: PathLike | None,
-    clock: str,
-    out: PathLike | None,
-    tracking: Tracking,
-    *,
-    is_shown: bool,
-) -> Path:
-    """Plays a new run; where it lies."""
-    wanted = given.sources.config(*recipe_layers(None if recipe is None else str(recipe)))
-    check_clock(wanted, clock)
-    wanted = fresh(wanted, given.sources, "all nodes")
-    warn(given.sources.unread(wanted))
-    if given.images is not None:
-        given.warn_of_fitting(with_model(wanted))
-    if is_shown:
-        brief(wanted, stderr_lines())
-    path = temporary(wanted.algorithm) if out is None else absolute(out)
-    with deferred_sigterm():
-        _play(wanted, clock, path, tracking, is_shown=is_shown)
-    return path
-
-
-def _play(
-    config: RunConfig, clock: str, out: Path | RunDirectory, tracking: Tracking, *, is_shown: bool
-) -> None:
-    if clock == "virtual":
-        from p2pgan.sim.virtual import run as virtual
-        from p2pgan.sim.virtual.replay import resume
-
-        with virtual_progress(is_shown=is_shown, tracking=tracking) as (on_progress, on_interrupt):
-            if isinstance(out, RunDirectory):
-                resume(config, data_dir(), out, on_progress, on_interrupt)
-            else:
-                virtual.simulate(config, data_dir(), out, on_progress, on_interrupt)
-    else:
-        with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
-            lockstep.simulate(config, data_dir(), out, on_round, on_interrupt)

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.spelling import toml_value as toml_value
@@ -20,6 +20,9 @@ from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.library.paths import PathLike, absolute
 from p2pgan.run.own_code.loading import admitted
 from p2pgan.types import SITE_SEPARATOR
+
+if TYPE_CHECKING:
+    from p2pgan.run.components import Clock
 
 CLOCKS = ("lockstep", "virtual")
 
@@ -96,12 +99,14 @@ class Sources:
             )
         return replace(self, options={**self.options, "dataset": dataset})
 
-    def unread(self, config: RunConfig) -> str:
-        """A line that names the settings given that do nothing with this algorithm, if any."""
-        from p2pgan.comparison.grid import unread
+    def unread(self, config: RunConfig, clock: "Clock | None" = None) -> str:
+        """Returns a line that names the given settings that have no effect; empty if none."""
+        from p2pgan.run.compatibility import idle
 
-        names = ", ".join(f"`{key}`" for key in unread(config, flat(self.given())))
-        return names and f"without effect, as `{config.algorithm}` does not use it: {names}"
+        return "; ".join(
+            f"without effect, as {reason}: {', '.join(f'`{key}`' for key in keys)}"
+            for reason, keys in idle(config, clock, flat(self.given())).items()
+        )
 
     def tell_unread(self, config: RunConfig) -> None:
         """Prints `unread` on stderr; under `torchrun` only the first process does."""
@@ -139,7 +144,7 @@ def _naming_option(error: ConfigError) -> ConfigError:
     if source or not keys:
         return error
     at = ", ".join(f"--{key}" for key in keys.replace("_", "-").split(", "))
-    return ConfigError(expected=error.expected, got=error.got, at=at, hint=error.hint)
+    return error.changed(at=at)
 
 
 def _merged(layers: Sequence[Mapping[str, Any]]) -> dict[str, Any]:

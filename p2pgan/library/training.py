@@ -2,8 +2,7 @@
 
 import math
 import time
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, Unpack
 
@@ -13,15 +12,15 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.models import is_single
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import survey_run
-from p2pgan.library.defaults import fresh
-from p2pgan.library.paths import PathLike, absolute, data_dir, temporary
-from p2pgan.library.progress import round_progress, stderr_lines
+from p2pgan.library.paths import PathLike, absolute, temporary
+from p2pgan.library.progress import stderr_lines
 from p2pgan.library.remarks import warn
 from p2pgan.library.resuming import resumed
 from p2pgan.library.run import Run
 from p2pgan.library.settings import Settings
 from p2pgan.library.simulation import _with_warnings
-from p2pgan.library.sources import Sources, check_clock
+from p2pgan.library.sources import Sources
+from p2pgan.library.starting import new_config, run_lockstep
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import defaults
@@ -29,7 +28,6 @@ from p2pgan.run.images import Say
 from p2pgan.run.results import saved, sheets
 from p2pgan.run.resume import stored_config
 from p2pgan.sim.interrupt import deferred_sigterm
-from p2pgan.sim.lockstep import run as lockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 
 _MINUTES: Final = 10.0
@@ -120,10 +118,7 @@ def train_sites(
     for line in forecast.lines(iterations) if minutes or not resume else ():
         say(line)
     watch = _Watch(start_s, minutes, say)
-    with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
-        finished = lockstep.simulate(
-            config, data_dir(), place, partial(watch.after_round, on_round), on_interrupt
-        )
+    finished = run_lockstep(config, place, tracking, is_shown, watch=watch.after_round)
     sheets.draw_comparison(forecast.experiment, finished.directory)
     return finished.directory
 
@@ -133,11 +128,7 @@ def _new_config(sources: Sources, say: Say) -> RunConfig:
     if not config.dataset.startswith("sites:"):
         hint = "give the folder of each site, such as `p2pgan train ./scans`, or `--resume RUN`"
         raise ConfigError(expected="images to train on", got="no path", at="PATH", hint=hint)
-    check_clock(config, "lockstep")
-    config = fresh(config, sources, "all nodes", say)
-    if unread := sources.unread(config):
-        say(unread)
-    return config
+    return new_config(config, sources, "lockstep", say)
 
 
 def _longer(given: Mapping[str, Any], run: Path, minutes: float | None) -> Mapping[str, Any]:
@@ -157,7 +148,7 @@ class _Watch:
         self._previewed_s = -math.inf
         self._score_s = self._scores_s = 0.0
 
-    def after_round(self, then: Callable[[Simulation], None], simulation: Simulation) -> None:
+    def after_round(self, simulation: Simulation) -> None:
         now_s = time.monotonic()
         if now_s >= self._previewed_s + _PREVIEW_EVERY_S:
             path = sheets.draw_preview(
@@ -168,7 +159,6 @@ class _Watch:
             self._previewed_s = now_s
         if self._minutes and simulation.round < simulation.experiment.rounds:
             simulation.replan(simulation.round + self._rounds_left(simulation, self._minutes))
-        then(simulation)
 
     def _rounds_left(self, simulation: Simulation, minutes: float) -> int:
         """The end of a run takes about three scorings. Training gets at least half of the time."""

@@ -22,7 +22,7 @@ from p2pgan.types import NETS, Net
 from p2pgan.user_code import Registry, is_own
 
 # The families of algorithms, and what each says of itself: the keys that it reads, and how its
-# vectors travel. What a family refuses stands in `p2pgan.run.compatibility`.
+# vectors travel. `p2pgan.run.compatibility` derives what a family refuses.
 
 Family = Literal[
     "alone", "pooled", "average", "swap", "feedback", "images",
@@ -47,6 +47,7 @@ _NETWORKS: Final = (*_NODES, *PERIODS, *HOSTILE, *_VECTORS, "replay.share", "rep
 _PUSH: Final = (*_NETWORKS, *_DRAW, "exchange.threshold")
 _OF_ROUNDS: Final = ("fl.fraction", "fl.weighting", "fl.momentum", "fl.elastic", "fl.fairness")
 _OF_PUSHES: Final = ("fl.staleness", "fl.buffer")
+_OF_COORDINATORS: Final = ("coordinator.lost_", "coordinator.wait_", "coordinator.checkpoint_")
 
 OPTIONAL: Final = (*_PUSH, "exchange.", "fl.", "md.", "coordinator.", "swap.", "replay.", "judges.")
 """What some algorithms do not read."""
@@ -70,36 +71,50 @@ class Traits(NamedTuple):
     is_tuned: bool = True
     """False if it exchanges discriminators, feedback or images; `node start` then holds more
     defaults back (`run.defaults`)."""
+    keeps: str = ""
+    """The properties of `run.components` that its exchanges keep; all others count as lost."""
+    needs: str = "member_table"
 
 
+_LOCAL: Final = "private_outputs local_discriminator gradient_feedback"
+_SENT: Final = f"{_LOCAL} sent_networks"
+_MEAN: Final = f"{_SENT} plain_mean individual_updates"
+_OF_GANS: Final = "discriminator explicit_gradients"
+_OF_SUMS: Final = "member_table exact_values"
+
+# fmt: off
 TRAITS: Final[Mapping[Family, Traits]] = {
-    "alone": Traits(_NODES, last_step_reads=(*PERIODS, *_DRAW, *_VECTORS, "exchange.")),
-    "pooled": Traits((), last_step_reads=()),
-    "average": Traits((*_PUSH, "exchange.staleness")),
-    "swap": Traits((*_NETWORKS, *_DRAW, "exchange.staleness", "swap."), "swap", is_tuned=False),
-    "feedback": Traits((*_PUSH, "exchange.staleness", *_JUDGES, "judges.asked"), is_tuned=False),
+    "alone": Traits(
+        _NODES, last_step_reads=(*PERIODS, *_DRAW, *_VECTORS, "exchange."), keeps=_LOCAL),
+    "pooled": Traits(
+        (), last_step_reads=(), keeps=_LOCAL, needs="member_table common_clock real_networks"),
+    "average": Traits((*_PUSH, "exchange.staleness"), keeps=f"{_MEAN} averaged_arrivals", needs=""),
+    "swap": Traits(
+        (*_NETWORKS, *_DRAW, "exchange.staleness", "swap."), "swap", is_tuned=False,
+        keeps=_SENT, needs=f"{_OF_GANS} member_table"),
+    "feedback": Traits(
+        (*_PUSH, "exchange.staleness", *_JUDGES, "judges.asked"), is_tuned=False,
+        keeps="private_outputs sent_networks individual_updates averaged_arrivals",
+        needs=f"{_OF_GANS} member_table one_process common_clock"),
     "images": Traits(
-        (*_NODES, *PERIODS, *HOSTILE, *_DRAW, "codec.", "replay."),
-        "images",
-        "images",
-        is_tuned=False,
-    ),
-    "sum-weights": Traits(_PUSH, carries_weights=True),
-    "push-sum": Traits(_PUSH, "mass", "mass", carries_weights=True),
-    "pairwise": Traits((*_NETWORKS, *_PARTNERS), "pair"),
+        (*_NODES, *PERIODS, *HOSTILE, *_DRAW, "codec.", "replay."), "images", "images",
+        is_tuned=False, keeps="local_discriminator gradient_feedback",
+        needs=f"{_OF_GANS} one_process"),
+    "sum-weights": Traits(_PUSH, carries_weights=True, keeps=_SENT, needs=_OF_SUMS),
+    "push-sum": Traits(_PUSH, "mass", "mass", carries_weights=True, keeps=_SENT, needs=_OF_SUMS),
+    "pairwise": Traits(
+        (*_NETWORKS, *_PARTNERS), "pair", keeps=f"{_SENT} plain_mean", needs=_OF_SUMS),
     "federated": Traits(
-        (*_NETWORKS, *_OF_ROUNDS, *_OF_PUSHES, "fl.step_size"),
-        daemons_read=("fl.", "coordinator."),
-        system="federated",
-    ),
+        (*_NETWORKS, *_OF_ROUNDS, *_OF_PUSHES, "fl.step_size"), system="federated",
+        daemons_read=("fl.", "coordinator.deadline_", *_OF_COORDINATORS),
+        keeps=f"{_MEAN} coordinated_rounds", needs="member_table real_networks"),
     "split": Traits(
         ("partition", *PERIODS, *HOSTILE, *_JUDGES, "judges.reminding", "md.", "coordinator."),
-        last_step_reads=(),
-        daemons_read=("fl.", "coordinator."),
-        system="split",
-        is_tuned=False,
-    ),
+        last_step_reads=(), daemons_read=("coordinator.",), system="split", is_tuned=False,
+        keeps="private_outputs gradient_feedback sent_networks individual_updates",
+        needs=f"{_OF_GANS} member_table one_process real_networks"),
 }
+# fmt: on
 
 
 NO_PERMUTATION = "daemons exchange at their own pace and cannot agree on a permutation"

@@ -28,7 +28,7 @@ from p2pgan.protocol.settings import (
     Timing,
     ViewSettings,
 )
-from p2pgan.run.compatibility import VIEWS, refuse
+from p2pgan.run.compatibility import conflicts
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import stream
 
@@ -40,8 +40,7 @@ def has_partial_views(plan: RunPlan) -> bool:
     """Whether a run's membership, if it has one, is by partial views.
 
     Raises:
-        ConfigError: if they are asked for, and other settings do not go with them; or if their
-            sizes are set for a run with a table.
+        ConfigError: if their sizes are set for a run with a table.
     """
     if _takes_views(plan):
         return True
@@ -57,19 +56,16 @@ def has_partial_views(plan: RunPlan) -> bool:
 
 
 def _takes_views(plan: RunPlan) -> bool:
-    config, chosen = plan.config, plan.algorithm
-    if config.membership.views == "partial":
-        refuse(VIEWS, config, chosen)
-        return True
-    if config.membership.views == "table" or len(plan.nodes) <= TABLE_NODES_MAX:
-        return False
+    config = plan.config
+    if config.membership.views != "auto" or len(plan.nodes) <= TABLE_NODES_MAX:
+        return config.membership.views == "partial"
     # So many nodes share no statistics, whatever `score.shared` says.
     tried = msgspec.structs.replace(
         config,
         membership=msgspec.structs.replace(config.membership, views="partial"),
         score=msgspec.structs.replace(config.score, shared=False),
     )
-    return not any(row.concerns(chosen) and row.refused(tried) for row in VIEWS)
+    return not conflicts(tried, "daemons", plan.algorithm)
 
 
 def with_partial_views(

@@ -11,10 +11,8 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from p2pgan.config.run import RunConfig
-from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.sums import most_nodes
-from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
+from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.mixing.common_sum import Masks
 from p2pgan.mixing.fl_gan import asked, count, select
 from p2pgan.mixing.last_step import Schedule, Voter, judges_of
@@ -75,7 +73,6 @@ from p2pgan.protocol.settings import (
 )
 from p2pgan.protocol.timers import DeadlineSettings
 from p2pgan.run import compatibility
-from p2pgan.run.compatibility import refuse
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.run.plan import RunPlan
@@ -192,31 +189,10 @@ def neighbors_of(design: RunPlan, overlay: Overlay, node: str) -> tuple[str, ...
     return (COORDINATOR, *(others if links_workers(design) else ()))
 
 
-def check_apart(chosen: Algorithm) -> None:
-    """Refuses algorithms whose nodes need each other between two exchanges.
-
-    Raises:
-        ConfigError: naming the simulator that can run it.
-    """
-    refuse(compatibility.ASKING, RunConfig(), chosen)
-
-
 def check_algorithm(experiment: Experiment) -> None:
-    """Refuses settings that nodes at their own pace cannot run.
-
-    Raises:
-        ConfigError: for what `compatibility.OWN_PACE` and `VIEWS` list, and for a wrong own draw.
-    """
-    refuse(compatibility.OWN_PACE, experiment.config, experiment.algorithm)
-    refuse(compatibility.VIEWS, experiment.config, experiment.algorithm)
+    """Raises a `ConfigError` for settings that daemons cannot run, and for a wrong own draw."""
+    compatibility.check(experiment.config, "daemons", experiment.algorithm)
     check_own_draw(experiment)
-    if experiment.config.score.patience and experiment.config.final != "none":
-        raise ConfigError(
-            expected="`score.patience` or a last step",
-            got="both",
-            at="score.patience, final",
-            hint="nodes at their own pace would end at different times; lockstep has both",
-        )
 
 
 def whole_overlay(design: RunPlan) -> Overlay:

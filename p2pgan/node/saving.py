@@ -113,12 +113,7 @@ def _with_way_out(error: CheckpointError, path: Path) -> CheckpointError:
     """Adds the hint for a node without a readable checkpoint."""
     there = " and ".join(str(file) for file in (path, previous_of(path)) if file.is_file())
     hints = [error.hint] if error.hint else []
-    return CheckpointError(
-        expected=error.expected,
-        got=error.got,
-        at=error.at,
-        hint="; ".join([*hints, f"move {there} away to begin anew"]),
-    )
+    return error.changed(hint="; ".join([*hints, f"move {there} away to begin anew"]))
 
 
 def previous_of(path: Path) -> Path:

@@ -141,9 +141,7 @@ def _found(spec: str, nodes: int | None, rng: np.random.Generator) -> Overlay:
             return generate.generate(spec, count, rng)
         except OverlayError as error:
             hint = error.hint or "say other values or another family with `--overlay`"
-            raise OverlayError(
-                expected=error.expected, got=error.got, at=error.at, hint=hint
-            ) from None
+            raise error.changed(hint=hint) from None
     ready, spec = files.ready(), file_of(spec)
     if spec not in ready and not files.is_overlay_file(spec):
         known = [*generate.names(), *ready]

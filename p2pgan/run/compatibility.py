@@ -1,41 +1,59 @@
-"""What goes with what: every refusal that follows from algorithm, settings and clock alone.
+"""Which settings go together: `check` refuses a conflict, and `idle` names settings without effect.
 
-A row is a `Refusal`; `docs/reference/compatibility.md` is made of them. What
-depends on sizes, networks or images stands in `p2pgan.run.validation`.
+Most refusals are derived from `p2pgan.run.components`, which also explains the notation. The rows
+below are the conflicts that no shared property explains. `docs/reference/compatibility.md` is made
+of both. What depends on sizes, networks or images stands in `p2pgan.run.validation`.
 """
 
-from collections.abc import Iterable, Mapping, Sequence, Set
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Set
 from fnmatch import fnmatchcase
-from typing import Final, Literal, NamedTuple, get_args
+from typing import Final, NamedTuple
 
-from p2pgan.config.robust import DATA_KINDS, SAME, rule_text
+from p2pgan.config.robust import SAME, rule_text
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import value_of
 from p2pgan.errors import ConfigError
-from p2pgan.mixing.algorithms import NO_PERMUTATION, Algorithm, Family
-from p2pgan.mixing.attacks import AIMED
-
-# The notation of rows.
-#
-# A row's conditions are text, so that the reference page shows exactly what is checked:
-#
-#     train.ema                     the key has another value than its default
-#     final=agree|average           it has one of these; `*` stands for any text
-#     attack.kind!=none|noise       it has none of these
-#     fl.secure or fl.momentum      either holds
-#     fl.secure & codec.format      both hold; `or` binds closer
-
-AlgorithmKind = Family | Literal["apart", "own draw", "own mixer", "asynchronous"]
-"""A family, or those of one that have something special."""
+from p2pgan.gan.models import task_of
+from p2pgan.mixing.algorithms import ALGORITHMS, OPTIONAL, TRAITS, Algorithm, algorithm
+from p2pgan.overlay.resolve import is_family
+from p2pgan.run import components
+from p2pgan.run.components import (
+    ALL,
+    ALWAYS,
+    COORDINATED,
+    FORGED,
+    HEARING,
+    ROUNDED,
+    RULE,
+    RULE_KEYS,
+    SPARSE,
+    TRAVEL,
+    AlgorithmKind,
+    Clock,
+    Component,
+)
 
 OPTIONS: Final = {
     key: f"--{key}".replace("_", "-") for key in ("algorithm", "final", "exchange_epochs")
 }
 """Keys that an error calls by their options."""
 
-RULE_KEYS: Final = ("robust.generator", "robust.discriminator")
+VOTERS_MAX: Final = 3000
+"""Simulated nodes of `final=agree`, each of which learns the votes of all."""
 
 _DEFAULT: Final = RunConfig()
+_PSEUDO_KEYS: Final = ("clock", "task")
+_IN_WORDS: Final = {
+    "clock=torchrun": "`torchrun`",
+    "clock=virtual": "virtual time",
+    "clock=daemons": "daemons",
+    "task=single": "a single network",
+    "task=sites": "a site model",
+}
+_PARENTS: Final = dict.fromkeys(("apart", "own draw", "own mixer"), "average")
+_PARENTS["asynchronous"] = "federated"
 
 
 class Refusal(NamedTuple):
@@ -52,49 +70,132 @@ class Refusal(NamedTuple):
     hint: str = ""
     beside: str = ""
     """Another setting that the error's place names."""
+    reason: str = ""
+    """Why a derived row holds."""
 
     def concerns(self, chosen: Algorithm) -> bool:
         return not chosen.kinds.isdisjoint(self.kinds)
 
-    def refused(self, config: RunConfig) -> list[str]:
+    def refused(self, config: RunConfig, clock: Clock | None = None) -> list[str]:
         """The keys that meet the first condition, if all conditions hold; else none."""
-        found = [
-            [key_of(term) for term in condition.split(" or ") if _holds(term, config)]
-            for condition in self.when.split(" & ")
-        ]
-        return found[0] if all(found) else []
+        return next(iter(_met(self.when, config, clock)), [])
 
 
-def refuse(rows: Iterable[Refusal], config: RunConfig, chosen: Algorithm) -> None:
+def check(config: RunConfig, clock: Clock | None, chosen: Algorithm | None = None) -> None:
+    """Refuses settings that do not go together.
+
+    Args:
+        clock: what runs the nodes; `None` checks only what holds under every clock.
+        chosen: the algorithm, if an overlay's schedule has changed it.
+    Raises:
+        ConfigError: for the first conflict, with both settings and the reason.
+    """
+    refuse(ROWS, config, chosen or algorithm(config.algorithm), clock)
+
+
+def conflicts(config: RunConfig, clock: Clock | None, chosen: Algorithm) -> set[tuple[int, str]]:
+    """Returns the number of each row of `ROWS` that refuses the settings, with the refused key."""
+    concerned = ((place, row) for place, row in enumerate(ROWS) if row.concerns(chosen))
+    return {(place, key) for place, row in concerned for key in row.refused(config, clock)}
+
+
+def idle(config: RunConfig, clock: Clock | None, given: Collection[str]) -> dict[str, list[str]]:
+    """Returns the given keys that have no effect on a run, by the reason.
+
+    A key that repeats its default does not count. Of an overlay file, the nodes are always read.
+    Without a `clock`, only the keys that the algorithm never reads are returned.
+    """
+    chosen, found = algorithm(config.algorithm), defaultdict(list)
+    unread = chosen.unread(config) - {"fl.secure"}
+    unread -= set() if is_family(config.overlay) else {"overlay", "allow_disconnected"}
+    for key in sorted(given):
+        if value_of(config, key) == value_of(_DEFAULT, key):
+            continue
+        if key in unread and not chosen.daemons_read(key):
+            found[f"`{chosen.name}` does not use it"].append(key)
+        elif clock and (titles := _absent_readers(key, config, clock, chosen)):
+            found[f"it is only for {' and '.join(titles)}"].append(key)
+    return found
+
+
+def _absent_readers(key: str, config: RunConfig, clock: Clock, chosen: Algorithm) -> list[str]:
+    """Returns the titles of the components that would read a key, if none of them is on."""
+    for name in [key[: end.end()] for end in re.finditer("[._]|$", key)]:
+        readers = [one for one in components.COMPONENTS if name in one.reads.split()]
+        if readers and not any(
+            chosen.kinds & kinds_of(one) and _met(one.when, config, clock) for one in readers
+        ):
+            return list(dict.fromkeys(one.title for one in readers))
+    return []
+
+
+def refuse(
+    rows: Iterable[Refusal], config: RunConfig, chosen: Algorithm, clock: Clock | None = None
+) -> None:
     """Raises the `ConfigError` of the first row that holds."""
     for row in rows:
-        for key in row.refused(config) if row.concerns(chosen) else ():
-            words = {"name": chosen.name, "default": _text(_DEFAULT, key), "config": config}
-            beside = f", with `{row.beside.format(**words)}`" if row.beside else ""
-            raise ConfigError(
-                expected=row.expected.format(**words),
-                got=f"`{chosen.name if key == 'algorithm' else _text(config, key)}`",
-                at=OPTIONS.get(key, key) + beside,
-                hint=row.hint.format(**words),
-            )
+        if not row.concerns(chosen) or not (met := _met(row.when, config, clock)):
+            continue
+        key, *others = dict.fromkeys(keys[0] for keys in met)
+        words = {"name": chosen.name, "default": _text(_DEFAULT, key), "config": config}
+        error = ConfigError(
+            expected=row.expected.format(**words),
+            got=f"`{chosen.name if key == 'algorithm' else _text(config, key)}`",
+            at=OPTIONS.get(key, key) + (row.beside and f", with `{row.beside.format(**words)}`"),
+            hint=row.hint.format(**words),
+        )
+        if not row.reason:
+            raise error
+        first, *beside = (_setting(config, one, clock) for one in (key, *others))
+        raise error.changed(
+            at=", ".join(OPTIONS.get(one, one) for one in (key, *others) if one not in _PSEUDO_KEYS),
+            message=f"{first} cannot be combined with {' and '.join(beside)}: {row.reason}",
+            hint=error.hint or _other_algorithms(config, clock, key, others) or _EITHER,
+        )
+
+
+def _other_algorithms(config: RunConfig, clock: Clock | None, key: str, others: list[str]) -> str:
+    """Returns a hint with the algorithms that accept the settings, if the algorithm is at fault."""
+    names = [
+        f"`{name}`"
+        for name, one in ALGORITHMS.items()
+        if "algorithm" in (key, *others) and one.kinds & HEARING
+        if (key == "fl.secure" or one.reads(key)) and not conflicts(config, clock, one)
+    ]
+    return f"these settings go with {', '.join(names)}" if names else ""
 
 
 def key_of(term: str) -> str:
     """The key that one term of a condition is about."""
-    return term.partition("=")[0].removesuffix("!")
+    return re.split("[!=>]", term)[0]
 
 
-def _holds(term: str, config: RunConfig) -> bool:
+def _met(when: str, config: RunConfig, clock: Clock | None) -> list[list[str]]:
+    """Returns the keys that meet each condition, or nothing unless all conditions hold."""
+    met = []
+    for condition in when.split(" & "):
+        keys = [key_of(term) for term in condition.split(" or ") if _holds(term, config, clock)]
+        if not keys:
+            return []
+        met.append(keys)
+    return met
+
+
+def _holds(term: str, config: RunConfig, clock: Clock | None) -> bool:
     key = key_of(term)
     if key == term and key not in RULE_KEYS:
         return bool(value_of(config, key) != value_of(_DEFAULT, key))
+    if ">" in term:
+        return (value_of(config, key) or 0) > int(term.partition(">")[2])
     left, _, patterns = (f"{key}!=mean" if key == term else term).partition("=")
-    is_among = any(fnmatchcase(_text(config, key), pattern) for pattern in patterns.split("|"))
-    return is_among != left.endswith("!")
+    text = _text(config, key, clock)
+    return any(fnmatchcase(text, one) for one in patterns.split("|")) != left.endswith("!")
 
 
-def _text(config: RunConfig, key: str) -> str:
+def _text(config: RunConfig, key: str, clock: Clock | None = None) -> str:
     """A value as a user writes it. The generator's key answers for a rule of both networks."""
+    if key in _PSEUDO_KEYS:
+        return str(clock) if key == "clock" else task_of(config.model)
     value = value_of(config, key)
     if key in RULE_KEYS:
         return "mean" if value == SAME else str(rule_text(value, key))
@@ -103,22 +204,45 @@ def _text(config: RunConfig, key: str) -> str:
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
-ALL: Final[set[AlgorithmKind]] = {*get_args(Family)}
-_COORDINATED: Final[set[AlgorithmKind]] = {"federated", "split"}
-_SUMS: Final[set[AlgorithmKind]] = {"sum-weights", "push-sum", "pairwise"}
-_HEARING: Final = ALL - {"alone", "pooled"}
+def _setting(config: RunConfig, key: str, clock: Clock | None) -> str:
+    text = f"{key}={_text(config, key, clock)}"
+    return _IN_WORDS.get(text, f"`{text.removeprefix('algorithm=')}`")
 
-_ALWAYS: Final = "algorithm=*"
-_RULE: Final = " or ".join(RULE_KEYS)
-_WARY: Final = f"{_RULE} or robust.score_gate"
-_ROUNDED: Final = "codec.format or codec.factored"
-_SPARSE: Final = "codec.sparse!=auto|none"
-_CHANGES: Final = f"{_SPARSE} or fl.fairness"
-_PRIVATE: Final = "privacy.noise or privacy.epsilon"
-_TRAVEL: Final = "exchange.moments=travel"
-_FORGED: Final = f"attack.kind!=none|{'|'.join(sorted(DATA_KINDS))}"
+
+def kinds_of(component: Component) -> Set[AlgorithmKind]:
+    """Returns the algorithms that have a component."""
+    key = key_of(component.when.split()[0])
+    return component.kinds or {
+        family
+        for family, traits in TRAITS.items()
+        if key.startswith(traits.reads) or not key.startswith(OPTIONAL)
+    }
+
+
+def _derived() -> Iterator[Refusal]:
+    """Yields a row for each component that needs a property and each that loses it."""
+    for name, wanted in components.PROPERTIES.items():
+        losers = [
+            (one, kinds_of(one)) for one in components.COMPONENTS if name in one.loses.split()
+        ]
+        for needy in (one for one in components.COMPONENTS if name in one.needs.split()):
+            hint, ours = needy.hint or components.REMEDIES.get(name, ""), kinds_of(needy)
+            for loser, theirs in losers:
+                both = {
+                    kind
+                    for one, other in ((ours, theirs), (theirs, ours))
+                    for kind in one
+                    if kind in other or _PARENTS.get(kind) in other
+                }
+                if both and loser is not needy:
+                    expected = "another algorithm" if needy.when == ALWAYS else "`{default}`"
+                    when, reason = f"{needy.when} & {loser.when}", f"{needy.title} needs {wanted}"
+                    yield Refusal(both, when, expected, hint, reason=reason)
+
+
 _EITHER: Final = "leave one of the two out"
-_SIMULATE: Final = "`p2pgan simulate --algorithm {name}`"
+_JUDGED: Final = "`judges.rule={config.judges.rule}`"
+_FIXED: Final = "`exchange.draw=push` uses the overlay's edges without its schedule"
 
 
 def _rule(patterns: str) -> str:
@@ -126,29 +250,10 @@ def _rule(patterns: str) -> str:
 
 
 # fmt: off
-SECURE: Final = (
-    Refusal(ALL - {"federated"}, f"{_ALWAYS} & fl.secure",
-            "`fl-gan`, whose coordinator needs nothing but a sum", beside="fl.secure=true"),
-    Refusal({"federated"}, f"{_RULE} & fl.secure",
-            "`mean` with `fl.secure=true`: single updates are hidden", _EITHER),
-    Refusal({"federated"}, f"{_TRAVEL} & fl.secure",
-            "`stay` or `reset`: second moments are far smaller than a masked step",
-            beside="fl.secure=true"),
-)
-
-IMAGES: Final = (
-    Refusal({"images"}, f"{_ALWAYS} & {_PRIVATE}",
-            "no generated images among the real ones, since all are counted as private",
-            "take `gossip`", "privacy"),
-    Refusal(ALL, f"replay.share & {_PRIVATE}",
-            "no generated images among the real ones, since all are counted as private",
-            _EITHER, "privacy"),
+_WRITTEN: Final = (
     Refusal({"images"}, "final=average",
             "`none` or `agree`: a mean of networks that never met is worth nothing",
             beside="{name}"),
-)
-
-PARTIES: Final = (
     Refusal({"split"}, "final", "`none`: there is one generator, so nothing to agree on",
             "leave it out with `md-gan`"),
     Refusal({"split"}, "md.staleness!=none & md.asynchronous=false",
@@ -156,361 +261,112 @@ PARTIES: Final = (
     Refusal({"split"}, "judges.reminding & coordinator.lose_every=0",
             "0, where no worker is lost of which the generator could be reminded",
             "set `coordinator.lose_every`"),
-)
-
-TRAINING: Final = (
-    Refusal({"feedback", "split"}, "train.loss=relativistic",
-            "another loss with `{name}`, whose feedback is of generated images alone"),
-    Refusal({"feedback", "split"}, "train.augment",
-            "`false` with `{name}`, whose feedback is of plain images"),
     Refusal(ALL, "train.projection & train.conditional=false",
             "`false` without classes", "set `train.conditional=true`"),
     Refusal(ALL, "train.augment & train.loss=lsgan|wgan-gp",
             "`false` with a loss whose logits do not show overfitting by their sign",
             "take `hinge`, `nonsaturating` or `relativistic`"),
-)
-
-_JUDGED: Final = "`judges.rule={config.judges.rule}`"
-TOGETHER: Final = (
-    Refusal({"feedback"}, "train.conditional",
-            "`false` with `{name}`: logits say nothing of classes", _EITHER),
-    Refusal({"split"}, "train.conditional & judges.rule!=mean",
-            f"`false` with {_JUDGED}: logits say nothing of classes", _EITHER),
     Refusal({"feedback", "split"}, "train.loss!=nonsaturating|minimax & judges.rule=odds|forgiving",
             f"`nonsaturating` or `minimax` with {_JUDGED}: others have no odds",
             "`forgiver-first` goes with any loss"),
-    Refusal({"feedback"}, _FORGED,
-            "`none` with `{name}`, where attacks on logits are not modelled", _EITHER),
-    Refusal({"split"}, f"{_FORGED} & judges.rule!=mean",
-            f"`none` with {_JUDGED}, where attacks on logits are not modelled", _EITHER),
-    Refusal({"split"}, "judges.rule!=mean & md.asynchronous",
-            "`mean`, where each feedback is applied on its own", "leave out `md.asynchronous`"),
-    Refusal({"split"}, f"{_RULE} & judges.rule!=mean", f"`mean` with {_JUDGED}", _EITHER),
-)
-
-RULES: Final = (
-    Refusal({"own mixer"}, _WARY, "`{default}` with `{name}`, whose mixer decides alone",
-            "do it in the mixer, or leave out `mix`"),
-    Refusal({"images"}, _RULE, "`mean` with `{name}`, whose nodes mix no networks"),
-    Refusal({"swap"}, _RULE, "`mean` with `{name}`, whose discriminators are taken as they come",
-            "`gossip` and `gossip-ind` have rules"),
-    Refusal(_SUMS, _RULE, "`mean` with `{name}`, whose nodes count on sums that stay as they are",
-            "`gossip` and `gossip-ind` have rules"),
-    Refusal({"average", "feedback"}, f"{_RULE} & {_TRAVEL}",
-            "`mean` where Adam's moments travel, of which small lies do great harm",
-            f"leave out `{_TRAVEL}`"),
     Refusal({"average", "feedback"}, _rule("centred-clipping*"),
             "another rule, as a node is its own centre", "take `clipped-gossip`"),
-    Refusal(_COORDINATED, _rule("clipped-gossip*"), "a rule that makes one vector of many"),
-    Refusal({"federated"}, f"{_RULE} & final=average",
-            "`mean` with `final=average`, which averages", "leave out `--final`"),
-    Refusal({"federated"}, f"{_rule('centred-clipping:*')} & {_TRAVEL}",
+    Refusal(COORDINATED, _rule("clipped-gossip*"), "a rule that makes one vector of many"),
+    Refusal({"federated"}, f"{_rule('centred-clipping:*')} & {TRAVEL}",
             "`centred-clipping` without a distance, since Adam's moments have others",
-            f"leave out `TAU`, or `{_TRAVEL}`"),
+            f"leave out `TAU`, or `{TRAVEL}`"),
     Refusal({"split"}, "robust.discriminator",
             "`mean` with `md-gan`, whose discriminators are never made one"),
-    Refusal({"split"}, "robust.generator & md.asynchronous",
-            "`mean`, where each feedback is applied on its own", "leave out `md.asynchronous`"),
     Refusal({"split"}, "robust.generator=median|trimmed-mean:* & md.share",
             "a rule that looks at whole vectors, where most values are not sent",
             "take `geometric-median`, or `md.share=1`"),
-)
-
-WEIGHTING: Final = (
     Refusal({"federated"}, "exchange.weighting=samples",
             "`auto` with `{name}`: `gossip` counts by images",
             "`fl.weighting` does it for a coordinator"),
     Refusal({"apart", *ALL - {"average", "federated"}}, "exchange.weighting=samples",
             "`auto` with `{name}`: `gossip` counts by images"),
-    Refusal({"average"}, f"exchange.weighting=samples & {_WARY}",
+    Refusal({"average"}, f"exchange.weighting=samples & {RULE} or robust.score_gate",
             "`uniform` with `robust`, where no node counts for more than others", _EITHER),
-)
-
-CODEC: Final = (
     Refusal(ALL, "codec.feedback & codec.format=float32 & codec.factored=false & "
             "codec.sparse=auto|none & algorithm!=adacomp",
             "`false` with `codec.format=float32`, which leaves nothing out",
             "add `codec.format=int8`, or `bfloat16`"),
-    Refusal({"images"}, _ROUNDED, "`{default}` with `{name}`, which sends images and no networks",
-            "an image is a byte a pixel already"),
-    Refusal(_SUMS, _ROUNDED, "`{default}` with `{name}`, whose sums have to stay as they are",
-            "`gossip` and `fl-gan` send rounded networks"),
-    Refusal({"federated"}, f"{_ROUNDED} & fl.secure",
-            "`{default}` with `fl.secure=true`: masks are as large as float32 numbers", _EITHER),
-    Refusal({"federated"}, f"{_ROUNDED} & fl.send=deltas & {_TRAVEL}",
+    Refusal({"federated"}, f"{ROUNDED} & fl.send=deltas & {TRAVEL}",
             "`{default}` where changes of Adam's moments are sent, which may be negative",
             "take `fl.send=weights`"),
     Refusal({"average", "feedback", "federated"}, "codec.factored & exchange.moments!=travel",
-            "`false` where Adam's moments are not sent", f"add `{_TRAVEL}`"),
+            "`false` where Adam's moments are not sent", f"add `{TRAVEL}`"),
     Refusal({"swap"}, "codec.factored & exchange.moments!=travel & swap.moments!=travel",
             "`false` where Adam's moments are not sent", "add `swap.moments=travel`"),
-)
-
-_BEHIND: Final = f"{_TRAVEL} or train.tracking"
-CHANGES: Final = (
-    Refusal({"images", "split", *_SUMS}, _SPARSE, "`none` with `{name}`",
-            "`gossip`, `gossip-swap`, `fl-gan` and `adacomp` send changes"),
-    Refusal(_HEARING, f"{_BEHIND} & {_SPARSE}",
-            "`{default}` with `codec.sparse`, which sends networks alone", _EITHER),
-    Refusal(_HEARING - _COORDINATED, f"{_FORGED} & {_SPARSE}",
+    Refusal(HEARING - COORDINATED, f"{FORGED} & {SPARSE}",
             "`none` with `codec.sparse`, where forged differences are not modelled", _EITHER),
-    Refusal({"federated"}, f"fl.secure or fl.send & {_CHANGES}",
+    Refusal({"federated"}, f"fl.secure or fl.send & {SPARSE} or fl.fairness",
             "`{default}` with `codec.sparse` or `fl.fairness`, which have updates of their own",
             _EITHER),
-    Refusal({"federated"}, f"fl.fairness & {_BEHIND} or {_RULE} or {_PRIVATE}",
-            "0 with travelling moments, tracking, robust rules or `privacy`: it rests on the loss "
-            "that each worker tells", _EITHER),
-    Refusal({"federated"}, "train.tracking & fl.elastic",
-            "false unless workers take the coordinator's networks whole", _EITHER),
-    Refusal({"asynchronous"},
-            f"fl.fraction or fl.momentum or fl.elastic or fl.fairness or fl.secure or fl.send or "
-            f"{_BEHIND} or {_RULE} or final",
-            "`{default}` with `{name}`, which applies each update on its own", "take `fl-gan`"),
-)
-
-ATTACKS: Final = (
-    Refusal({"images"}, _FORGED, "another attack, where no networks are sent",
-            "`one-class` and `wrong-labels` spoil what images are made of"),
     Refusal(ALL, "attack.kind=wrong-labels & train.conditional=false",
             "another attack, where labels are not used",
             "set `train.conditional=true`, or take `one-class`"),
-    Refusal(_COORDINATED, "attack.kind=dissensus", "another attack: with `{name}` all agree"),
+    Refusal(COORDINATED, "attack.kind=dissensus", "another attack: with `{name}` all agree"),
     Refusal({"split"}, "attack.kind=little|free-rider",
             "another attack: workers of `md-gan` know of no feedback but their own",
             "`sign-flip`, `scaled` and `noise` need to know nothing"),
-)
-
-VOTES: Final = (
-    Refusal(_HEARING, "attack.kind & final=agree",
+    Refusal(HEARING, "attack.kind & final=agree",
             "`none` with `final=agree`, where attacks on votes are not modelled",
             "leave out `--final`"),
-)
-
-GATE: Final = (
-    Refusal(_HEARING - {"average", "feedback"}, "robust.score_gate", "0 with `{name}`",
-            "`gossip` and `gossip-ind` have it"),
-    Refusal(ALL, f"robust.score_gate & {_TRAVEL}", "0 where Adam's moments travel",
-            f"leave out `{_TRAVEL}`"),
-)
-
-TRACKING: Final = (
-    Refusal({"swap", "feedback", "sum-weights", "push-sum"}, "train.tracking",
-            "false with `{name}`, whose exchanges do not keep sums of both networks",
-            "`gossip`, `gossip-ind`, `ad-psgd` and `fl-gan` have it"),
-    Refusal({"own draw", "own mixer"}, "train.tracking",
-            "false with `{name}`, whose exchanges are not known to keep sums"),
-    Refusal({"average"},
-            "train.tracking & exchange.draw=push or exchange.probability or exchange.threshold",
-            "false where not everybody sends and hears: corrections would wander off",
-            "leave out `exchange.draw`, `probability` and `threshold`, or take `ad-psgd`"),
-    Refusal({"average", "pairwise", "federated"}, f"train.tracking & {_WARY}",
-            "false with robust rules, which judge networks alone"),
-    Refusal({"federated"}, "train.tracking & fl.fraction or fl.momentum or fl.secure",
-            "false unless the coordinator makes a plain mean of all workers",
-            "leave out `fl.fraction`, `fl.momentum` and `fl.secure`"),
-    Refusal({"federated"}, "train.tracking & fl.step_size",
-            "false unless the coordinator takes the whole step to the mean",
-            "leave out `fl.step_size`"),
-)
-
-PRIVACY: Final = (
-    Refusal(ALL, f"train.augment & {_PRIVATE}",
-            "`false` with `privacy`: its probability follows the images without noise", _EITHER),
-    Refusal(ALL, f"final=agree & {_PRIVATE}",
-            "`none` or `average`: a vote tells others of the images that it rests on",
-            beside="privacy"),
-    Refusal(ALL, f"robust.score_gate & {_PRIVATE}",
-            "0 with `privacy`: whom a node lets in would tell others of its images",
-            "`clipped-gossip` looks at none"),
-)
-
-_FIXED: Final = "`exchange.draw=push` uses the overlay's edges without its schedule"
-SCHEDULE: Final = (
-    Refusal({"own draw", "own mixer", *_HEARING - _COORDINATED - {"average"}}, _ALWAYS,
-            "`gossip` or `gossip-ind` on an overlay with a schedule", _FIXED),
-    Refusal({"average"},
-            "exchange.fanout or exchange.probability or exchange.fixed_points or train.tracking",
-            "`{default}` on an overlay with a schedule", _FIXED),
-)
-
-SHARES: Final = (
-    Refusal({"average"}, f"{_WARY} or exchange.staleness or exchange.weighting=samples",
-            "`{default}` where a schedule gives the shares", "take `one-peer-exponential`"),
-)
-
-ASKING: Final = (
-    Refusal({"feedback"}, _ALWAYS,
-            "another algorithm: daemons cannot ask each other in every iteration yet",
-            f"{_SIMULATE} runs it; `md-gan` with `judges.rule=odds` is what it does with a "
-            "coordinator"),
-)
-
-PERMUTATION: Final = (
-    Refusal(ALL - _COORDINATED, "exchange.draw=permutation", "`push` or `auto`", NO_PERMUTATION),
-)
-
-_PARTIAL: Final = "membership.views=partial"
-_TABLE: Final = "`membership.views=table` has it"
-VIEWS: Final = (
-    Refusal({"own draw", "own mixer"}, _PARTIAL,
-            "`table` with a schedule or an own algorithm, which may look at the whole overlay"),
-    Refusal(ALL - {"average", "images"}, f"{_ALWAYS} & {_PARTIAL}",
-            "`gossip`, `gossip-ind` or `gossip-samples`, whose exchanges do not count on lasting "
-            "neighbors", beside=_PARTIAL),
-    Refusal(ALL, f"final & {_PARTIAL}", "`none`: a last step needs all members", _TABLE, _PARTIAL),
-    Refusal(ALL, f"score.shared=true & dataset=own|sites:* & {_PARTIAL}",
-            "`false`: a sum of statistics needs all members", "set `score.shared=false`", _PARTIAL),
-    Refusal(ALL, f"{_RULE} & {_PARTIAL}",
-            "`mean`: robust rules count on few attackers among the neighbors, and here any member "
-            "can become one", _TABLE, _PARTIAL),
-    Refusal(ALL, f"{_SPARSE} & {_PARTIAL}", "`none`: copies are kept for lasting neighbors", _TABLE,
-            _PARTIAL),
-    Refusal(ALL, f"membership.preset=off or membership.mend & {_PARTIAL}",
-            "`{default}`: partial views replace the neighbors that fail", _TABLE, _PARTIAL),
-    Refusal(ALL, f"membership.helpers or membership.rumor_s & {_PARTIAL}",
-            "no value: partial views have no indirect probes and no rumors", _TABLE, _PARTIAL),
-)
-
-OWN_PACE: Final = (
-    Refusal({"pooled"}, _ALWAYS, "an algorithm whose nodes keep their data, such as `gossip`",
-            f"{_SIMULATE} runs it"),
-    *ASKING,
-    Refusal(_COORDINATED, "final", "`none`: the coordinator has one model for all"),
-    Refusal({"federated"}, "train.ema",
-            "0: the coordinator trains nothing that it could keep a running mean of",
-            f"{_SIMULATE} keeps one at every node"),
-    Refusal(_COORDINATED, "score.discriminators",
-            "`false`: the coordinator scores, and no worker has both networks to itself",
-            f"{_SIMULATE} tries discriminators"),
-    Refusal({"split"}, "coordinator.lose_every", "0: no process ends itself",
-            f"{_SIMULATE} loses workers"),
-    Refusal({"federated"}, "fl.weighting=samples & fl.secure & dataset=own",
-            "`uniform` with `fl.secure=true` where workers bring their own images: masked updates "
-            "are weighed before they are added up"),
-    Refusal(_COORDINATED, f"attack.kind={'|'.join(sorted(AIMED))}",
-            "another attack: workers do not know what others send",
-            "`p2pgan simulate` tells hostile workers everything"),
-    Refusal({"average"}, "train.tracking",
-            "false: nodes that push at their own pace do not keep sums",
-            "`ad-psgd` and `fl-gan` have it here, and `p2pgan simulate` has it for gossip"),
-    Refusal({"asynchronous"}, _PRIVATE,
-            "no privacy with `{name}`: a fast worker would spend more than was planned",
-            "take `fl-gan`"),
-    *PERMUTATION,
-)
-
-LINKS: Final = (
-    Refusal(_COORDINATED,
-            "virtual.loss or virtual.duplication or virtual.reordering or virtual.corruption or "
-            "virtual.delay_rounds or virtual.preset",
-            "{default}: a coordinator counts on connections that lose nothing and keep the order",
-            "crashes, freezes, partitions, latencies and bandwidths are fine"),
-)
-
-PATIENCE: Final = (
-    Refusal(ALL - _COORDINATED, "score.patience",
-            "0 in virtual time, where peers do not see their scores"),
-)
-
-STAND_IN: Final = (
-    Refusal({"pooled", *_COORDINATED}, _ALWAYS,
-            "an algorithm without a coordinator, such as `gossip`",
-            "`--train networks` runs the others"),
-    *ASKING,
-    Refusal(ALL, "exchange_epochs", "`exchange_every`, since `exchange_epochs` needs data",
-            beside="--train"),
-    Refusal(ALL, "exchange.moments or train.ema or train.tracking or train.proximal",
-            "`{default}`: nothing is optimised"),
-    Refusal(ALL, "codec.format", "`float32`: what is mixed is checked to the last digits",
-            "`--train networks` rounds them"),
-    Refusal(ALL, _SPARSE, "`none`: there are no layers", "`--train networks` has them"),
-    Refusal(ALL, "replay.share", "0: there are no images to learn from"),
-    Refusal(ALL, "score.final_samples", "0: there are no images whose quality could be measured"),
-    *PERMUTATION,
-    *VIEWS,
-)
-
-RANKS: Final = (
-    Refusal({"split", "feedback"}, _ALWAYS,
-            "one process, where generators learn from others' discriminators",
-            "start `{name}` without `torchrun`; its discriminators are computed together"),
-    Refusal(_HEARING, "attack.kind",
-            "one process, where members attack or neighbors beware of each other",
-            "start it without `torchrun`, or leave out `attack` and `robust`"),
-    Refusal({"average"}, _WARY,
-            "one process, where members attack or neighbors beware of each other",
-            "start it without `torchrun`, or leave out `attack` and `robust`"),
-    Refusal({"images"}, _ALWAYS, "one process, where nodes send each other images",
-            "start `{name}` without `torchrun`"),
-    Refusal(_HEARING, f"{_CHANGES} or algorithm=asgd|adacomp",
-            "one process, where changes are sent one by one", "start it without `torchrun`"),
-    Refusal({"own mixer"}, _ALWAYS, "one process, where a mixer needs whole vectors",
-            "start `{name}` without `torchrun`"),
-)
-
-WITHOUT_IMAGES: Final = (
-    Refusal(_COORDINATED, "exchange_epochs",
-            "`--exchange-every`: without images a coordinator cannot count passes over them"),
-    Refusal({"split"}, "judges.rule!=mean & md.moves=false",
-            "`mean` where discriminators stay: others count by the images of their workers",
-            "leave out `md.moves=false`, or give the coordinator the data set"),
-)
-
-SGD: Final = (
     Refusal(ALL, "exchange.moments or codec.factored or train.beta1 or train.beta2 "
             "& train.optimizer=sgd", "`{default}`: SGD has no moments", _EITHER,
             "train.optimizer=sgd"),
     Refusal({"swap"}, "swap.moments=travel & train.optimizer=sgd", "`stay`: SGD has no moments",
             "set `swap.moments=stay`", "train.optimizer=sgd"),
-)
-
-SINGLE: Final = (
-    Refusal({"swap", "feedback", "images", "split"}, _ALWAYS,
-            "an algorithm that needs no GAN, for a single network", "take `gossip` or `fl-gan`"),
-    Refusal(ALL, "train.learning_rate_g or train.learning_rate_d", "nothing, for a single network",
-            "set `train.learning_rate`"),
-    Refusal(ALL, "train.loss", "nothing, for a single network",
-            "give it its loss: `p2pgan.Learner(module, loss=...)`"),
-    Refusal(ALL, "train.conditional or train.projection or train.augment or train.gradient_penalty "
-            "or train.discriminator_steps or replay.share or score.final_samples or "
-            f"score.discriminators or attack.kind={'|'.join(sorted(DATA_KINDS))} or {_PRIVATE}",
-            "`{default}`, for a single network: this setting needs a GAN"),
-)
-
-_SITE_MODEL: Final = "model=projected-*|pixel-*"
-_ENGINE: Final = "the `res-` models have it"
-SITE_MODELS: Final = (
-    Refusal({"swap", "feedback", "images", "split"}, f"{_ALWAYS} & {_SITE_MODEL}",
-            "an algorithm that averages generators, such as `gossip-sites`",
-            "the `res-` models go with all algorithms", "model={config.model}"),
-    Refusal(ALL, "train.loss!=hinge|nonsaturating|minimax|lsgan or train.discriminator_steps or "
-            f"train.projection or train.init or replay.share or score.discriminators or {_PRIVATE} "
-            f"& {_SITE_MODEL}",
-            "`{default}`, since this model does not support the setting", _ENGINE,
-            "model={config.model}"),
-    Refusal(ALL, f"batch_size=1 & {_SITE_MODEL}", "2 or more, since images of a batch are compared",
+    Refusal(ALL, "batch_size=1 & task=sites", "2 or more, since images of a batch are compared",
             beside="model={config.model}"),
-    Refusal({"federated"}, f"{_RULE} & {_SITE_MODEL}",
+    Refusal({"federated"}, f"{RULE} & task=sites",
             "`mean`: a coordinator's rule would drop the sizes of the sites", "take `gossip-sites`",
             "model={config.model}"),
-    Refusal(ALL, f"robust.score_gate & algorithm!=gossip-sites & {_SITE_MODEL}",
+    Refusal(ALL, "robust.score_gate & algorithm!=gossip-sites & task=sites",
             "0 where the discriminators of this model travel", "take `gossip-sites`",
             "model={config.model}"),
+    Refusal({"federated"}, "fl.weighting=samples & fl.secure & dataset=own & clock=virtual|daemons",
+            "`uniform` with `fl.secure=true` where workers bring their own images: masked updates "
+            "are weighed before they are added up"),
+    Refusal(ALL - COORDINATED,
+            f"final=agree & nodes>{VOTERS_MAX} & clock=lockstep|torchrun|virtual",
+            f"at most {VOTERS_MAX:,} nodes that vote", "take `--final average`",
+            "nodes={config.nodes}"),
+    Refusal(ALL - COORDINATED, "score.patience & clock=virtual",
+            "0 in virtual time, where peers do not see their scores"),
+    Refusal(COORDINATED,
+            "virtual.loss or virtual.duplication or virtual.reordering or virtual.corruption or "
+            "virtual.delay_rounds or virtual.preset & clock=virtual",
+            "{default}: a coordinator counts on connections that lose nothing and keep the order",
+            "crashes, freezes, partitions, latencies and bandwidths are fine"),
 )
 
-TABLE: Final[Mapping[str, Sequence[Refusal]]] = {
-    "in every clock": (*SECURE, *PARTIES, *TRAINING, *TOGETHER, *RULES, *WEIGHTING, *ATTACKS,
-                       *CODEC, *CHANGES, *IMAGES,
-                       *VOTES, *GATE, *TRACKING, *PRIVACY, *SGD, *SITE_MODELS),
-    "with a single network": SINGLE,
-    "on an overlay with a schedule": SCHEDULE,
-    "where the schedule gives shares (`base`)": SHARES,
-    "in daemons and in virtual time": OWN_PACE,
-    "with partial views": VIEWS,
-    "in virtual time": (*LINKS, *PATIENCE),
-    "in virtual time without networks (`--train`)": STAND_IN,
-    "in several processes (`torchrun`)": RANKS,
-    "at a coordinator without its workers' images": WITHOUT_IMAGES,
-}
-"""All rows, by where they hold."""
+ROWS: Final = (*_derived(), *_WRITTEN)
+"""All refusals that follow from the settings and the clock."""
+
+SCHEDULE: Final = (
+    Refusal({"own draw", "own mixer", *HEARING - COORDINATED - {"average"}}, ALWAYS,
+            "`gossip` or `gossip-ind` on an overlay with a schedule", _FIXED),
+    Refusal({"average"},
+            "exchange.fanout or exchange.probability or exchange.fixed_points or train.tracking",
+            "`{default}` on an overlay with a schedule", _FIXED),
+)
+"""Refused on an overlay with a schedule."""
+
+SHARES: Final = (
+    Refusal({"average"},
+            f"{RULE} or robust.score_gate or exchange.staleness or exchange.weighting=samples",
+            "`{default}` where a schedule gives the shares", "take `one-peer-exponential`"),
+)
+"""Refused where the schedule gives the shares too."""
+
+WITHOUT_IMAGES: Final = (
+    Refusal(COORDINATED, "exchange_epochs",
+            "`--exchange-every`: without images a coordinator cannot count passes over them"),
+    Refusal({"split"}, "judges.rule!=mean & md.moves=false",
+            "`mean` where discriminators stay: others count by the images of their workers",
+            "leave out `md.moves=false`, or give the coordinator the data set"),
+)
+"""Refused at a coordinator without its workers' images."""
 # fmt: on

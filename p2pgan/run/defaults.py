@@ -44,6 +44,7 @@ from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.schedules import schedule_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
+from p2pgan.run.components import Clock
 from p2pgan.run.images import held_images
 from p2pgan.run.prepare import with_model
 from p2pgan.run.systems import System, system_of
@@ -262,15 +263,9 @@ def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Pa
 
 
 def _conflicts(config: RunConfig) -> set[tuple[int, str]]:
-    """The rows of `compatibility` that refuse a configuration whatever its clock."""
-    chosen = algorithm(config.algorithm)
-    rows = (*compatibility.TABLE["in every clock"], *compatibility.VIEWS)
-    return {
-        (place, key)
-        for place, row in enumerate(rows)
-        if row.concerns(chosen)
-        for key in row.refused(config)
-    }
+    """The rows that refuse a configuration under every clock that could run it."""
+    clock: Clock | None = "daemons" if config.membership.views == "partial" else None
+    return compatibility.conflicts(config, clock, algorithm(config.algorithm))
 
 
 def _held_back(config: RunConfig, shell: Shell) -> set[object]:

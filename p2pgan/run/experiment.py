@@ -157,9 +157,7 @@ class Experiment(RunPlan):
             hint = "name a file such as RUN/nodes/0/best.safetensors"
             if about_of(path) is not None:
                 hint = "take `model`, `classes` and `train.conditional` from its run's `run.toml`"
-            raise CheckpointError(
-                expected=error.expected, got=error.got, at=f"--from {path}", hint=hint
-            ) from None
+            raise error.changed(at=f"--from {path}", hint=hint) from None
         vectors: dict[Net, Tensor] = {**saved.vectors, "G": saved.generator}
         if self.size_table is not None:  # the sites of the earlier run are not those of this one
             self.size_table.view(vectors["G"]).zero_()

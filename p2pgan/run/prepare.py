@@ -24,6 +24,7 @@ from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
 from p2pgan.run.batches import with_noise
 from p2pgan.run.compatibility import refuse
+from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import (
     RunImages,
@@ -49,14 +50,18 @@ from p2pgan.run.validation import (
     check_fits,
     check_privacy,
     check_scorer,
-    check_secure,
     check_settings,
 )
 from p2pgan.seeds import EVERYONE, stream
 
 
 def prepare(
-    config: RunConfig, data_dir: Path, say: Say = unheard, *, is_coordinator: bool = False
+    config: RunConfig,
+    data_dir: Path,
+    say: Say = unheard,
+    *,
+    is_coordinator: bool = False,
+    clock: Clock | None = None,
 ) -> Experiment:
     """The experiment that a configuration describes.
 
@@ -66,6 +71,7 @@ def prepare(
         data_dir: folder of the data sets.
         say: receives notes on a node's own images, for their owner only.
         is_coordinator: whether it is for a coordinator, which needs no images.
+        clock: what will run the nodes; `None` if the run is only read.
     Raises:
         ConfigError, OverlayError, DataError: if it cannot be run.
     """
@@ -75,8 +81,7 @@ def prepare(
     pair = model(config.model or "")
     side = pair.image_shape[-1]
     check(config.size in (None, side), "size", f"{side}, the size of `{pair.name}`", config.size)
-    if pair.objective is not None:
-        refuse(compatibility.SINGLE, config, chosen)
+    compatibility.check(config, clock)  # before any image is read
     batch_size = config.batch_size or pair.batch_size
     config = msgspec.structs.replace(config, batch_size=batch_size)
     gather = _from_own if has_own(config) else _from_shared
@@ -109,6 +114,7 @@ def prepare(
         device=device_of(config),
         train=train,
     )
+    compatibility.check(resolved, clock, chosen)
     check_buffer(resolved, chosen)
     if config.privacy.is_on:
         check_privacy(resolved, pair)
@@ -131,13 +137,15 @@ def prepare(
     return experiment
 
 
-def prepare_all(config: RunConfig, data_dir: Path, say: Say = unheard) -> Experiment:
+def prepare_all(
+    config: RunConfig, data_dir: Path, say: Say = unheard, clock: Clock | None = None
+) -> Experiment:
     """As `prepare`, where all nodes are on this machine.
 
     Raises:
         ConfigError: also for `data` with several nodes, which would all train on the same images.
     """
-    experiment = prepare(config, data_dir, say)
+    experiment = prepare(config, data_dir, say, clock=clock)
     if config.data is not None and len(experiment.nodes) > 1:
         raise ConfigError(
             expected=f"images for each of {len(experiment.nodes)} nodes",
@@ -229,7 +237,6 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     check(is_blind or images.dataset.targets is None, "--partition", expected, config.partition)
     check_enough(config, images.dataset, config.batch_size)
     overlay = overlay_of(config, chosen)
-    check_secure(config, chosen, len(overlay.nodes))
     rng = stream(config.seed, EVERYONE, "partition")
     shards = partition(system_of(config).partition, images.dataset.labels, len(overlay.nodes), rng)
     check_shards(shards, config.batch_size, overlay.nodes)
@@ -246,7 +253,6 @@ def _from_own(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say) ->
     if images.sites and config.nodes is None and is_family(config.overlay):
         config = msgspec.structs.replace(config, nodes=len(images.sites))
     overlay = overlay_of(config, chosen)
-    check_secure(config, chosen, len(overlay.nodes))
     images = replace(images, sites=system_of(config).separate_sites(images.sites))
     images = by_node(images, overlay.nodes, at=config.dataset)
     config = named(config, images, say)
@@ -278,7 +284,6 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
             say(f"this coordinator does not score: {error.got}, at {error.at}")
             images = without_images(kind_of(config.dataset), shape)
     overlay = overlay_of(config, chosen)
-    check_secure(config, chosen, len(overlay.nodes))
     refuse(compatibility.WITHOUT_IMAGES, config, chosen)
     check_fits(model_of(config), images.dataset, config, config.batch_size or 1)
     return config, overlay, images

@@ -1,7 +1,7 @@
 """Checks of a configuration against sizes, networks and images, before anything is written.
 
-They also apply the rows of `p2pgan.run.compatibility`. Each raises a `ConfigError` or a `DataError`
-that names the key.
+Each raises a `ConfigError` or a `DataError` that names the key. Conflicts that follow from the
+settings alone are in `p2pgan.run.compatibility`.
 """
 
 import math
@@ -18,18 +18,18 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
 from p2pgan.gan.privacy import check_library
 from p2pgan.gan.scoring.scorer import Scorer
-from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm, algorithm
+from p2pgan.mixing.algorithms import Algorithm
 from p2pgan.mixing.fl_gan import count
 from p2pgan.mixing.md_gan import batch_count
 from p2pgan.mixing.mixers import rows_min
 from p2pgan.mixing.robust import aggregator, check_rows
 from p2pgan.overlay.graph import Overlay
-from p2pgan.run import compatibility
-from p2pgan.run.compatibility import refuse
+from p2pgan.run.compatibility import check
 from p2pgan.run.plan import RunPlan, for_classes
 from p2pgan.run.single import check_examples
 from p2pgan.run.systems import system_of
 from p2pgan.types import NETS, Net
+from p2pgan.mixing.algorithms import ALGORITHMS
 
 JUDGED_IMAGES_MIN = 2
 """FID needs a covariance."""
@@ -56,17 +56,16 @@ def check_settings(
         check_judges(config, overlay, shards)
     if chosen.reads("md.discriminators"):
         check_parties(config, pair, len(overlay.nodes), config.batch_size or 1)
-    rows = (*compatibility.SITE_MODELS, *compatibility.TRAINING, *compatibility.SGD)
-    refuse(rows, config, chosen)
     check_together(config, chosen, pair)
+    check_secure(config, chosen, len(overlay.nodes))
+    check_exchange(config, chosen, overlay)
+
+
+def check_exchange(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:
+    """Refuses robust rules and attackers that do not fit the overlay."""
     check_rules(config, chosen, len(overlay.nodes))
-    check_weighting(config, chosen)
-    check_attack(config, chosen)
-    check_codec(config, chosen)
-    check_images(config, chosen)
     check_members(config, chosen, overlay.nodes)
     check_arrivals(config, chosen, overlay)
-    check_tracking(config, chosen)
 
 
 def check_buffer(config: RunConfig, chosen: Algorithm) -> None:
@@ -164,21 +163,9 @@ def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarra
         )
 
 
-VOTERS_MAX = 3000
-"""Simulated nodes of `final=agree`, each of which learns the votes of all."""
-
-
-def check_voters(plan: RunPlan) -> None:
-    """Refuses to simulate `final=agree` with too many nodes, since it is quadratic in them."""
-    voters = len(plan.nodes)
-    if plan.config.final == "agree" and not plan.system.hubs and voters > VOTERS_MAX:
-        expected, hint = f"at most {VOTERS_MAX:,} nodes that vote", "take `--final average`"
-        raise ConfigError(expected=expected, got=f"{voters:,}", at="final=agree", hint=hint)
-
-
 def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
     """Refuses settings under which secure aggregation is impossible or hides nothing."""
-    refuse(compatibility.SECURE, config, chosen)
+    check(config, None, chosen)
     made_of = count(config.fl.fraction, workers)
     if config.fl.secure and made_of < MASKED_MIN:
         raise ConfigError(
@@ -189,13 +176,9 @@ def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
         )
 
 
-def check_images(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses settings that conflict with learning from generated images."""
-    refuse(compatibility.IMAGES, config, chosen)
-
-
 def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int) -> None:
     """Refuses MD-GAN settings that do not fit the number of workers, the model or the batch."""
+    check(config, None, ALGORITHMS["md-gan"])
     discriminators = config.md.discriminators or workers
     if discriminators > workers:
         raise ConfigError(
@@ -228,7 +211,6 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
             at="md.share",
             hint="take a smaller `--batch-size`, or `md.share=1`",
         )
-    refuse(compatibility.PARTIES, config, ALGORITHMS["md-gan"])
     lose_every = config.coordinator.lose_every
     if lose_every and lose_every * workers < config.iterations:
         raise ConfigError(
@@ -249,7 +231,7 @@ def _other_models(config: RunConfig) -> list[Model]:
 
 def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
     """Refuses settings under which the logits of several discriminators cannot be combined."""
-    refuse(compatibility.TOGETHER, config, chosen)
+    check(config, None, chosen)
     if chosen.reads("judges.asked"):
         where, others = f"`{chosen.name}`", []
     elif chosen.reads("judges.rule") and config.judges.rule != "mean":
@@ -264,11 +246,22 @@ def check_together(config: RunConfig, chosen: Algorithm, pair: Model) -> None:
 
 
 def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
-    """Refuses robust rules that the algorithm cannot apply, or that would get too few vectors."""
-    refuse(compatibility.RULES, config, chosen)
-    if quorum := system_of(config, chosen).quorum(nodes):
-        for key, text in _robust_rules(config).items():
-            check_rows(text, key, *quorum)
+    """Refuses a robust rule of a coordinator that would get too few vectors to resist anything."""
+    check(config, None, chosen)
+    quorum = system_of(config, chosen).quorum(nodes)
+    for key, text in _robust_rules(config).items() if quorum else ():
+        assert quorum is not None
+        check_rows(text, key, *quorum)
+        rule = aggregator(text, key)
+        # Clipping limits even a single vector. Stored runs of earlier revisions still open.
+        is_vote = config.revision > 2 and not text.startswith("centred-clipping")
+        if rule is not None and is_vote and quorum.size < rows_min(rule):
+            raise ConfigError(
+                message=f"`{text}` needs at least {rows_min(rule)} {quorum.source} to outvote an "
+                f"attacker, and this run has {quorum.size}",
+                at=key,
+                hint="take more `--nodes`" + ", or `md.batches=1`" * chosen.is_split,
+            )
 
 
 def _robust_rules(config: RunConfig) -> dict[str, str]:
@@ -277,23 +270,9 @@ def _robust_rules(config: RunConfig) -> dict[str, str]:
     return {key: text for key, text in texts.items() if rule_text(text, key).name != "mean"}
 
 
-def check_weighting(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses weighting by images where nodes make no plain mean of both networks."""
-    refuse(compatibility.WEIGHTING, config, chosen)
-
-
-def check_codec(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses to round values that must stay exact, and codec settings without effect."""
-    refuse((*compatibility.CHANGES, *compatibility.CODEC), config, chosen)
-
-
-def check_attack(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses attacks without effect, which any rule would seem to withstand."""
-    refuse(compatibility.ATTACKS, config, chosen)
-
-
 def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) -> None:
     """Refuses unknown attackers, and so many that no honest node is left."""
+    check(config, None, chosen)
     attack = config.attack
     if attack.kind == "none" or not chosen.reads("attack.kind"):
         return
@@ -303,12 +282,11 @@ def check_members(config: RunConfig, chosen: Algorithm, nodes: Sequence[str]) ->
         _refuse(key, str(count), f"fewer than {len(nodes)}, so that a node is honest", "")
     if strangers := ", ".join(sorted(set(attack.members) - set(nodes))):
         _refuse("attack.members", strangers, "ids of nodes", "")
-    refuse(compatibility.VOTES, config, chosen)
 
 
 def check_arrivals(config: RunConfig, chosen: Algorithm, overlay: Overlay) -> None:
     """Refuses robust rules that need more arrivals than a node gets in a round."""
-    refuse(compatibility.GATE, config, chosen)
+    check(config, None, chosen)
     if not chosen.reads("exchange.fanout"):
         return
     exchange, degree = config.exchange, max(map(len, overlay.neighbor_indices()))
@@ -345,17 +323,13 @@ def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> No
         )
 
 
-def check_tracking(config: RunConfig, chosen: Algorithm) -> None:
-    """Refuses gradient tracking where exchanges are not plain means that preserve sums."""
-    refuse(compatibility.TRACKING, config, chosen)
-
-
 def _refuse(key: str, text: str, expected: str, hint: str) -> NoReturn:
     raise ConfigError(expected=expected, got=f"`{text}`", at=key, hint=hint)
 
 
 def check_privacy(config: RunConfig, pair: Model) -> None:
     """Refuses settings that would leak images past DP-SGD, or a missing Opacus."""
+    check(config, None)
     check_library()
     for own in (pair, *_other_models(config)):
         if own.discriminator.couples_samples:
@@ -379,4 +353,3 @@ def check_privacy(config: RunConfig, pair: Model) -> None:
             got=f"`{config.train.loss}`",
             at="train.loss, with `privacy`",
         )
-    refuse(compatibility.PRIVACY, config, algorithm(config.algorithm))

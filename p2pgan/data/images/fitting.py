@@ -279,7 +279,7 @@ def _decode(
     except dicom.PassedOverError as kind:
         return str(kind)
     except DataError as error:  # without its traceback, which holds the file's content
-        return DataError(expected=error.expected, got=error.got, at=error.at, hint=error.hint)
+        return error.changed()
     images = np.stack([page.pixels for page in found.pages])
     pages = tuple(
         PageEntry(digest_of(page.pixels), page.white, page.is_negative, page.is_float)

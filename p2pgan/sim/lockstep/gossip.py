@@ -38,7 +38,6 @@ from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
-from p2pgan.run.validation import check_voters
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.lockstep.changes import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
@@ -59,7 +58,6 @@ def check_size(experiment: Experiment) -> None:
     if experiment.algorithm.asks and count > ASKING_NODES_MAX:
         expected = f"at most {ASKING_NODES_MAX:,} nodes with `gossip-feedback`"
         raise ConfigError(expected=expected, got=f"{count:,}", at="nodes", hint="take `gossip`")
-    check_voters(experiment)
 
 
 class Heard(NamedTuple):

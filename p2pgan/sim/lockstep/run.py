@@ -19,8 +19,8 @@ from p2pgan.inspect.text import count_text
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.writer import exclusive, rewind
-from p2pgan.run import compatibility, resume
-from p2pgan.run.compatibility import refuse
+from p2pgan.run import resume
+from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.results.summary import Outcome, summary
@@ -190,19 +190,9 @@ class _Run:
         return f"every node's networks after {iterations} iterations or later are in {nodes}"
 
     def _prepare(self, config: RunConfig, data_dir: Path) -> tuple[Experiment, RankNodes]:
-        experiment = prepared(config, data_dir)
+        experiment = prepared(config, data_dir, "lockstep" if self.ranks.is_alone else "torchrun")
         check_size(experiment)
-        if not self.ranks.is_alone:
-            self._check_ranks(experiment)
         return experiment, RankNodes(self.ranks, len(experiment.nodes))
-
-    def _check_ranks(self, experiment: Experiment) -> None:
-        """Refuses settings that need all nodes in one process."""
-        try:
-            refuse(compatibility.RANKS, experiment.config, experiment.algorithm)
-        except ConfigError as error:
-            got, at = f"`{self.ranks.link.count}`", "the processes of the run"
-            raise ConfigError(expected=error.expected, got=got, at=at, hint=error.hint) from None
 
     def _play(self, simulation: Simulation) -> bool:
         """Runs all rounds; returns whether an interrupt cut them short."""
@@ -271,13 +261,13 @@ def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
     return resume.store(simulation.experiment.config, directory, keys)
 
 
-def prepared(config: RunConfig, data_dir: Path) -> Experiment:
+def prepared(config: RunConfig, data_dir: Path, clock: Clock = "lockstep") -> Experiment:
     """The experiment of a configuration.
 
     Raises:
         P2PGanError: if it cannot run in lockstep.
     """
-    experiment = prepare_all(config, data_dir)
+    experiment = prepare_all(config, data_dir, clock=clock)
     _check_draw(experiment)
     check_own_draw(experiment)
     return experiment

@@ -140,12 +140,12 @@ class Ranks:
 
 
 def _written(error: P2PGanError) -> str:
-    return msgspec.json.encode((error.expected, error.got, error.at, error.hint)).decode()
+    return msgspec.json.encode(error.fields).decode()
 
 
 def _read(text: str, rank: int) -> P2PGanError:
-    expected, got, at, hint = msgspec.json.decode(text, type=tuple[str, str, str, str])
-    return P2PGanError(expected=expected, got=got, at=f"rank {rank}: {at}", hint=hint)
+    error = P2PGanError(**msgspec.json.decode(text, type=dict[str, str]))
+    return error.changed(at=f"rank {rank}: {error.at}")
 
 
 GOT_LETTERS_MAX = 200

@@ -17,7 +17,7 @@ from p2pgan.gan.checkpoint import Checkpoint, load
 from p2pgan.gan.cohort import Trainees
 from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.node.results import sum_up
-from p2pgan.node.roles import check_algorithm, neighbors_of, whole_overlay
+from p2pgan.node.roles import neighbors_of, whole_overlay
 from p2pgan.node.saving import write_checkpoint
 from p2pgan.node.work.gossip import recognition_of
 from p2pgan.overlay.graph import Overlay
@@ -25,8 +25,6 @@ from p2pgan.protocol import instructions as do
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter, exclusive
-from p2pgan.run import compatibility
-from p2pgan.run.compatibility import refuse
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.prepare import prepare_all
@@ -34,7 +32,7 @@ from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.results.summary import consensus_record
 from p2pgan.run.scoring import as_logged, scores_record, spread_out
 from p2pgan.run.start import attacks, begin, first_record
-from p2pgan.run.validation import check_voters
+from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt
 from p2pgan.sim.output import (
@@ -160,11 +158,8 @@ def prepared(config: RunConfig, data_dir: Path) -> RunPlan:
     if config.virtual.train != "networks":
         design = stand_in(config)
     else:
-        design = prepare_all(config, data_dir)
-        check_algorithm(design)
-        refuse(compatibility.LINKS, design.config, design.algorithm)
-    refuse(compatibility.PATIENCE, config, design.algorithm)
-    check_voters(design)
+        design = prepare_all(config, data_dir, clock="virtual")
+        check_own_draw(design)
     if config.virtual.calm_s and config.virtual.calm_s >= config.virtual.duration_s:
         raise ConfigError(
             expected="less than `virtual.duration_s`, at the end of which it lies",

@@ -24,15 +24,11 @@ from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.common_sum import WORD
 from p2pgan.run import compatibility
-from p2pgan.run.compatibility import refuse
 from p2pgan.run.plan import DISTANCE, RunPlan, overlay_of
 from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.validation import (
-    check_arrivals,
-    check_members,
+    check_exchange,
     check_own_draw,
-    check_rules,
-    check_weighting,
 )
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
@@ -206,13 +202,10 @@ def stand_in(config: RunConfig) -> StandIn:
         ConfigError, OverlayError: if it cannot be run.
     """
     chosen = algorithm(config.algorithm)
-    refuse(compatibility.STAND_IN, config, chosen)
+    compatibility.check(config, "virtual")
     overlay = overlay_of(config, chosen)
     config, chosen = with_schedule(config, chosen, overlay)
-    check_rules(config, chosen, len(overlay.nodes))
-    check_weighting(config, chosen)
-    check_members(config, chosen, overlay.nodes)
-    check_arrivals(config, chosen, overlay)
+    check_exchange(config, chosen, overlay)
     resolved = msgspec.structs.replace(
         config,
         nodes=len(overlay.nodes),
@@ -221,6 +214,7 @@ def stand_in(config: RunConfig) -> StandIn:
         exchange_every=config.exchange_every or chosen.usual_period,
         device="cpu",
     )
+    compatibility.check(resolved, "virtual", chosen)
     design = StandIn(resolved, chosen, overlay, stand_in_model())
     check_own_draw(design)
     return design

@@ -106,7 +106,6 @@ def test_daemons_refuse_it_with_a_hint() -> None:
     ("limit", "settings"),
     [
         ("sim.lockstep.gossip.ASKING_NODES_MAX", {"algorithm": "gossip-feedback"}),
-        ("run.validation.VOTERS_MAX", {"final": "agree"}),
     ],
 )
 def test_too_many_nodes_for_a_quadratic_step_are_refused(

@@ -505,7 +505,7 @@ def test_the_last_report_has_the_scores_of_nodes_that_ended_early(tmp_path):
     assert [one.iterations for one in reports[-1].scores] == [15, 15]
 
 
-def test_too_many_voters_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("p2pgan.run.validation.VOTERS_MAX", 3)
-    with pytest.raises(ConfigError, match="at most 3 nodes that vote"):
-        prepared(RunConfig(nodes=4, final="agree", virtual=VirtualConfig(train="none")), tmp_path)
+def test_too_many_voters_are_refused_before_their_overlay_is_built(tmp_path: Path) -> None:
+    config = RunConfig(nodes=10**6, final="agree", virtual=VirtualConfig(train="none"))
+    with pytest.raises(ConfigError, match="at most 3,000 nodes that vote"):
+        prepared(config, tmp_path)

@@ -1,0 +1,73 @@
+"""How every command and function starts a run of all nodes: its settings, and its simulator."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from p2pgan.config.run import RunConfig
+from p2pgan.library.defaults import fresh
+from p2pgan.library.paths import data_dir
+from p2pgan.library.progress import round_progress, virtual_progress
+from p2pgan.library.sources import Sources, check_clock
+from p2pgan.library.tracking import Tracking
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.run.compatibility import check
+from p2pgan.run.components import Clock
+from p2pgan.run.images import Say
+from p2pgan.run.prepare import with_model
+
+if TYPE_CHECKING:
+    from p2pgan.sim.lockstep.simulation import Simulation
+    from p2pgan.sim.output import Finished
+    from p2pgan.sim.parallel.ranks import Ranks
+
+
+def new_config(config: RunConfig, sources: Sources, clock: Clock, say: Say) -> RunConfig:
+    """Returns the settings of a new run with its defaults, and names those without effect.
+
+    Raises:
+        ConfigError: if they do not go together.
+    """
+    if clock != "daemons":
+        check_clock(config, "lockstep" if clock == "torchrun" else clock)
+    config = fresh(config, sources, "all nodes", say)
+    check(with_model(config), clock)
+    if line := sources.unread(config, clock):
+        say(line)
+    return config
+
+
+def run_lockstep(
+    config: RunConfig,
+    out: Path | RunDirectory | None,
+    tracking: Tracking | None,
+    is_shown: bool = True,
+    ranks: "Ranks | None" = None,
+    watch: "Callable[[Simulation], None]" = lambda simulation: None,
+) -> "Finished":
+    """Runs in lockstep, or resumes a `RunDirectory`; `watch` is called after every round."""
+    from p2pgan.sim.lockstep.run import simulate
+
+    with round_progress(is_shown=is_shown, tracking=tracking) as (on_round, on_interrupt):
+
+        def after_round(simulation: "Simulation") -> None:
+            watch(simulation)
+            on_round(simulation)
+
+        return simulate(config, data_dir(), out, after_round, on_interrupt, ranks)
+
+
+def run_virtual(
+    config: RunConfig,
+    out: Path | RunDirectory | None,
+    tracking: Tracking | None,
+    is_shown: bool = True,
+    name: str | None = None,
+) -> "Finished":
+    """Runs in virtual time, or resumes a `RunDirectory`."""
+    from p2pgan.sim.virtual import replay, run
+
+    with virtual_progress(is_shown=is_shown, tracking=tracking) as (on_progress, on_interrupt):
+        if isinstance(out, RunDirectory):
+            return replay.resume(config, data_dir(), out, on_progress, on_interrupt)
+        return run.simulate(config, data_dir(), out, on_progress, on_interrupt, name)

@@ -1,0 +1,55 @@
+"""Names of earlier releases that the package no longer uses; `p2pgan.moved` finds them here."""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from p2pgan.config.run import RunConfig
+from p2pgan.mixing.algorithms import Algorithm
+from p2pgan.run import compatibility
+from p2pgan.run.plan import RunPlan
+
+_TOPICS = {
+    "SECURE": "fl.secure", "IMAGES": "replay|final=average", "PARTIES": "md.|judges.reminding",
+    "TRAINING": "train.", "TOGETHER": "judges|conditional", "RULES": "robust.generator",
+    "WEIGHTING": "exchange.weighting", "CODEC": "codec.", "CHANGES": "sparse|fl.",
+    "ATTACKS": "attack.", "VOTES": "final=agree", "GATE": "score_gate", "TRACKING": "tracking",
+    "PRIVACY": "privacy.", "SGD": "=sgd", "SINGLE": "=single", "VIEWS": "=partial",
+    "ASKING": r"^algorithm=\* & clock=virtual", "PERMUTATION": "=permutation",
+    "OWN_PACE": r"=virtual\|daemons", "LINKS": "virtual.loss", "PATIENCE": "score.patience",
+    "STAND_IN": "virtual.train", "RANKS": "=torchrun",
+}  # fmt: skip
+# These rows are for `refuse` without a clock, so they hold under every clock.
+TABLE = {
+    name: tuple(
+        row._replace(when=re.sub(r" & (virtual.train & )?clock=[a-z|]+", "", row.when))
+        for row in compatibility.ROWS
+        if re.search(pattern, row.when) and ("clock=" not in row.when or place >= 16)
+    )
+    for place, (name, pattern) in enumerate(_TOPICS.items())
+}
+globals().update(TABLE)
+
+
+def check_images(config: RunConfig, chosen: Algorithm) -> None:
+    """Refuses settings that do not go together, as `compatibility.check` does."""
+    compatibility.check(config, None, chosen)
+
+
+check_weighting = check_codec = check_attack = check_tracking = check_images
+
+
+def check_voters(plan: RunPlan) -> None:
+    """Refuses to simulate `final=agree` with too many nodes."""
+    compatibility.refuse(compatibility.ROWS, plan.config, plan.algorithm, "lockstep")
+
+
+def check_apart(chosen: Algorithm) -> None:
+    """Refuses an algorithm that daemons cannot run."""
+    compatibility.check(RunConfig(algorithm=chosen.name), "daemons", chosen)
+
+
+def unread(config: RunConfig, given: Mapping[str, Any]) -> list[str]:
+    """Returns the given keys that the run's algorithm ignores under every clock."""
+    found = {key for keys in compatibility.idle(config, None, given).values() for key in keys}
+    return sorted(found - {"overlay", "allow_disconnected"})
