@@ -38,7 +38,7 @@ MAY_IMPORT: dict[str, set[str]] = {
     "sim": RUN | {"node"},
     "daemon": RUN | {"node"},
     "comparison": RUN | {"sim"},
-    "dashboard": RUN | {"comparison"},
+    "dashboard": RUN | {"comparison", "library"},
     "library": RUN | {"node", "sim", "daemon", "comparison"},
     "cli": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "library"},
     "retired": RUN | {"node", "sim", "daemon", "comparison", "dashboard", "library"},

@@ -188,8 +188,8 @@ def traffic(run: Run, as_json: AsJson = False) -> None:
     """
     from p2pgan.config.toml import RUN_TABLE, config_from
     from p2pgan.inspect.terminal.tables import traffic_text
-    from p2pgan.inspect.vectors.traffic import compared, measure
     from p2pgan.record.rundir import open_log
+    from p2pgan.record.traffic import compared, measure
     from p2pgan.run.traffic_formulas import RunExtent, communication, predict
 
     measured = measure(open_log(run))
@@ -246,8 +246,8 @@ def discriminators(run: Run, as_json: AsJson = False) -> None:
 
     Example: p2pgan logs discriminators runs/demo
     """
-    from p2pgan.inspect.recognition import Recognitions
     from p2pgan.inspect.terminal.tables import recognition_text
+    from p2pgan.record.recognition import Recognitions
     from p2pgan.record.rundir import open_log, records_of
 
     found = Recognitions()
@@ -276,9 +276,9 @@ def graph(
     """
     from p2pgan.errors import RecordError
     from p2pgan.inspect.exports.graph import graph_of
-    from p2pgan.inspect.text import count_text
     from p2pgan.overlay.files import format_of, write
     from p2pgan.record.rundir import open_log
+    from p2pgan.text.wording import count_text
 
     check_free(out, RecordError, force=force)
     chosen = format or format_of(out)
@@ -311,8 +311,8 @@ def export(
     Example: p2pgan logs export runs/demo --format chrome-trace --out demo.trace.json
     """
     from p2pgan.inspect.exports.formats import export as write
-    from p2pgan.inspect.text import count_text
     from p2pgan.record.rundir import open_log
+    from p2pgan.text.wording import count_text
 
     count, noun = write(open_log(run), format, out)
     if as_json:

@@ -236,14 +236,14 @@ def scores(
 
     Example: p2pgan node scores --run runs/demo
     """
-    from p2pgan.config.scorers import OF_SINGLE, worded
+    from p2pgan.config.scorers import metrics_of, worded
     from p2pgan.daemon.control import ScoresRequest
 
     answers = _ask_all(_queried(run, control), ScoresRequest(now=now))
     if now and any("error" not in answer for answer in answers):
         say("scoring was asked for; these are the latest until then: ask again")
     scorer = max((answer.get("scorer", "") for answer in answers), default="")
-    form = "#.3g" if scorer in OF_SINGLE else ".2f"
+    form = metrics_of(scorer)["fid"].format
     rows = [
         {**answer, **{key: _rounded(answer.get(key), form) for key in ("fid", "fid_all", "ms")}}
         for answer in answers

@@ -314,7 +314,7 @@ def _labelled(overlay: "Overlay", node: str) -> str:
 
 
 def _size_text(overlay: "Overlay") -> str:
-    from p2pgan.inspect.text import count_text
+    from p2pgan.text.wording import count_text
 
     nodes, edges = len(overlay.nodes), overlay.graph.number_of_edges()
     return f"{count_text(nodes, 'node')}, {count_text(edges, 'edge')}"

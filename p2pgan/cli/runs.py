@@ -12,7 +12,7 @@ from typer.core import TyperCommand
 
 from p2pgan.cli.options import JsonOption
 from p2pgan.cli.terminal import print_columns, print_json, say
-from p2pgan.config.scorers import OF_SINGLE
+from p2pgan.config.scorers import metrics_of
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.text.escaping import printable, shell_word
 
@@ -43,7 +43,7 @@ def runs(
         print_json(rows)
     elif rows:
         title = "FID or loss" if any(row.loss for row in rows) else "FID"
-        heads = ("run", "algorithm", "nodes", "iterations", title, "state", "written")
+        heads = ("run", "algorithm", "nodes", "iterations", title, "state", "written", "verdict")
         print_columns([heads, *map(_cells, rows)])
     else:
         say(printable(f"no runs in {folder or 'runs'}; `p2pgan simulate` makes one"))
@@ -57,6 +57,7 @@ class _Row(msgspec.Struct):
     dataset: str | None = None
     nodes: int | None = None
     iterations: int | None = None
+    verdict: str | None = None
     fid: float | None = None
     loss: float | msgspec.UnsetType | None = msgspec.UNSET
 
@@ -69,7 +70,8 @@ def _row(run: "RunDirectory") -> _Row:
         if run.summary.is_file():
             facts = run.read_summary()
             facts["state"] = "interrupted" if facts["interrupted"] else "finished"
-            key = "loss" if facts.get("scorer") in OF_SINGLE else "fid"
+            facts["verdict"] = facts.get("verdict", {}).get("title")
+            key = metrics_of(facts.get("scorer", ""))["fid"].title.lower()
             facts[key] = facts["scores"]["fid"]["mean"] if facts["scores"] else None
         else:
             facts = run.read_run_toml() | {"state": "no summary", "iterations": None}
@@ -80,7 +82,7 @@ def _row(run: "RunDirectory") -> _Row:
 def _cells(row: _Row) -> tuple[object, ...]:
     fid, written = None if row.fid is None else f"{row.fid:.2f}", f"{row.written:%Y-%m-%d %H:%M}"
     fid = f"loss {row.loss:#.3g}" if row.loss else fid
-    return row.path, row.algorithm, row.nodes, row.iterations, fid, row.state, written
+    return row.path, row.algorithm, row.nodes, row.iterations, fid, row.state, written, row.verdict
 
 
 def _by_age(folder: Path | None = None) -> list["RunDirectory"]:

@@ -12,10 +12,18 @@ from rich.console import Console
 from rich.table import Table
 
 from p2pgan.cli.terminal import print_json
-from p2pgan.config.scorers import DINO, OF_SINGLE, RANDOM, RESNET, WITHOUT_CLASSES, titles_of
+from p2pgan.config.scorers import (
+    DINO,
+    RANDOM,
+    RESNET,
+    SCORERS,
+    metrics_of,
+    networks_of,
+    samples_of,
+    titles_of,
+)
 from p2pgan.inspect.summary import QUALITY_FIGURES
 from p2pgan.inspect.terminal.tables import least_share_text, quality_head
-from p2pgan.inspect.text import bytes_text, count_text, printable
 from p2pgan.library.generators import COPIES_WARNING
 from p2pgan.library.progress import KEPT as KEPT
 from p2pgan.library.progress import STOPPING as STOPPING
@@ -23,8 +31,10 @@ from p2pgan.library.progress import RoundBar as RoundBar
 from p2pgan.library.progress import print_line, split_line
 from p2pgan.library.progress import round_progress as round_progress
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.verdict import RunVerdict
 from p2pgan.run.plan import DISTANCE
 from p2pgan.run.results.saved import Run
+from p2pgan.text.wording import bytes_text, count_text, printable
 from p2pgan.types import SITE_SEPARATOR
 
 QUALITY_TITLES = {
@@ -71,6 +81,7 @@ def print_results(
             *_scorer_lines(summary),
             *_final_lines(summary),
             *_best_lines(summary),
+            *_verdict_lines(summary),
         ):
             print_line(console, line)
     else:
@@ -136,25 +147,23 @@ def _print_quality(console: Console, quality: Mapping[str, Any], scorer: str) ->
 
 def says(figure: str, scorer: str) -> bool:
     """Whether a figure means anything by this scorer."""
-    return figure not in NEED_CLASSES or scorer not in WITHOUT_CLASSES
+    return figure not in NEED_CLASSES or "ms" in metrics_of(scorer)
 
 
 def _scores_table(summary: Mapping[str, Any]) -> Table:
-    titles = {name: QUALITY_TITLES[name] for name in ("fid", "ms")}
+    scorer = summary["scorer"]
+    titles = {key: one.label for key, one in metrics_of(scorer).items()}
     if "fid_all" in summary["scores"]:
-        own, pooled = "FID, own test images", "FID, those of all nodes"
-        titles = {"fid": own, "fid_all": pooled, "ms": titles["ms"]}
-    if summary["scorer"] == DISTANCE:
+        own = {"fid": "FID, own test images", "fid_all": "FID, those of all nodes"}
+        titles = own | titles | own
+    if scorer == DISTANCE:
         titles = {"fid": "distance from the mean of all optima"}
-    if is_single := summary["scorer"] in OF_SINGLE:
-        titles = {"fid": "test loss (lower is better)", "ms": "accuracy"}
-    titles = {name: title for name, title in titles.items() if says(name, summary["scorer"])}
-    real = None if is_single else summary["real"]
-    return _spread_table(titles, summary["scores"], real, _form(summary["scorer"]))
+    real = summary["real"] if samples_of(scorer) == "samples" else None
+    return _spread_table(titles, summary["scores"], real, _form(scorer))
 
 
 def _form(scorer: str) -> str:
-    return "{:.4g}" if scorer in OF_SINGLE else "{:.2f}"
+    return f"{{:{metrics_of(scorer)['fid'].format}}}"
 
 
 def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str]:
@@ -162,9 +171,8 @@ def _together_lines(together: Mapping[str, Any] | None, scorer: str) -> list[str
     if together is None:
         return []
     figures = [
-        f"{name.upper()} {fixed_text(together[name], '{:.2f}')}"
-        for name in ("fid", "ms")
-        if says(name, scorer)
+        f"{one.title} {fixed_text(together[key], _form(scorer))}"
+        for key, one in metrics_of(scorer).items()
     ]
     return [f"images of all nodes together: {', '.join(figures)}"]
 
@@ -178,13 +186,19 @@ def _best_lines(summary: Mapping[str, Any]) -> list[str]:
     return [f"best networks: {score} after {made}, in {best['path']}"]
 
 
+def _verdict_lines(summary: Mapping[str, Any]) -> list[str]:
+    """The verdict, which summaries of earlier releases lack."""
+    said = summary.get("verdict")
+    return [f"verdict: {RunVerdict(**said)}"] if said and said["trend"] != "unknown" else []
+
+
 def _apart_lines(summary: Mapping[str, Any]) -> list[str]:
     """What to try where exchanges have not brought nodes beyond their own shards."""
     together, each = (summary["together"] or {}).get("fid"), summary["scores"]["fid"]["mean"]
     is_apart = None not in (together, each) and together < APART * each
     if not is_apart or not summary["traffic"]["messages"] or summary["algorithm"] in FOR_UNEVEN:
         return []
-    if summary["algorithm"] == "gossip-sites":
+    if summary["algorithm"] == "gossip-sites" or summary.get("verdict", {}).get("remedy"):
         return []
     names = " or ".join(f"`--algorithm {name}`" for name in FOR_UNEVEN)
     return [f"nodes have learned little from each other; for shards that differ, try {names}"]
@@ -206,7 +220,7 @@ def _hostile_lines(summary: Mapping[str, Any]) -> list[str]:
 def _scorer_lines(summary: Mapping[str, Any]) -> list[str]:
     """The scorer, with a caveat if it was not trained on these images."""
     name = summary["scorer"]
-    if name in (DISTANCE, *OF_SINGLE):
+    if name not in SCORERS:
         return []
     notes = {
         RANDOM: ", an untrained network: FID shows large differences only; "
@@ -272,11 +286,11 @@ def _final_lines(summary: Mapping[str, Any]) -> list[str]:
 
 def _cost_lines(summary: Mapping[str, Any]) -> list[str]:
     traffic, speed, consensus = (summary[key] for key in ("traffic", "speed", "consensus"))
-    is_single = summary["scorer"] in OF_SINGLE
+    networks = networks_of(summary["scorer"])
     distances = ", ".join(
-        f"{distance:.2f}" if is_single else f"{net.upper()} {distance:.2f}"
-        for net, distance in consensus.items()
-        if distance is not None and not (is_single and net == "d")
+        f"{net.upper()} " * (len(networks) > 1) + f"{consensus[net]:.2f}"
+        for net in networks
+        if consensus[net] is not None
     )
     sent = (
         f"{count_text(traffic['messages'], 'vector')} sent, "
@@ -324,14 +338,13 @@ def print_document(document: Mapping[str, Any], whose: str, *, as_json: bool) ->
 
 def _scores(document: Mapping[str, Any]) -> None:
     scorer, nodes = document["scorer"], document["nodes"]
-    told = [name for name in ("fid", "ms") if says(name, scorer)]
+    told = list(metrics_of(scorer))
     rows = [*nodes.items(), *_statistics(document["scores"], told)]
     _print(
         ["node", *(titles_of(scorer)[name] for name in told)],
         ([title, *(_form(scorer).format(row[name]) for name in told)] for title, row in rows),
-        f"{rows[0][1]['samples']} test examples"
-        if scorer in OF_SINGLE
-        else f"{rows[0][1]['samples']} samples per generator, scored by `{scorer}`",
+        f"{rows[0][1]['samples']} {samples_of(scorer)}"
+        + f" per generator, scored by `{scorer}`" * (scorer in SCORERS),
     )
 
 
@@ -341,7 +354,7 @@ def print_personal(document: Mapping[str, Any], *, as_json: bool) -> None:
         print_json(document)
         return
     scorer, nodes = document["scorer"], document["nodes"]
-    names = ("fid", "ms") if scorer in OF_SINGLE and says("ms", scorer) else ("fid",)
+    names = ["fid"] if scorer in SCORERS else list(metrics_of(scorer))
     columns = [(whose, name) for name in names for whose in next(iter(nodes.values()))]
 
     def cell(rows: Sequence[Any], whose: str, name: str) -> str:

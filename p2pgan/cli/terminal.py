@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import typer
 
+from p2pgan.inspect.clock import RecordClock
 from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from rich.console import Console
 
     from p2pgan.inspect.terminal.sentences import Weight
-    from p2pgan.inspect.text import RecordClock
     from p2pgan.record.schema import Record
 
 STYLES: Final[dict["Weight", str]] = {

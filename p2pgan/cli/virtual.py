@@ -10,12 +10,12 @@ from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.show import print_results
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
-from p2pgan.inspect.text import count_text
 from p2pgan.library import starting
 from p2pgan.library.progress import STOPPING_ALL
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import replay
+from p2pgan.text.wording import count_text
 
 STOPPING = STOPPING_ALL
 

@@ -15,8 +15,8 @@ from p2pgan.comparison.curves import Curve, Curves, Point
 from p2pgan.comparison.read import GridResults, Group, fits
 from p2pgan.comparison.tables import markdown_table, varied_texts
 from p2pgan.config.scorers import worded
-from p2pgan.inspect.text import bytes_text, number_text
 from p2pgan.text.escaping import markdown_text
+from p2pgan.text.wording import bytes_text, number_text
 
 FACTORS = (2.0, 1.3)
 """Times the FID of the centralised GAN."""

@@ -8,11 +8,11 @@ from typing import Literal
 
 import msgspec
 
-from p2pgan.inspect.recognition import Classes, Recognitions, recognition_statistics
-from p2pgan.inspect.summary import spread
-from p2pgan.inspect.vectors.traffic import UNRECORDED
+from p2pgan.record.recognition import Classes, Recognitions, recognition_statistics
 from p2pgan.record.rundir import Log, records_of
 from p2pgan.record.schema import Consensus, Quality, Recognition, Scores, Traffic, VectorSent
+from p2pgan.record.scores import mean_fid
+from p2pgan.record.traffic import UNRECORDED
 
 Score = Literal["fid", "ms"]
 FinalRecord = Literal["quality", "scores"]
@@ -186,7 +186,5 @@ def _forgotten(look: Mapping[str, Classes]) -> float | None:
 
 
 def _mean(values: Sequence[float | None]) -> float | None:
-    if not values:
-        return None
-    mean = spread(values).mean
-    return mean if math.isfinite(mean) else None
+    mean = mean_fid(values)
+    return None if mean is None or math.isnan(mean) else mean

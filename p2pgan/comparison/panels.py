@@ -123,7 +123,12 @@ def colors_of(algorithms: Mapping[str, str]) -> dict[str, str]:
 
 def look_of(color: str, points: int = 1) -> dict[str, Any]:
     """A method's color with the marker that always goes with it, for a line of so many points."""
-    return {"color": color, **marker(_MARKED.index(color) if color in _MARKED else 0, points)}
+    return {"color": color, **marker(series_of(color), points)}
+
+
+def series_of(color: str) -> int:
+    """Returns the number of the marker that goes with a color."""
+    return _MARKED.index(color) if color in _MARKED else 0
 
 
 def file_name(what: str, combination: Mapping[str, Any]) -> str:

@@ -46,9 +46,10 @@ from p2pgan.comparison.panels import (
     look_of,
     on_samples,
     panels_of,
+    series_of,
 )
 from p2pgan.comparison.read import GridResults, Group
-from p2pgan.inspect.pictures import from_zero
+from p2pgan.inspect.pictures import draw_line, from_zero
 from p2pgan.paper import COLUMN_INCHES, INK, PAGE_INCHES, new_figure, short, styled
 from p2pgan.text.escaping import without_mathtext
 
@@ -492,13 +493,7 @@ def _are_numbers(values: Sequence[Any]) -> bool:
 
 
 def _line(axes: "Axes", color: str, seen: Sequence[SeedRange], style: str = "-") -> None:
-    if not seen:
-        return
-    x = [point.x for point in seen]
-    low, high = [point.low for point in seen], [point.high for point in seen]
-    axes.fill_between(x, low, high, color=color, alpha=0.11, linewidth=0)
-    middle = [point.middle for point in seen]
-    axes.plot(x, middle, linestyle=style, **look_of(color, len(seen)))
+    draw_line(axes, [(p.x, p.middle, p.low, p.high) for p in seen], series_of(color), style, color)
 
 
 def _above_zero(seen: Sequence[SeedRange]) -> list[list[SeedRange]]:

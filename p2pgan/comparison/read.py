@@ -18,7 +18,7 @@ import msgspec
 from p2pgan.comparison.directory import Cell, ComparisonDirectory, Manifest
 from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
 from p2pgan.errors import ConfigError, RecordError
-from p2pgan.inspect.text import count_text
+from p2pgan.text.wording import count_text
 
 State = Literal["finished", "diverged", "interrupted", "missing"]
 

@@ -11,10 +11,10 @@ from p2pgan.comparison.read import GridResults, Group, Row, read
 from p2pgan.comparison.tables import overview, to_csv, to_document, to_markdown
 from p2pgan.errors import P2PGanError, RecordError
 from p2pgan.inspect.terminal.sentences import node_name
-from p2pgan.inspect.text import number_text
 from p2pgan.paper import publish
 from p2pgan.record.rundir import write_text_atomic
 from p2pgan.run.results.saved import Run
+from p2pgan.text.wording import number_text
 
 SAMPLES = 12
 """Images in a row."""

@@ -16,10 +16,10 @@ from p2pgan.comparison.read import TITLES, GridResults, Group, Median, median_of
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import LOSS
 from p2pgan.config.toml import flat, keys, value_of
-from p2pgan.inspect.text import bytes_text, count_text, number_text
 from p2pgan.mixing.algorithms import ALGORITHMS
 from p2pgan.record.rundir import to_json
 from p2pgan.text.escaping import csv_cell, markdown_code, markdown_text, printable
+from p2pgan.text.wording import bytes_text, count_text, number_text
 
 ALWAYS = (
     *("recognition.mean", "recognition.least", "recognition.forgotten"),

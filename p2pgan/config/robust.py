@@ -129,6 +129,9 @@ USUAL_STRENGTH: Final[dict[str, float]] = {
 DATA_KINDS: Final = frozenset({"wrong-labels", "one-class", "inverted-images", "noise-images"})
 """Attacks that poison the training images and send the result unchanged."""
 
+AIMED: Final = frozenset({"dissensus", "little"})
+"""Attacks that look at what others have."""
+
 
 class AttackConfig(Table, frozen=True, kw_only=True):
     """Hostile members that poison vectors or training images, and otherwise behave. Their scores do

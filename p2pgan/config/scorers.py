@@ -6,7 +6,7 @@ has.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, Literal, NamedTuple
 
 TRAINED: Final = ("digits", "mnist", "cifar10")
 """Data sets with a scorer of their own, which has their name."""
@@ -53,9 +53,56 @@ def scorer_of(settings: Mapping[str, Any]) -> str:
     return usual_scorer(dataset) if isinstance(dataset, str) else ""
 
 
+class Metric(NamedTuple):
+    """A score as every view shows it."""
+
+    key: str
+    """Its field in records and summaries."""
+    title: str
+    direction: Literal["lower", "higher", ""] = ""
+    """Which values are better."""
+    format: str = ".2f"
+
+    @property
+    def better(self) -> str:
+        """Such as `lower is better`."""
+        return self.direction and f"{self.direction} is better"
+
+    @property
+    def label(self) -> str:
+        """The title with the direction."""
+        return f"{self.title} ({self.better})" if self.direction else self.title
+
+
+DISTANCE: Final = "distance"
+"""The scorer of stand-ins: a node's distance from the common optimum, in place of FID."""
+
+_OF_GANS: Final = (Metric("fid", "FID", "lower"), Metric("ms", "MS", "higher"))
+_OF_SINGLE: Final = (
+    Metric("fid", "loss", "lower", "#.3g"),
+    Metric("ms", "accuracy", "higher", ".3f"),
+)
+
+
+def metrics_of(scorer: str) -> dict[str, Metric]:
+    """Returns the scores that mean something with this scorer, by key."""
+    both = _OF_SINGLE if scorer in OF_SINGLE else _OF_GANS
+    return {one.key: one for one in both[: 1 if scorer in (*WITHOUT_CLASSES, DISTANCE) else 2]}
+
+
+def networks_of(scorer: str) -> dict[str, str]:
+    """Returns the names of the networks that a run trains, by their letter in records."""
+    return {"g": "network"} if scorer in OF_SINGLE else {"g": "generators", "d": "discriminators"}
+
+
+def samples_of(scorer: str) -> str:
+    """Returns what a score is taken on."""
+    return "test examples" if scorer in OF_SINGLE else "samples"
+
+
 def titles_of(scorer: str) -> dict[str, str]:
     """What people read for `fid` and `ms`."""
-    return {"fid": "loss", "ms": "accuracy"} if scorer in OF_SINGLE else {"fid": "FID", "ms": "MS"}
+    return {one.key: one.title for one in (_OF_SINGLE if scorer in OF_SINGLE else _OF_GANS)}
 
 
 def worded(document: Any, scorer: str | None = None, *, back: bool = False) -> Any:

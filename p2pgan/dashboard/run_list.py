@@ -17,14 +17,15 @@ import msgspec
 
 from p2pgan.comparison.read import Group, median_of, read
 from p2pgan.config.run import partition_of
-from p2pgan.config.scorers import OF_SINGLE
-from p2pgan.dashboard.cards.glance import glance
+from p2pgan.config.scorers import metrics_of, networks_of
+from p2pgan.dashboard.cards.glance import Glance, glance
+from p2pgan.dashboard.cards.samples import thumbnail_of
 from p2pgan.dashboard.catalog import Catalog, Stamp, edition_of, stamp_of
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.dashboard.state.watched import WatchedRun, is_live, is_summed_up
 from p2pgan.errors import P2PGanError, RecordError
-from p2pgan.inspect.progress import mean_fid
 from p2pgan.record.rundir import Log, RunDirectory, event_files
+from p2pgan.record.verdict import RunVerdict
 
 T = TypeVar("T")
 
@@ -54,6 +55,10 @@ class RunRow(msgspec.Struct, kw_only=True):
     fid: float | None = None
     is_single: bool = False
     """Whether `fid` is the loss of a single network."""
+    verdict: str = ""
+    tone: str = ""
+    picture: str = ""
+    """The name of its latest samples, if it has saved any."""
 
 
 class _Settings(msgspec.Struct):
@@ -75,6 +80,7 @@ class _Virtual(msgspec.Struct):
 
 class _Summary(msgspec.Struct):
     virtual: _Virtual | None = None
+    verdict: RunVerdict | None = None
     failed: dict[str, Any] = {}
     iterations: int | None = None
     interrupted: bool = False
@@ -107,6 +113,7 @@ class _Entry:
             row.state = "running" if is_live(log, time.time()) else "unread"
             if isinstance(log, RunDirectory):
                 self._take_settings(_as(_Settings, log.read_run_toml(), log.run_toml))
+                row.picture = file.name if (file := thumbnail_of(log)) else ""
                 if is_summed_up(log):
                     self._take_summary(_as(_Summary, log.read_summary(), log.summary))
         except (P2PGanError, OSError) as error:
@@ -120,8 +127,10 @@ class _Entry:
             if any(time.monotonic() > until_s for _ in run.look()):
                 return
             self.scores, self.is_read = _scores_of(run.timeline), True
+            seen = glance(run, None)
+            row.verdict, row.tone = seen.verdict, seen.tone
             if not self.has_summary:
-                self._take_log(run)
+                self._take_log(run, seen)
             self.run = run if row.state == "running" else None
         except (P2PGanError, OSError) as error:
             self._fail(error)
@@ -131,7 +140,7 @@ class _Entry:
         spread = partition_of(told.dataset, told.partition)
         row.about = " · ".join(filter(None, (told.algorithm, told.dataset, spread)))
         row.nodes, row.total = told.nodes, told.iterations
-        row.is_single = told.score.get("scorer") in OF_SINGLE
+        row.is_single = "d" not in networks_of(str(told.score.get("scorer")))
 
     def _take_summary(self, summary: _Summary) -> None:
         row, fid = self.row, (summary.scores or {}).get("fid")
@@ -141,10 +150,12 @@ class _Entry:
         row.note = " · ".join(f"{name}: {count}" for name, count in troubles.items() if count)
         ended = "stopped" if summary.interrupted else "finished"
         row.state = "diverged" if fid and fid.mean is None else ended
+        if summary.verdict is not None:  # else the log is read for it
+            row.verdict, row.tone = summary.verdict.title, summary.verdict.tone
         self.has_summary, self.run = True, None
 
-    def _take_log(self, run: WatchedRun) -> None:
-        row, seen = self.row, glance(run, None)
+    def _take_log(self, run: WatchedRun, seen: Glance) -> None:
+        row = self.row
         if not isinstance(self.log, RunDirectory):
             self._take_settings(_as(_Settings, run.timeline.settings, self.log))
         row.state, row.iterations, row.fid = seen.standing, seen.iterations, seen.fid
@@ -181,7 +192,11 @@ class Overview:
     def everything(self) -> dict[str, Any]:
         """Runs and comparisons; `is_whole` once no log is left to read."""
         rows = self.rows()
-        is_whole = _read(entry for entry in self._entries.values() if not entry.has_summary)
+        is_whole = _read(
+            entry
+            for entry in self._entries.values()
+            if not (entry.has_summary and entry.row.verdict)
+        )
         return {"runs": rows, "comparisons": [*self._catalog.comparisons], "is_whole": is_whole}
 
     def comparison(self, name: str) -> dict[str, Any] | None:
@@ -228,21 +243,17 @@ def _read(entries: Iterable[_Entry]) -> bool:
 
 
 def _scores_of(timeline: Timeline) -> Scores:
-    """Mean scores of the honest nodes, without the repeated ones after a last step."""
-    keys = ("at_s", *SCORES)
-    firsts: defaultdict[int, dict[int, list[float]]] = defaultdict(dict)
-    rows = timeline.scores.between(0, timeline.count)[["scored", "node", "record", *SCORES]]
-    hostile = {*map(timeline.index, timeline.hostile)}
-    for iterations, node, record, *values in rows.tolist():
-        if math.isfinite(iterations) and node not in hostile:
-            firsts[int(iterations)].setdefault(node, [timeline.at_s(record), *values])
+    """The history's curve, with the moment at which each of its points was complete."""
+    rows = timeline.scores.between(0, timeline.count)[["scored", "record"]].tolist()
+    at_s = {scored: timeline.at_s(record) for scored, record in reversed(rows)}
     return {
-        iterations: {
+        point.iterations: {"at_s": at_s.get(point.iterations, timeline.end_s)}
+        | {
             key: mean
-            for key, values in zip(keys, zip(*nodes.values(), strict=True), strict=True)
-            if (mean := mean_fid(values)) is not None and math.isfinite(mean)
+            for key in metrics_of(timeline.scorer)
+            if math.isfinite(mean := getattr(point, key).mean)
         }
-        for iterations, nodes in firsts.items()
+        for point in timeline.history.points()
     }
 
 

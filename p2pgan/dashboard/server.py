@@ -27,7 +27,7 @@ from p2pgan.dashboard.cards import saving
 from p2pgan.dashboard.cards.class_mix import get_mix
 from p2pgan.dashboard.cards.glance import get_glance
 from p2pgan.dashboard.cards.nodes import matrix_of, node_of
-from p2pgan.dashboard.cards.samples import get_film, get_sheet
+from p2pgan.dashboard.cards.samples import get_film, get_real, get_sheet, thumbnail_of
 from p2pgan.dashboard.catalog import Catalog, edition_of
 from p2pgan.dashboard.middleware import OPEN, Guard, Proxy, prefix_of
 from p2pgan.dashboard.run_list import Overview
@@ -83,6 +83,8 @@ class Dashboard:
             Route(f"{run}/matrix", self._matrix),
             Route(f"{run}/glance", partial(self._card, get_glance)),
             Route(f"{run}/mix", partial(self._card, get_mix)),
+            Route(f"{run}/real.png", partial(self._card, get_real)),
+            Route(f"{run}/thumbnail.png", self._thumbnail),
             Route(f"{node}/film", partial(self._card, get_film)),
             Route(f"{node}/sheet.png", partial(self._card, get_sheet)),
             Route(node, self._node),
@@ -146,6 +148,12 @@ class Dashboard:
         if about is None:
             raise HTTPException(404, "expected a node of the run")
         return Json(about)
+
+    async def _thumbnail(self, request: Request) -> Response:
+        log = self._runs.logs.get(request.path_params["run"])
+        if log is None or (picture := thumbnail_of(log)) is None:
+            raise HTTPException(404, "expected a run that has saved samples")
+        return FileResponse(picture, media_type="image/png")
 
     async def _samples(self, request: Request) -> Response:
         run, node = await self._run(request), request.path_params["node"]

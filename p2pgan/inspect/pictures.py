@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 import numpy.typing as npt
+from msgspec.structs import astuple
 
-from p2pgan.config.scorers import OF_SINGLE, titles_of
+from p2pgan.config.scorers import metrics_of, networks_of, titles_of
 from p2pgan.errors import RecordError
 from p2pgan.files import write_atomic
-from p2pgan.inspect.recognition import Recognitions
-from p2pgan.inspect.summary import ConsensusPoint, Curves, ScorePoint
-from p2pgan.inspect.text import natural
+from p2pgan.inspect.run_charts import curve_charts
+from p2pgan.inspect.summary import Curves
 from p2pgan.paper import (
     COLUMN_INCHES,
     INK,
@@ -33,7 +33,9 @@ from p2pgan.paper import (
     short,
     styled,
 )
+from p2pgan.record.recognition import Recognitions
 from p2pgan.text.escaping import without_mathtext
+from p2pgan.text.wording import natural
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -134,18 +136,14 @@ def _panel(
     by_time: bool,
     real_fid: float | None = None,
 ) -> None:
-    def x(point: ScorePoint | ConsensusPoint) -> float | None:
-        return point.time_s if by_time else point.iterations
-
     for series, curve in enumerate(curves):
-        if name in BETTER:
-            spreads = [(x(point), getattr(point, name.lower())) for point in curve.scores]
-            rows = [(at, s.mean, s.min, s.max) for at, s in spreads if s.min > 0 or name == "MS"]
-            draw_line(axes, rows, series)
-        else:
-            draw_line(axes, [(x(point), point.g) for point in curve.consensus], series)
-            of_both = [] if curve.scorer in OF_SINGLE else curve.consensus
-            draw_line(axes, [(x(point), point.d) for point in of_both], series, "--")
+        charts = dict(
+            zip([*metrics_of(curve.scorer), ""], curve_charts(curve, by_time=by_time), strict=True)
+        )
+        chart = charts.get(name.lower() if name in BETTER else "")
+        for line in chart.lines if chart else ():
+            rows = [[one for one in astuple(point) if one is not None] for point in line.points]
+            draw_line(axes, rows, series, "-" if line.series == 1 else "--")
     is_diverged = any(math.isnan(point.fid.mean) for curve in curves for point in curve.scores)
     unit, empty = (
         "virtual time, s" if by_time else "iterations",
@@ -159,12 +157,12 @@ def _panel(
     finish(axes, "", x=unit, y=title, log=name == "FID", empty=empty)
     if name == "FID" and is_diverged and axes.lines and len(curves) == 1:
         first = next(p for curve in curves for p in curve.scores if math.isnan(p.fid.mean))
-        keys |= _mark_divergence(axes, x(first))
+        keys |= _mark_divergence(axes, first.time_s if by_time else first.iterations)
     if keys:
         key_above(axes, list(keys.values()), list(keys))
     if name != "FID":
         from_zero([axes])
-    if name not in BETTER and axes.lines and scorer not in OF_SINGLE:
+    if name not in BETTER and axes.lines and "d" in networks_of(scorer):
         key_above(axes, [stroke(INK), stroke(INK, "--")], ["generators", "discriminators"])
 
 
@@ -386,16 +384,20 @@ def _enlargement(side: int, scale: int) -> npt.NDArray[np.float64]:
 
 
 def draw_line(
-    axes: "Axes", points: Sequence[Sequence[float | None]], series: int, style: str = "-"
+    axes: "Axes",
+    points: Sequence[Sequence[float | None]],
+    series: int,
+    style: str = "-",
+    color: str = "",
 ) -> None:
     """A line through `(x, y)`, with a band for `(x, y, least, greatest)`, where all are numbers."""
     rows = [row for row in np.array(points, dtype=float) if np.isfinite(row).all()]
     if not rows:
         return
     x, y, *band = np.transpose(rows)
-    color = COLORS[series % len(COLORS)]
+    color = color or COLORS[series % len(COLORS)]
     if band:
-        axes.fill_between(x, band[0], band[1], color=color, alpha=0.18, linewidth=0)
+        axes.fill_between(x, band[0], band[1], color=color, alpha=0.15, linewidth=0)
     axes.plot(x, y, color=color, linestyle=style, **marker(series, len(x)))
 
 

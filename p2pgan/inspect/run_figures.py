@@ -10,14 +10,14 @@ import numpy.typing as npt
 
 from p2pgan.inspect.algorithms import as_used
 from p2pgan.inspect.pictures import recognition_figure, samples_figure, scores_figure
-from p2pgan.inspect.recognition import Recognitions
 from p2pgan.inspect.summary import summarise
-from p2pgan.inspect.text import natural
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.picture import overlay_figure
 from p2pgan.paper import publish
+from p2pgan.record.recognition import Recognitions
 from p2pgan.record.rundir import RunDirectory, skimmed
 from p2pgan.record.schema import RunStarted
+from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
 
 

@@ -2,24 +2,19 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime
-from operator import attrgetter
+from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Any, Protocol
 
 import msgspec
 
-from p2pgan.config.scorers import LOSS, WITHOUT_CLASSES, scorer_of
-from p2pgan.errors import RecordError
-from p2pgan.inspect.recognition import Recognitions
-from p2pgan.inspect.scores import LatestScores, OfAll, Score, ScoreCurve
-from p2pgan.inspect.scores import ScorePoint as ScorePoint
-from p2pgan.inspect.scores import Spread as Spread
-from p2pgan.inspect.scores import spread as spread
-from p2pgan.inspect.text import count_text, names_text, natural, printable
+from p2pgan.config.scorers import metrics_of, scorer_of
+from p2pgan.errors import P2PGanError
 from p2pgan.inspect.troubles import NodeTroubles, Troubles
 from p2pgan.inspect.vectors.accounts import OpenVector, OpenVectors
 from p2pgan.inspect.vectors.exchanges import NodeTraffic, VectorTally, tally
-from p2pgan.inspect.vectors.traffic import UNRECORDED, count_sent, kinds_table
+from p2pgan.record.history import RunHistory, figure_in
+from p2pgan.record.recognition import Recognitions
 from p2pgan.record.rundir import Log, RunDirectory, skimmed_gulps
 from p2pgan.record.schema import (
     VECTORS,
@@ -38,10 +33,26 @@ from p2pgan.record.schema import (
     Tally,
     Traffic,
 )
+from p2pgan.record.scores import (
+    QUALITY_FIGURES as QUALITY_FIGURES,
+)
+from p2pgan.record.scores import (
+    OfAll,
+    Score,
+    quality_statistics,
+    score_statistics,
+)
+from p2pgan.record.scores import ScorePoint as ScorePoint
+from p2pgan.record.scores import Spread as Spread
+from p2pgan.record.scores import spread as spread
+from p2pgan.record.traffic import UNRECORDED, count_sent
+from p2pgan.record.traffic import traffic as traffic
+from p2pgan.record.verdict import RunVerdict
+from p2pgan.text.wording import count_text, names_text, natural, printable
 from p2pgan.types import COORDINATOR
 
-QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest", "sure")
-"""The fields of a `quality` record that are aggregated over nodes."""
+SILENT_AFTER_S = 120.0
+"""An unfinished run counts as running while its last record is younger than this."""
 
 SETTINGS = ("algorithm", "dataset", "partition", "seed")
 """Keys of the configuration that a summary repeats."""
@@ -163,11 +174,19 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     warnings: list[str]
     too_large: int = 0
     """Vectors that the norm gate has refused, MD-GAN's feedback among them."""
+    hostile: list[str] = []
+    """Attackers, whose scores count in no mean."""
+    verdict: RunVerdict = RunVerdict()
 
     @property
     def has_ms(self) -> bool:
         """Whether the scorer knows classes, which MS needs."""
-        return self.scorer not in WITHOUT_CLASSES
+        return "ms" in metrics_of(self.scorer)
+
+    @property
+    def counted(self) -> list[NodeSummary]:
+        """The nodes whose scores are in `scores`."""
+        return [node for node in self.nodes if node.is_scored and node.node not in self.hostile]
 
     def to_dict(self) -> dict[str, Any]:
         """Plain values, for JSON."""
@@ -191,6 +210,13 @@ def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> 
         RecordError: if the log cannot be read.
         ConfigError: if the log does not say the configuration, and `run.toml` cannot be read.
     """
+    return read_summary(log, *others, vectors=vectors)[0]
+
+
+def read_summary(
+    log: Log, *others: Reader, vectors: VectorTally | None = None
+) -> tuple[RunSummary, RunHistory]:
+    """As `summarise`, with the history that the summary rests on."""
     collected = _Collected(vectors or VectorTally())
     for records in filter(None, map(list, skimmed_gulps(log))):
         collected.add(records)
@@ -199,23 +225,21 @@ def summarise(log: Log, *others: Reader, vectors: VectorTally | None = None) -> 
                 reader.add(record)
     if not collected.config and isinstance(log, RunDirectory):
         collected.config = log.read_run_toml()
-    found = collected.summary()
-    found.warnings.extend(
-        line for line in _warnings_at_end(log, found.iterations) if line not in found.warnings
-    )
-    return found
+    result = result_of(log)
+    found = collected.summary(result)
+    # The warnings at the end hold unless the run has advanced since.
+    lines = result.get("warnings") if result.get("iterations") == found.iterations else None
+    lines = [printable(str(line)) for line in lines] if isinstance(lines, list) else []
+    found.warnings.extend(line for line in lines if line not in found.warnings)
+    return found, collected.history
 
 
-def _warnings_at_end(log: Log, iterations: int) -> list[str]:
-    """The warnings in `summary.json`, unless the run has advanced since."""
-    if not isinstance(log, RunDirectory):
-        return []
-    try:
-        result = log.read_summary()
-        lines = msgspec.convert(result.get("warnings", []), list[str])
-    except (RecordError, msgspec.ValidationError):
-        return []
-    return [printable(line) for line in lines] if result.get("iterations") == iterations else []
+def result_of(log: Log) -> dict[str, Any]:
+    """Returns `summary.json`, or an empty table where there is none that can be read."""
+    with suppress(P2PGanError):
+        if isinstance(log, RunDirectory):
+            return log.read_summary()
+    return {}
 
 
 def unaccounted(log: Log) -> list[OpenVector]:
@@ -235,63 +259,6 @@ def gate_warnings(refused: int) -> list[str]:
     return [f"{count} refused as too large; if all nodes are honest, raise `gate.norm`"]
 
 
-def traffic(
-    messages: int, bytes_total: int, nodes: int, kinds: Mapping[str, Tally]
-) -> dict[str, Any]:
-    """`traffic` of `summary.json`: vectors sent, their bytes, and the mean of bytes over nodes."""
-    return {
-        "messages": messages,
-        "bytes_total": bytes_total,
-        "bytes_per_node": bytes_total / nodes if nodes else 0.0,
-        "kinds": kinds_table(kinds),
-    }
-
-
-def score_statistics(
-    scores: Iterable[tuple[float | None, float | None]], samples: int, of_all: Sequence[OfAll] = ()
-) -> dict[str, dict[str, float]]:
-    """`scores` of `summary.json`: the spread of FID and MS over nodes; empty without nodes.
-
-    Args:
-        scores: FID and MS of each node; `None` counts as not finite.
-        samples: generated images of each score.
-        of_all: of the nodes that know the shared test statistics; with them there is `fid_all`.
-    """
-    pairs = list(scores)
-    if not pairs:
-        return {}
-    columns = {"fid": [fid for fid, _ in pairs], "ms": [ms for _, ms in pairs]}
-    if of_all:
-        columns["fid_all"] = [score.fid for score in of_all]
-    found = {
-        name: {**msgspec.structs.asdict(spread(values)), "samples": samples}
-        for name, values in columns.items()
-    }
-    if of_all:
-        whose = min(of_all, key=attrgetter("nodes"))
-        found["fid_all"] |= {"nodes": whose.nodes, "images": whose.images}
-    return found
-
-
-def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """`quality` of `summary.json` without `real`, from each node's record on equally many
-    images."""
-    first = next(iter(rows.values()))
-    shares = [list(row["histogram"]) for row in rows.values()]
-    return {
-        "samples": first["samples"],
-        "nodes": list(rows),
-        "compared": first["compared"],
-        "nearest_samples": first["nearest_samples"],
-        **{
-            name: msgspec.structs.asdict(spread([row.get(name) for row in rows.values()]))
-            for name in QUALITY_FIGURES
-        },
-        "histogram": [spread(of_class).mean for of_class in zip(*shares, strict=True)],
-        "least_share": spread([share for of_node in shares for share in of_node]).min,
-    }
-
-
 class _Collected:
     """Accumulates a summary."""
 
@@ -304,11 +271,7 @@ class _Collected:
         self._busy_s: defaultdict[str, float] = defaultdict(float)
         self._stopped: dict[str, NodeStopped] = {}
         self._troubles = Troubles()
-        self._is_virtual = False
-        self._stopped_s = 0.0
-        """Time of the last stop, on the run's clock."""
-        self._scores = ScoreCurve()
-        self._latest = LatestScores()
+        self.history = self._troubles.history
         self._quality: dict[str, Quality] = {}
         self._recognitions = Recognitions()
         self._scores_after: dict[str, Scores] = {}
@@ -336,7 +299,6 @@ class _Collected:
 
     def _add(self, record: Record) -> None:
         self._troubles.add(record)
-        self._latest.add(record)
         self._recognitions.add(record)
         node, body = record.node, record.body
         match body:
@@ -349,16 +311,12 @@ class _Collected:
                 count_sent(self._kinds, body)
             case Scores() if body.after is not None:
                 self._scores_after[node] = body  # of no place on the curve of the training
-            case Scores():
-                when = record.time_s if self._is_virtual else body.iterations
-                self._scores.add(when, node, body)
             case RunStarted():
                 self.config = self.config or body.config
-                self._is_virtual = body.time == "virtual"
             case NodeStarted():
                 self._stopped.pop(node, None)
             case NodeStopped():
-                self._stopped[node], self._stopped_s = body, record.time_s
+                self._stopped[node] = body
             case Agreed():
                 self._origins[node] = body.origin
             case Quality():
@@ -367,7 +325,7 @@ class _Collected:
                 point = ConsensusPoint(
                     round=body.round,
                     iterations=body.iterations,
-                    time_s=record.time_s if self._is_virtual else None,
+                    time_s=record.time_s if self.history.is_virtual else None,
                     g=body.g,
                     d=body.d,
                 )
@@ -381,10 +339,15 @@ class _Collected:
             case FaultInjected() if not (body.detail or "").startswith("ends"):
                 self._faults += 1
 
-    def summary(self) -> RunSummary:
-        last_scores = self._last_scores()
-        gone = self._troubles.gone
-        nodes = [self._node(row, last_scores) for row in self._tally.node_traffic()]
+    def summary(self, result: Mapping[str, Any]) -> RunSummary:
+        """`result` is `summary.json`, or empty."""
+        history, gone = self.history, self.history.gone
+        history.settings = self.config
+        silent_s = (datetime.now(UTC) - self._last).total_seconds() if self._last else 0
+        is_live = not result and silent_s < SILENT_AFTER_S
+        every = {node: Score.of(one) for node, one in history.latest.without(gone).items()}
+        last_scores = {node: every[node] for node in history.counted()}
+        nodes = [self._node(row, every) for row in self._tally.node_traffic()]
         for node in nodes:
             if node.node in gone:
                 node.stopped = "crash"
@@ -399,7 +362,7 @@ class _Collected:
             rounds=max((node.rounds for node in hub or nodes), default=0),
             iterations=max((node.iterations for node in hub or nodes), default=0),
             wall_s=(self._last - self._first).total_seconds() if self._first and self._last else 0,
-            virtual_s=self._stopped_s if self._is_virtual else None,
+            virtual_s=self.history.stopped_s if self.history.is_virtual else None,
             records=self._records,
             sent=sum(edge.sent for edge in edges),
             received=sum(edge.received for edge in edges),
@@ -429,12 +392,14 @@ class _Collected:
             quality=self._quality_statistics(),
             recognition={node: list(row) for node, row in self._recognitions.last.items()},
             curves=Curves(
-                scores=self._score_curve(),
+                scores=history.points(),
                 consensus=self._consensus_curve(),
                 scorer=scorer_of(self.config),
             ),
             warnings=list(self._warnings(nodes, last_scores, loose)),
             too_large=self._too_large,
+            hostile=sorted(history.hostile, key=natural),
+            verdict=history.verdict(is_live=is_live, real_fid=figure_in(result, "real", "fid")),
         )
 
     @property
@@ -455,11 +420,6 @@ class _Collected:
             summary.of_all = scores.of_all
         return summary
 
-    def _last_scores(self) -> dict[str, Score]:
-        """Each node's latest valid scores, including those after the last step."""
-        last = self._latest.without(self._troubles.gone)
-        return {node: Score.of(last[node]) for node in sorted(last, key=natural)}
-
     def _quality_statistics(self) -> dict[str, Any] | None:
         nodes = sorted(self._quality, key=natural)
         rows = {node: msgspec.structs.asdict(self._quality[node]) for node in nodes}
@@ -472,14 +432,6 @@ class _Collected:
             )
             for point in self._consensus
         ]
-
-    def _score_curve(self) -> list[ScorePoint]:
-        if not self._is_virtual:
-            return list(self._scores.points().values())
-        looks = {point.time_s for point in self._consensus if point.time_s is not None}
-        if self._scores.last().keys() == {COORDINATOR}:  # each of its scores is of the whole run
-            looks = set(self._scores.points())
-        return self._scores.points_at(looks, self._last_scores().values())
 
     def _warnings(
         self, nodes: list[NodeSummary], last: Mapping[str, Score], loose: OpenVectors
@@ -502,13 +454,10 @@ class _Collected:
         yield from self._warnings_of_the_last_step(nodes)
 
     def _warnings_of_scores(self, last: Mapping[str, Score]) -> Iterable[str]:
-        has_ms = scorer_of(self.config) != LOSS
-        if diverged := [
-            n for n, of in last.items() if of.fid is None or (has_ms and of.ms is None)
-        ]:
+        if diverged := self.history.diverged - self.history.hostile:
             yield f"nodes that diverged (no finite score): {names_text(diverged)}"
         dead = self._troubles.gone | self._troubles.crashed
-        if unscored := self._scores.last().keys() - last.keys() - dead:
+        if unscored := self.history.curve.last().keys() - last.keys() - dead:
             yield f"not scored since a restart, and in no mean: {names_text(unscored)}"
 
     def _warnings_of_vectors(self, loose: OpenVectors) -> Iterable[str]:

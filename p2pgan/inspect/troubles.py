@@ -2,21 +2,18 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
-from datetime import datetime
 from typing import Final
 
 import msgspec
 
 from p2pgan.inspect.terminal.sentences import refusal_text
-from p2pgan.inspect.text import count_text, names_text, natural, printable
+from p2pgan.record.history import RunHistory
 from p2pgan.record.schema import (
     VECTORS,
     CheckpointFailed,
     Evaluated,
-    FaultInjected,
     NodeDegraded,
     NodeStarted,
-    NodeStopped,
     PeerJoined,
     PeerLost,
     PeerRecovered,
@@ -32,6 +29,7 @@ from p2pgan.record.schema import (
     UpdateClipped,
     kind_of,
 )
+from p2pgan.text.wording import count_text, names_text, natural, printable
 
 FAILURES: Final = frozenset({"failed", "refused"})
 """Stop reasons that count as failures."""
@@ -67,20 +65,13 @@ class Troubles:
     """Collects incidents; it needs all records, to know when each node last wrote."""
 
     def __init__(self) -> None:
-        self.seen: dict[str, datetime] = {}
-        """When each node wrote its last record."""
-        self._lost: dict[str, datetime] = {}
-        """When each node was last lost by a peer."""
-        self._running: set[str] = set()
-        self.crashed: set[str] = set()
-        """Nodes that the simulator has let crash, and not brought back."""
+        self.history = RunHistory()
+        self.seen, self.crashed = self.history.seen, self.history.crashed
         self._nodes: dict[str, NodeTroubles] = {}
         self._suspected: defaultdict[str, set[str]] = defaultdict(set)
         self._missed: defaultdict[str, set[str]] = defaultdict(set)
-        self._started: set[str] = set()
         self._refused: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
         """The nodes that still refuse a peer, by peer and reason."""
-        self._failed: dict[str, str] = {}
         self._anew: set[str] = set()
         self._sums: Counter[str] = Counter()
         self._clipped = 0
@@ -88,23 +79,16 @@ class Troubles:
         """Records that each node left out."""
 
     def add(self, record: Record) -> None:
-        node = record.node
-        if record.kind in _ORDINARY:  # the fast path for most records
-            self.seen[node] = record.wall
-            return
-        body = record.body
+        if record.kind not in _ORDINARY:  # the fast path for most records
+            self._add(record)
+        self.history.add(record)
+
+    def _add(self, record: Record) -> None:
+        node, body = record.node, record.body
         match body:
-            case FaultInjected():  # which the simulator writes in the node's name
-                has_stopped = node in self._started and node not in self._running
-                if body.fault == "crash" and not has_stopped:
-                    self.crashed.add(node)
-                return
-            case NodeStarted():
-                self._starts(node)
-            case NodeStopped():
-                self._running.discard(node)
-                if body.reason in FAILURES:
-                    self._failed[node] = body.reason
+            case NodeStarted() if node in self.history.ends:
+                self._of(node).restarts += 1
+                self._of(node).deaths += not self.history.ends[node]
             case NodeDegraded() if body.is_degraded:
                 self._of(node).degraded += 1
             case PeerSuspected():
@@ -112,7 +96,6 @@ class Troubles:
             case PeerRecovered():
                 self._of(body.peer).recovered += 1
             case PeerLost() if body.reason not in ("left", "detached"):
-                self._lost[body.peer] = record.wall
                 self._missed[body.peer].add(node)
             case PeerRefused() if body.reason != "leaving":
                 who, whom = (node, body.peer) if body.by == "us" else (body.peer, node)
@@ -131,7 +114,6 @@ class Troubles:
                 self._clipped += 1
             case RecordsDropped():
                 self._unwritten[node] += sum(body.kinds.values())
-        self.seen[node] = record.wall
 
     def saw(self, records: Iterable[Record]) -> None:
         """Updates `seen` from the vector records of a batch."""
@@ -140,24 +122,10 @@ class Troubles:
     def _of(self, node: str) -> NodeTroubles:
         return self._nodes.setdefault(node, NodeTroubles(node=node))
 
-    def _starts(self, node: str) -> None:
-        if node in self._started:
-            self._of(node).restarts += 1
-        if node in self._running:
-            self._of(node).deaths += 1
-        self._started.add(node)
-        self.crashed.discard(node)
-        self._running.add(node)
-        self._failed.pop(node, None)
-
     @property
     def gone(self) -> set[str]:
         """Nodes without a stop record that crashed, or were lost after their last record."""
-        return {
-            node
-            for node in self._running
-            if node in self.crashed or (node in self._lost and self._lost[node] > self.seen[node])
-        }
+        return self.history.gone
 
     def nodes(self) -> list[NodeTroubles]:
         """The nodes with incidents, in natural order."""
@@ -185,8 +153,8 @@ class Troubles:
             often = max(back.values())
             times = f", up to {often} times" if often > 1 else ""
             yield f"died and was started again{times}: {names_text(back)}"
-        for reason in sorted(set(self._failed.values())):
-            failed = [node for node, why in self._failed.items() if why == reason]
+        for reason in sorted(FAILURES.intersection(self.history.ends.values())):
+            failed = [node for node, why in self.history.ends.items() if why == reason]
             yield f"stopped, {printable(reason)}: {names_text(failed)}"
         if self._anew:
             yield f"found no checkpoint to go on from, and began anew: {names_text(self._anew)}"

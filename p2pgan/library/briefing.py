@@ -7,13 +7,13 @@ from typing import Final, NamedTuple
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import is_site_model
 from p2pgan.inspect.progress import left_text
-from p2pgan.inspect.text import bytes_text, count_text, printable
 from p2pgan.library.paths import data_dir
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, has_own
 from p2pgan.run.prepare import prepare_all
 from p2pgan.run.traffic_formulas import communication
+from p2pgan.text.wording import bytes_text, count_text, printable
 
 _TRIAL_S: Final = 0.4
 """Processor time for which a node trains to measure its speed."""

@@ -16,14 +16,14 @@ from p2pgan.errors import ConfigError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.pictures import png, rows_figure
-from p2pgan.inspect.summary import score_statistics
-from p2pgan.inspect.text import printable
 from p2pgan.library.generators import Choice, check_conditional
 from p2pgan.library.paths import data_dir
+from p2pgan.record.scores import score_statistics
 from p2pgan.run.prepare import device_of
 from p2pgan.run.results.evaluation import Memorisation, memorisation, utility
 from p2pgan.run.results.export import training_images
 from p2pgan.run.results.saved import Run
+from p2pgan.text.wording import printable
 from p2pgan.types import COORDINATOR
 
 Document = dict[str, Any]

@@ -19,7 +19,6 @@ from p2pgan.gan.exports import KINDS, endings
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.inspect.pictures import tiles
-from p2pgan.inspect.text import count_text, printable
 from p2pgan.library.paths import check_free, data_dir
 from p2pgan.pixels import Floats
 from p2pgan.run.images import Say
@@ -27,6 +26,7 @@ from p2pgan.run.results.best_node import ensemble, taken
 from p2pgan.run.results.evaluation import memorisation
 from p2pgan.run.results.export import export, training_images
 from p2pgan.run.results.saved import Run
+from p2pgan.text.wording import count_text, printable
 
 ANIMATED: Final = 16
 """Images in a frame, usually: a GIF of some megabytes."""

@@ -15,10 +15,10 @@ from p2pgan.comparison.directory import Cell
 from p2pgan.comparison.grid import PlannedRun
 from p2pgan.config.scorers import titles_of
 from p2pgan.data.images.fitting import reading_progress
-from p2pgan.inspect.text import count_text, number_text
 from p2pgan.library.progress import STOPPING, RoundBar, print_line
 from p2pgan.library.tracking import Tracking
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.text.wording import count_text, number_text
 
 GOES_ON = "the same command goes on; the run that was interrupted starts again"
 

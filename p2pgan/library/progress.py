@@ -17,11 +17,12 @@ from rich.text import Text
 from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES
 from p2pgan.data.images.fitting import reading_progress
 from p2pgan.gan.scoring.scores import Scores
-from p2pgan.inspect.progress import left_text, mean_fid, time_left_s
-from p2pgan.inspect.text import printable
+from p2pgan.inspect.progress import left_text, time_left_s
 from p2pgan.library.tracking import Tracking
 from p2pgan.record import schema
+from p2pgan.record.scores import mean_fid
 from p2pgan.sim.lockstep.simulation import Simulation
+from p2pgan.text.wording import printable
 
 if TYPE_CHECKING:
     from p2pgan.daemon.up.processes import Progress as UpProgress

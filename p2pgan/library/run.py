@@ -22,7 +22,6 @@ from p2pgan.errors import RecordError
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.summary import summarise
-from p2pgan.inspect.text import count_text, number_text
 from p2pgan.library import generators
 from p2pgan.library.argument_types import Images, ModelLike
 from p2pgan.library.arguments import plain
@@ -38,6 +37,7 @@ from p2pgan.run.results import saved
 from p2pgan.run.results.best_node import taken
 from p2pgan.run.results.personal import personalise
 from p2pgan.run.scoring import spread_out
+from p2pgan.text.wording import count_text, number_text
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own
 

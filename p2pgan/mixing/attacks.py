@@ -7,18 +7,16 @@ Shape letters: K vectors that are known, P values of one.
 """
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.config.robust import AIMED as AIMED
 from p2pgan.config.robust import USUAL_STRENGTH, AttackConfig
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import Net
-
-AIMED: Final = frozenset({"dissensus", "little"})
-"""Attacks that look at what others have."""
 
 
 class Crowd(NamedTuple):

@@ -183,3 +183,16 @@ class Server:
             tail.add_(mean_P[moved:])
         else:
             tail.copy_(mean_P[moved:])
+
+
+def combined(
+    rule: Aggregator | None,
+    vectors: Sequence[Tensor],
+    weights_K: np.ndarray,
+    begun_E: Tensor | None,
+    size: int,
+) -> Tensor:
+    """Returns the mean of a round's updates, or what a robust rule makes of them."""
+    if rule is None:
+        return mean(vectors, weights_K)
+    return robust_mean(rule, vectors, weights_K, begun_E, size)

@@ -19,7 +19,6 @@ from p2pgan.config.toml import as_replayed
 from p2pgan.errors import CheckFailed, P2PGanError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.scoring.sums import images_min
-from p2pgan.inspect.text import natural
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.node.members import KnownMembers
 from p2pgan.node.roles import machine_inputs
@@ -52,6 +51,7 @@ from p2pgan.run.plan import model_of
 from p2pgan.run.scheduled import with_schedule
 from p2pgan.run.start import versions
 from p2pgan.run.systems import system_of
+from p2pgan.text.wording import natural
 
 STORY_EVENTS: Final = 12
 """Events that are shown before the one that differs."""

@@ -9,12 +9,12 @@ import torch
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.privacy import epsilon
 from p2pgan.gan.scoring.quality import Quality
-from p2pgan.inspect.summary import gate_warnings, summarise
-from p2pgan.inspect.vectors.traffic import measure
+from p2pgan.inspect.summary import gate_warnings, read_summary
 from p2pgan.mixing.averaging import consensus_distance
 from p2pgan.node.saving import ledger_beside, read_ledger
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import Agreed, Scores, VectorSent
+from p2pgan.record.traffic import measure
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import Parties
 from p2pgan.run.plan import RunPlan
@@ -39,12 +39,11 @@ def sum_up(
     Args:
         wall_s: seconds that the run took, start-up and all.
         busy_s: seconds of it spent on training and exchanging; `None`: the log tells.
-        counted: the nodes whose scores and consensus count; `None`: all. Hostile members never
-            count.
+        counted: the nodes whose networks count in the consensus; `None`: all honest ones.
     Raises:
         RecordError, CheckpointError: for logs and networks that cannot be read.
     """
-    logged = summarise(directory)
+    logged, history = read_summary(directory)
     if design.attackers:
         honest = {*design.honest, COORDINATOR}
         counted = honest if counted is None else honest.intersection(counted)
@@ -57,8 +56,8 @@ def sum_up(
         # A coordinator's iterations are its workers', and do not count twice.
         node_iterations=sum(node.iterations for node in logged.nodes if node.node != COORDINATOR),
         standing=Standing(
-            scores=[(node.fid, node.ms) for node in standing if node.is_scored],
-            of_all=[node.of_all for node in standing if node.of_all is not None],
+            scores=[(node.fid, node.ms) for node in logged.counted],
+            of_all=[node.of_all for node in logged.counted if node.of_all is not None],
             consensus=consensus(design, directory, counted),
             quality={} if interrupted else quality(design, directory),
             recognition={
@@ -75,6 +74,7 @@ def sum_up(
         interrupted=interrupted,
         epsilon=epsilon_of(design, directory),
         kinds=measure(directory).kinds,
+        history=history,
     )
     told = summary(directory, design, outcome)
     return {
@@ -118,7 +118,7 @@ def last_step(design: RunPlan, directory: RunDirectory, rounds: int) -> LastStep
     origin = min(votes, key=lambda o: (-votes[o], order(o)), default=None)  # as in lockstep
     agreed = votes[origin] if origin is not None else None
     before = Standing(
-        scores=[scores[node] for node in design.nodes if node in scores], consensus={}
+        scores=[scores[node] for node in design.honest if node in scores], consensus={}
     )
     return LastStep(
         step=step, rounds=last_round - rounds, agreed=agreed, origin=origin, before=before

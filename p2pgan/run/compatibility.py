@@ -148,7 +148,9 @@ def refuse(
             raise error
         first, *beside = (_setting(config, one, clock) for one in (key, *others))
         raise error.changed(
-            at=", ".join(OPTIONS.get(one, one) for one in (key, *others) if one not in _PSEUDO_KEYS),
+            at=", ".join(
+                OPTIONS.get(one, one) for one in (key, *others) if one not in _PSEUDO_KEYS
+            ),
             message=f"{first} cannot be combined with {' and '.join(beside)}: {row.reason}",
             hint=error.hint or _other_algorithms(config, clock, key, others) or _EITHER,
         )

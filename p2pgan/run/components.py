@@ -20,9 +20,8 @@ Beside the settings, `clock` is a `Clock`, and `task` is `gan`, `sites` or `sing
 from collections.abc import Set
 from typing import Final, Literal, NamedTuple, get_args
 
-from p2pgan.config.robust import DATA_KINDS
+from p2pgan.config.robust import AIMED, DATA_KINDS
 from p2pgan.mixing.algorithms import TRAITS, Family
-from p2pgan.mixing.attacks import AIMED
 
 Clock = Literal["lockstep", "torchrun", "virtual", "daemons"]
 """What runs the nodes. `torchrun` is lockstep in several processes."""

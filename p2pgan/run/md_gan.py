@@ -13,9 +13,9 @@ from p2pgan.compression.formats import WORD_BYTES as WORD_BYTES
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.cohort import adam_of, game_of
-from p2pgan.gan.judges import Opinion, rule_of, together
+from p2pgan.gan.judges import Opinion, Reminder, rule_of, together
 from p2pgan.gan.latents import LatentSource
-from p2pgan.gan.md_gan import Fakes, Source, combined, dense, kept_values, sparse
+from p2pgan.gan.md_gan import Batches, Fakes, Source, combined, dense, kept_values, sparse
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.networks import Network
 from p2pgan.gan.players import Player
@@ -137,6 +137,30 @@ class Parties:
     def judge_together(self) -> bool:
         """Whether discriminators tell their logits, of which a rule makes one."""
         return self.config.judges.rule != "mean"
+
+    def step(
+        self,
+        source: Source,
+        sent: Mapping[int, Batches],
+        feedback: Mapping[int, Opinion],
+        reminder: Reminder | None = None,
+    ) -> None:
+        """Steps the generator along the feedback on the batches `sent`, both by discriminator.
+
+        Asynchronous feedback gives a step each, in the order of `feedback`; else all give one.
+        """
+        slots = list(feedback) if self.config.md.asynchronous else list(feedback)[:1]
+        for slot in slots:
+            if self.config.md.asynchronous:
+                batches, gradient = (
+                    source.again(sent[slot], 1),
+                    feedback[slot].gradient[None].clone(),
+                )
+            else:
+                batches, gradient = sent[slot], self.combined(feedback)
+            if reminder is not None:
+                gradient += reminder.gradient(batches.images, batches.z_KBZ)
+            source.learn(batches, gradient)
 
     def combined(self, feedback: Mapping[int, Opinion]) -> Tensor:
         """What the generator learns from, `(K, B, C, H, W)`: all feedback on each batch made one.

@@ -18,6 +18,7 @@ from p2pgan.compression.codec import Codec, Sender
 from p2pgan.compression.copies import Copies
 from p2pgan.compression.sparse import SparseCodec
 from p2pgan.config.run import RunConfig
+from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.models import Model, model
@@ -34,9 +35,6 @@ from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.run.systems import System, system_of
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
-
-DISTANCE = "distance"
-"""The scorer of stand-ins: a node's distance from the common optimum, in place of FID."""
 
 _AVERAGING_MIN = 10
 """Rounds of a last step among nodes at their own pace. They mix a vector a round after it was sent,

@@ -10,12 +10,12 @@ from typing import ClassVar, Final, NamedTuple, TypeVar
 from p2pgan.compression import codec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
-from p2pgan.inspect.vectors.traffic import vectors_of
 from p2pgan.mixing import fl_gan, md_gan
 from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
 from p2pgan.record.schema import Tally
+from p2pgan.record.traffic import vectors_of
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, NETS, Net
 from p2pgan.user_code import is_own

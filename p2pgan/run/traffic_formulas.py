@@ -18,8 +18,8 @@ import msgspec
 from p2pgan.config.run import RunConfig
 from p2pgan.gan.models import OWN_MODELS, model
 from p2pgan.gan.networks import Network
-from p2pgan.inspect.vectors.traffic import Prediction
 from p2pgan.mixing.algorithms import Family, algorithm
+from p2pgan.record.traffic import Prediction
 from p2pgan.run.plan import for_classes, model_of
 from p2pgan.types import COORDINATOR
 from p2pgan.user_code import is_own

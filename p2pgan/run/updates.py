@@ -6,14 +6,14 @@ Shape letters: P values of a network, T the trained ones among them.
 """
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 import torch
 from torch import Tensor
 
 from p2pgan.compression.formats import WORD_BYTES
-from p2pgan.compression.sparse import change_of, joined, parted
+from p2pgan.compression.sparse import change_of, changed, joined, parted
 from p2pgan.mixing.parameter_server import ParameterServer
 from p2pgan.run.plan import RunPlan
 from p2pgan.types import NETS, Net
@@ -85,3 +85,20 @@ def parameter_servers(plan: RunPlan, models: Vectors) -> dict[Net, ParameterServ
         net: ParameterServer(models[net], networks[net].parameters, rule, fl.buffer, fl.step_size)
         for net in NETS
     }
+
+
+def applied(plan: RunPlan, updates: Sequence[Update], net: Net, model_P: Tensor) -> list[Tensor]:
+    """Returns each worker's network: the coordinator's `model_P` with that worker's changes."""
+    trained = plan.model.networks[net].parameters
+    return [changed(model_P, one.changes[net].to(model_P), trained) for one in updates]
+
+
+def push(
+    servers: Mapping[Net, ParameterServer], worker: str, update: Update, version: int
+) -> float:
+    """Applies an asynchronous update to both networks, and returns the factor that it got."""
+    factors = [
+        server.push(worker, update.changes[net].to(server.model_P), version)
+        for net, server in servers.items()
+    ]
+    return factors[-1]

@@ -18,7 +18,7 @@ from p2pgan.gan.losses import loss
 from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
 from p2pgan.gan.privacy import check_library
 from p2pgan.gan.scoring.scorer import Scorer
-from p2pgan.mixing.algorithms import Algorithm
+from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
 from p2pgan.mixing.fl_gan import count
 from p2pgan.mixing.md_gan import batch_count
 from p2pgan.mixing.mixers import rows_min
@@ -29,7 +29,6 @@ from p2pgan.run.plan import RunPlan, for_classes
 from p2pgan.run.single import check_examples
 from p2pgan.run.systems import system_of
 from p2pgan.types import NETS, Net
-from p2pgan.mixing.algorithms import ALGORITHMS
 
 JUDGED_IMAGES_MIN = 2
 """FID needs a covariance."""

@@ -11,9 +11,9 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from
 from p2pgan.config.training import JudgesConfig, ReplayConfig, ScoreConfig, TrainConfig
 from p2pgan.gan.md_gan import kept_values
-from p2pgan.inspect.vectors.traffic import Prediction, measure
 from p2pgan.mixing.secure_keys import SECRET_BYTES
 from p2pgan.mixing.secure_sum import INTRODUCTION_BYTES, PLACE_BYTES, SEALED_BYTES, most_bytes
+from p2pgan.record.traffic import Prediction, measure
 from p2pgan.run.traffic_formulas import Communication, RunExtent, communication, predict
 from p2pgan.sim.lockstep.run import simulate
 

@@ -13,10 +13,10 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from p2pgan.inspect.vectors.traffic import measure, vectors_of
 from p2pgan.record.reader import read
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import RoundFinished
+from p2pgan.record.traffic import measure, vectors_of
 from p2pgan.types import COORDINATOR
 from tools.benches.coordinator import run, timers
 

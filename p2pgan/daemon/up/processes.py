@@ -25,7 +25,6 @@ from p2pgan.daemon.up.forks import warm_up
 from p2pgan.data.datasets import OWN, SITES, kind_of
 from p2pgan.inspect.progress import time_left_s
 from p2pgan.inspect.terminal.sentences import MergedView, node_name
-from p2pgan.inspect.text import count_text
 from p2pgan.node.roles import whole_overlay
 from p2pgan.record.reader import Follower, in_time
 from p2pgan.record.rundir import RunDirectory
@@ -33,6 +32,7 @@ from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
 from p2pgan.run.own_code.loading import sources_of
+from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
 
 WINDOW_S: Final = 60.0

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 import numpy as np
@@ -14,23 +14,17 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from p2pgan.dashboard.answers import Json, number
-from p2pgan.dashboard.cards.class_mix import mix_of
-from p2pgan.dashboard.state.timeline import figure_in
 from p2pgan.dashboard.state.watched import WatchedRun
 from p2pgan.errors import P2PGanError
 from p2pgan.inspect.liveness import STATUSES, Status
-from p2pgan.inspect.progress import (
-    STEPS,
-    Trend,
-    left_text,
-    mean_fid,
-    time_left_s,
-    trend,
-    trend_text,
-)
+from p2pgan.inspect.progress import left_text, time_left_s
 from p2pgan.inspect.report.verdict import TITLES, RunStatus
-from p2pgan.inspect.text import duration_text
+from p2pgan.inspect.summary import result_of
+from p2pgan.record.history import figure_in
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.verdict import SWAP_HINT as SWAP_HINT
+from p2pgan.record.verdict import Ranked, Trend
+from p2pgan.text.wording import duration_text
 from p2pgan.types import COORDINATOR
 
 Mask = npt.NDArray[np.bool_]
@@ -40,16 +34,6 @@ STUCK_ROUNDS: Final = 10
 
 STUCK_S: Final = 60.0
 """In real time it must also be silent this long, since scoring and saving take time."""
-
-SWAP_HINT: Final = "the shards are uneven: try `--algorithm gossip-swap`"
-"""For plain gossip that is level far from real images."""
-
-
-class Ranked(msgspec.Struct, frozen=True):
-    """A node with its latest score."""
-
-    id: str
-    fid: float
 
 
 class Glance(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,8 +52,9 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
     time_note: str
     trend: Trend
     verdict: str
+    tone: str = ""
     fid: float | None
-    """Mean of the honest nodes that are neither dead nor diverged."""
+    """The mean over the nodes that count."""
     first_fid: float | None
     lowest_fid: float | None
     real_fid: float | None
@@ -91,17 +76,8 @@ class Glance(msgspec.Struct, frozen=True, kw_only=True):
 def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = time.time) -> Glance:
     """The status at `at_s`; `None`: now, by the wall `clock`."""
     look = _Look(run, at_s, clock())
-    fids, ranked, is_over = look.fids(), look.ranked(), look.standing != "running"
-    tendency = "diverged" if "diverged" in look.troubles else trend(fids, look.real_fid())
-    verdict = trend_text(tendency, is_over=is_over, has_sound=bool(ranked) and not look.is_shared)
-    if run.timeline.is_stand_in:
-        tendency, verdict = "unknown", "No networks trained"
-    has_ranks = len(ranked) > 1 and not look.is_shared
-    told = look.summary.get("warnings") if is_over else None
+    said, told = look.verdict, look.summary.get("warnings") if look.standing != "running" else None
     warnings = [str(line) for line in told] if isinstance(told, list) else []
-    is_plain = run.timeline.settings.get("algorithm") == "gossip"
-    if tendency == "far" and is_plain and mix_of(run.timeline)["is_uneven"]:
-        warnings.append(SWAP_HINT)
     time_text, time_note = look.times()
     return Glance(
         standing=look.standing,
@@ -113,19 +89,20 @@ def glance(run: WatchedRun, at_s: float | None, clock: Callable[[], float] = tim
         left_s=look.left_s,
         time=time_text,
         time_note=time_note,
-        trend=tendency,
-        verdict=verdict,
-        fid=mean_fid(one.fid for one in ranked),
-        first_fid=fids[0] if len(fids) > 1 else None,
-        lowest_fid=min(fids, default=None),
-        real_fid=look.real_fid(),
-        best=ranked[0] if has_ranks else None,
-        worst=ranked[-1] if has_ranks else None,
+        trend=said.trend,
+        verdict="No networks trained" if run.timeline.is_stand_in else said.title,
+        tone=said.tone,
+        fid=said.fid.mean if said.fid and math.isfinite(said.fid.mean) else None,
+        first_fid=said.first_fid,
+        lowest_fid=said.lowest_fid,
+        real_fid=said.real_fid,
+        best=None if look.is_shared else said.best,
+        worst=None if look.is_shared else said.worst,
         is_shared=look.is_shared,
         nodes=int((look.ids != COORDINATOR).sum()),
         troubles=look.troubles,
         finished=look.finished(),
-        warnings=warnings,
+        warnings=[*warnings, *filter(None, [said.remedy])],
     )
 
 
@@ -153,19 +130,20 @@ class _Look:
             [node not in timeline.hostile for node in self.ids], dtype=bool
         )
         self.is_shared = timeline.traits.has_coordinator
+        self.summary = result_of(run.log)
+        real_fid = figure_in(self.summary, "real", "fid")
+        self.verdict = timeline.verdict(end, is_live=run.is_live, real_fid=real_fid)
+        self.standing = self.verdict.standing if end or not timeline.count else "running"
 
     def _are(self, *statuses: Status) -> Mask:
         return np.isin(self._statuses["status"], [STATUSES.index(one) for one in statuses])
 
-    @cached_property
-    def summary(self) -> dict[str, Any]:
-        return self._read(RunDirectory.read_summary)
-
-    def _read(self, read: Callable[[RunDirectory], dict[str, Any]]) -> dict[str, Any]:
+    def _planned(self) -> float:
+        """The iterations in `run.toml`; 0 if it cannot be read."""
         with suppress(P2PGanError):
             if isinstance(self._run.log, RunDirectory):
-                return read(self._run.log)
-        return {}
+                return figure_in(self._run.log.read_run_toml(), "iterations")
+        return 0
 
     # -- nodes -------------------------------------------------------------------------------------
 
@@ -174,18 +152,6 @@ class _Look:
         """Running nodes, without those whose logs are elsewhere."""
         told = np.array([node in self._timeline.started for node in self.ids], dtype=bool)
         return self._are("up", "degraded", "suspect") & (told | (self._rounds["record"] >= 0))
-
-    @cached_property
-    def standing(self) -> RunStatus:
-        if not self._timeline.count:
-            return "empty"
-        stops = self._stops[self._are("stopped") & (self._stops["record"] >= 0)]
-        if not self._is_last and (self._at_work.any() or not len(stops)):
-            return "running"
-        if not len(stops):
-            return "silent"
-        is_whole = stops["is_finished"].all() or 0 < self._duration_s <= self._at_s
-        return "finished" if is_whole else "stopped"
 
     @cached_property
     def _dead(self) -> Mask:
@@ -241,7 +207,7 @@ class _Look:
         configs = [start.config for record, start in starts if record < max(self._end, 1)]
         total = figure_in(configs[-1], "iterations") if configs else 0
         if not total or self._rounds["iterations"].max(initial=0) > total:
-            total = figure_in(self._read(RunDirectory.read_run_toml), "iterations")
+            total = self._planned()
         return int(total) if total >= self.iterations else 0
 
     @property
@@ -285,36 +251,6 @@ class _Look:
             "Time left unknown" if self.left_s is None else f"About {left_text(self.left_s)} left"
         )
         return "Finishing" if self.left_s == 0 else left, " · ".join([f"{spent} so far", *notes])
-
-    # -- scores ------------------------------------------------------------------------------------
-
-    @cached_property
-    def _scored(self) -> Mask:
-        is_sound: Mask = np.isfinite(self._scores["fid"]) & ~self._diverged
-        return is_sound & self._honest & ~self._dead
-
-    def ranked(self) -> list[Ranked]:
-        """The scored nodes, best first."""
-        nodes = map(Ranked, self.ids[self._scored], self._scores["fid"][self._scored].tolist())
-        return sorted(nodes, key=lambda one: one.fid)
-
-    def fids(self) -> list[float]:
-        """Mean FID at first, on the way and now, of the nodes that were scored more than once."""
-        rows = self._timeline.scores.between(0, self._end)
-        rows = rows[self._scored[rows["node"]] & np.isfinite(rows["fid"])]
-        rows = rows[rows["scored"] < self._scores["scored"][rows["node"]]]
-        if not len(rows):
-            return []
-        nodes, firsts = np.unique(rows["node"], return_index=True)
-        between = np.delete(rows, firsts)
-        steps = between["scored"] * STEPS // self._scores["scored"][between["node"]].clip(1)
-        parts = rows[firsts], *(between[steps == s] for s in np.unique(steps)), self._scores[nodes]
-        return [float(part["fid"].mean()) for part in parts]
-
-    def real_fid(self) -> float | None:
-        told = [start.real_fid for _, start in self._timeline.starts]
-        known = mean_fid(fid for fid in told if fid is not None and math.isfinite(fid))
-        return known or figure_in(self.summary, "real", "fid") or None
 
 
 async def get_glance(run: WatchedRun, request: Request) -> Response:

@@ -2,6 +2,8 @@
 
 import math
 import threading
+from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -10,18 +12,24 @@ from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 
+from p2pgan.config.scorers import TRAINED
 from p2pgan.config.training import SAMPLED_MAX
 from p2pgan.dashboard.answers import Json, number
+from p2pgan.dashboard.catalog import edition_of
 from p2pgan.dashboard.state.timeline import SavedSamples
 from p2pgan.dashboard.state.watched import WatchedRun
-from p2pgan.data.sheets import PIXELS_MAX, rearranged
-from p2pgan.errors import RecordError
+from p2pgan.data.sheets import PIXELS_MAX, png_sheet, rearranged
+from p2pgan.errors import P2PGanError, RecordError
+from p2pgan.files import natural
 from p2pgan.inspect.pictures import file_inside
-from p2pgan.record.rundir import RunDirectory
+from p2pgan.library.paths import data_dir
+from p2pgan.record.rundir import Log, RunDirectory
 from p2pgan.types import COORDINATOR
 
 if TYPE_CHECKING:
     from p2pgan.run.results.saved import SampleStrip
+
+_OF_PROXIES: Final = ("x-forwarded", "x-real-ip", "forwarded", "via")
 
 _GENERATING: Final = threading.Lock()
 """A map asks for thirty nodes at once; one generator at a time is in memory."""
@@ -120,3 +128,34 @@ async def get_sheet(run: WatchedRun, request: Request) -> Response:
     if png is None:
         raise HTTPException(404, "expected a node that has saved samples or a generator by then")
     return Response(png, media_type="image/png")
+
+
+def thumbnail_of(log: Log) -> Path | None:
+    """Returns the latest samples of the first node that has saved any, without reading the log."""
+    if not isinstance(log, RunDirectory):
+        return None
+    files = next(log.path.glob("nodes/*/samples"), log.path / "nodes").glob("*.png")
+    last = max(files, key=lambda file: natural(file.name), default=None)
+    return last and file_inside(log.path, last)
+
+
+async def get_real(run: WatchedRun, request: Request) -> Response:
+    """Real images of the run. Those of a user go only to a browser on this machine, or behind an
+    SSH tunnel to it, and never through a proxy."""
+    host = request.client.host if request.client else ""
+    is_proxied = any(name.startswith(_OF_PROXIES) for name in request.headers)
+    is_here = {host, request.url.hostname} <= {"127.0.0.1", "::1", "localhost"} and not is_proxied
+    png, is_public = None, run.timeline.settings.get("dataset") in TRAINED
+    if isinstance(run.log, RunDirectory) and (is_here or is_public):
+        png = await run_in_threadpool(_real_sheet, run.log.path, edition_of(run.log))
+    return Response(png, 200 if png else 204, {"Cache-Control": "no-store"}, "image/png")
+
+
+@lru_cache(maxsize=32)
+def _real_sheet(path: Path, _edition: object) -> bytes | None:
+    """Returns six real images in two columns; `None` if this machine does not have them."""
+    with _GENERATING, suppress(P2PGanError, OSError):
+        from p2pgan.run.results.saved import Run  # PyTorch takes seconds to load
+
+        return png_sheet(Run.open(path).real_images(data_dir(), 6), 2)
+    return None

@@ -26,7 +26,6 @@ from p2pgan.inspect.pictures import (
     sheets_inches,
     stroke,
 )
-from p2pgan.inspect.text import number_text
 from p2pgan.paper import (
     AMOUNTS,
     COLUMN_INCHES,
@@ -45,6 +44,7 @@ from p2pgan.paper import (
     styled,
 )
 from p2pgan.text.escaping import csv_cell, printable
+from p2pgan.text.wording import number_text
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

@@ -9,6 +9,7 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.config.scorers import metrics_of
 from p2pgan.dashboard.state.rows import thinned
 from p2pgan.dashboard.state.timeline import (
     DISCARDED,
@@ -21,7 +22,7 @@ from p2pgan.dashboard.state.timeline import (
     Timeline,
 )
 from p2pgan.inspect.liveness import STATUSES
-from p2pgan.inspect.vectors.traffic import COUNTED
+from p2pgan.record.traffic import COUNTED
 from p2pgan.types import COORDINATOR
 
 FIGURES: Final[Mapping[str, Any]] = {
@@ -180,7 +181,10 @@ def points(timeline: Timeline, moment: Frame, first: int) -> dict[str, list[floa
     scores = timeline.scores.between(first, moment.record)
     if len(scores):
         at_s = timeline.at_s(int(scores["record"][-1]))
-        added |= {name: [at_s, *moment.point(name)] for name in SPREAD}
+        said = timeline.verdict(moment.record)
+        for name in SPREAD:
+            of = getattr(said, name) if name in metrics_of(timeline.scorer) else None
+            added[name] = [at_s, *((of.mean, of.min, of.max) if of else [np.nan] * 3)]
         mean, _, latest = moment.point("scored")
         added["scored"] = [at_s, latest if timeline.is_lockstep else mean]
     rounds = timeline.rounds.between(first, moment.record)

@@ -8,6 +8,7 @@ from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
+from operator import itemgetter
 from typing import Any, Final
 
 import msgspec
@@ -15,22 +16,19 @@ import numpy as np
 import numpy.typing as npt
 
 from p2pgan.config.daemon import TABLE_NODES_MAX
-from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES, scorer_of
+from p2pgan.config.scorers import metrics_of, networks_of, scorer_of
 from p2pgan.dashboard.state.news import UNTOLD, Chronicle
 from p2pgan.dashboard.state.rows import BEFORE, Rows
 from p2pgan.inspect.algorithms import LogTraits, traits_of
 from p2pgan.inspect.liveness import STATUSES, Liveness, Status
-from p2pgan.inspect.scores import KINDS as OF_SCORES
-from p2pgan.inspect.scores import LatestScores
 from p2pgan.inspect.vectors.accounts import Accounts, Drop
 from p2pgan.inspect.vectors.exchanges import AnyVector
-from p2pgan.inspect.vectors.traffic import COUNTED, counted_in
 from p2pgan.overlay.graph import Overlay
+from p2pgan.record.history import RunHistory, figure_in
 from p2pgan.record.schema import (
     UNRECORDED,
     CheckpointSaved,
     Consensus,
-    FaultInjected,
     NodeStarted,
     NodeStopped,
     PeerJoined,
@@ -47,6 +45,9 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
+from p2pgan.record.scores import KINDS as OF_SCORES
+from p2pgan.record.traffic import COUNTED, counted_in
+from p2pgan.record.verdict import RunVerdict
 from p2pgan.types import COORDINATOR
 
 STEPS: Final = ("sent", "received", "mixed", "judged", "dropped", "discarded", "found")
@@ -74,6 +75,9 @@ PAUSE_S: Final = 60.0
 
 _BEFORE_START: Final = frozenset({"run_started", "checkpoint_restored", "fault_injected"})
 """Kinds of records that a daemon may write before it is up."""
+
+_VERDICTS: Final = 50
+"""A new verdict is kept once the records that it rests on have grown by one part in so many."""
 
 _NAN: Final = float("nan")
 
@@ -107,7 +111,8 @@ class Timeline:
         """Wall time of the last record."""
         self.started: set[str] = set()
         """Nodes whose own records are here."""
-        self.hostile: set[str] = set()
+        self.history = RunHistory()
+        self.hostile = self.history.hostile
         self.births = Rows()
         """A row for each node: the record that named it first."""
         self.vectors = Rows(
@@ -152,10 +157,11 @@ class Timeline:
         self._standing = Liveness()
         self._shown: dict[str, str] = {}
         self._accounts = Accounts()
-        self._latest = LatestScores()
+        self._verdicts: list[tuple[int, RunVerdict]] = [(0, RunVerdict())]
+        """The verdict of a live run after so many records, at the moments when it may change."""
+        self._unjudged = self._judged_in_all = 0
         self._first_rounds: dict[str, tuple[int, int, float]] = {}
         """Round, iterations and time of each node's first one since its start."""
-        self._had_losses: set[str] = set()
         self._diverged: set[str] = set()
         self._handlers = self._handlers_by_kind()
         if overlay is not None:
@@ -197,6 +203,12 @@ class Timeline:
         """When a record was written; before the first one: 0."""
         return self._times[record] if record >= 0 else 0.0
 
+    def verdict(self, end: int, *, is_live: bool = True, real_fid: float = 0) -> RunVerdict:
+        """Returns the verdict after the first `end` records; only the last may be final."""
+        if end >= self.count:
+            return self.history.verdict(is_live=is_live, real_fid=real_fid)
+        return self._verdicts[bisect_right(self._verdicts, end, key=itemgetter(0)) - 1][1]
+
     def samples_of(self, node: str, end: int) -> list[SavedSamples]:
         """The pictures that a node has saved by the first `end` records, the earliest first."""
         saved = (one for one in self.samples.get(node, {}).values() if one.record < end)
@@ -226,13 +238,24 @@ class Timeline:
             at_s = self.end_s + max(math.ulp(self.end_s), TICK_S)
         self.end_s, self.wall = at_s, record.wall
         self._times.append(at_s)
-        kind = record.kind
+        kind, node, history = record.kind, record.node, self.history
+        if self._unjudged > self._judged_in_all // _VERDICTS and kind not in (
+            "scores",
+            "evaluated",
+        ):
+            self._verdicts.append((self.count, history.verdict(is_live=True)))
+            self._unjudged, self._judged_in_all = 0, self._judged_in_all + self._unjudged
+        before = history.latest.current.get(node)
+        history.add(record)
         if (take := self._handlers.get(kind)) is not None:
             take(record.node, record.body)
         if kind not in _BEFORE_START:
             self._worked_s = at_s
         if kind in OF_SCORES:
-            self._scored(record)
+            self._scored(node, before)
+        if (node in history.diverged) != (node in self._diverged):
+            self._diverge(node)
+        self._unjudged += kind in OF_SCORES or kind == "peer_lost"
         if kind not in UNTOLD or record.node in self._standing.doubts:
             self._update_status(record)
             self.chronicle.tell(record, self.count, self.end_s)
@@ -257,7 +280,6 @@ class Timeline:
             "run_started": self._run_started,
             "node_started": self._node_started,
             "node_stopped": self._node_stopped,
-            "fault_injected": self._fault_injected,
             "checkpoint_saved": self._networks_saved,
             "scores": self._networks_saved,
             "evaluated": self._networks_saved,
@@ -354,23 +376,19 @@ class Timeline:
         self.rounds.add((self.count, self._index[node], round_, done, first, *losses, *times))
         if not self.is_virtual:
             self.round_s = (body.train_s or 0.0) if math.isnan(round_s) else round_s
-        if not all(map(math.isnan, losses)):
-            self._had_losses.add(node)
-        elif node in self._had_losses and node != COORDINATOR:
-            self._diverge(node, is_diverged=True)
 
-    def _diverge(self, node: str, *, is_diverged: bool) -> None:
-        if is_diverged != (node in self._diverged):
-            self._diverged ^= {node}
-            self.divergences.add((self.count, self._index[node], is_diverged))
-            if is_diverged and node not in self.hostile:
-                self.chronicle.tell_divergence(node, self.count, self.end_s)
+    def _diverge(self, node: str) -> None:
+        """Notes that a node has diverged, or has recovered."""
+        self._diverged ^= {node}
+        self._unjudged += 1
+        self.divergences.add((self.count, self._index[node], node in self._diverged))
+        if node in self._diverged and node not in self.hostile:
+            self.chronicle.tell_divergence(node, self.count, self.end_s)
 
     def _node_started(self, node: str, _: NodeStarted) -> None:
         self._note_restart(node)
         self.started.add(node)
         self._first_rounds.pop(node, None)
-        self._diverge(node, is_diverged=False)
 
     def _note_restart(self, node: str) -> None:
         """Only the clock of daemons goes on while a run is down."""
@@ -383,16 +401,10 @@ class Timeline:
         if body.reason != "crash":
             self.stops.add((self.count, self._index[node], body.reason == "finished"))
 
-    def _fault_injected(self, node: str, body: FaultInjected) -> None:
-        if body.fault == "attack":
-            self.hostile.add(node)
-
     def _networks_saved(self, node: str, body: CheckpointSaved | Scores) -> None:
         """Notes that a node has saved networks; a scored node saves its best ones."""
-        if isinstance(body, Scores) and body.samples:
-            self._diverge(node, is_diverged=not math.isfinite(_number(body.fid)))
         has_generator = node == COORDINATOR or self.traits.workers_generate
-        has_generator = has_generator and self.scorer not in OF_SINGLE
+        has_generator = has_generator and "d" in networks_of(self.scorer)
         if has_generator and node not in self.samples and not self.is_stand_in:
             self._picture(node, body.iterations, is_sampled=False)
 
@@ -400,17 +412,15 @@ class Timeline:
         what = self.count + 1, _whole(iterations), is_sampled
         self.pictures.add((self.count, self._index[node], *what))
 
-    def _scored(self, record: Record) -> None:
+    def _scored(self, node: str, before: Scores | None) -> None:
         """Notes new scores, and those that are left after a crash or a restart."""
-        before = self._latest.current.get(record.node)
-        self._latest.add(record)
-        body = self._latest.current.get(record.node)
+        body = self.history.latest.current.get(node)
         if body is before:
             return
         fid, ms = (None, None) if body is None else (body.fid, body.ms)
-        ms = None if self.scorer in WITHOUT_CLASSES else ms
+        ms = ms if "ms" in metrics_of(self.scorer) else None
         scored = _NAN if body is None else _whole(body.iterations)
-        self.scores.add((self.count, self._index[record.node], _number(fid), _number(ms), scored))
+        self.scores.add((self.count, self._index[node], _number(fid), _number(ms), scored))
 
     def _consensus(self, _: str, body: Consensus) -> None:
         iterations = _whole(body.iterations or 0)
@@ -494,13 +504,6 @@ class _Clock:
             self._first_s = record.time_s - self._last_s
         self._last_s = record.time_s - self._first_s
         return self._last_s
-
-
-def figure_in(tables: object, *keys: str) -> float:
-    """The positive number at `keys` in untrusted nested tables; else 0."""
-    for key in keys:
-        tables = tables.get(key) if isinstance(tables, Mapping) else None
-    return tables if isinstance(tables, int | float) and 0 < tables <= WHOLE_MAX else 0
 
 
 def _whole(value: int) -> int:

@@ -88,6 +88,19 @@ export class Curves {
   }
 }
 
+/** The first chart alone, for the first screen. */
+export function leadChart(host) {
+  const chart = new Chart(CHARTS[0]);
+  host.append(chart.figure);
+  onTheme(() => chart.build());
+  chosen.addEventListener("change", () => chart.runs && chart.show(chart.runs));
+  return (run) => {
+    chart.hadPoints &&= chart.runs?.[0] === run;
+    chart.show((chart.runs = [run]));
+    host.hidden = chart.figure.hidden;
+  };
+}
+
 class Chart {
   constructor({ name, hint, curves }) {
     this.curves = curves;

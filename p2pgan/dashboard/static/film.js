@@ -1,5 +1,6 @@
 /** One generator over time, from the same noise: of the chosen node, or else of the median one. */
 
+import { address } from "./api.js";
 import { called } from "./asking.js";
 import { element } from "./dom.js";
 import { followFilm, noSamples, sheetOf } from "./samples.js";
@@ -13,7 +14,11 @@ export class Film {
     this.title = element("h2", {}, "Samples");
     this.note = element("p", { class: "quiet" });
     this.frames = element("div", { class: "frames" });
-    host.append(element("div", { class: "head" }, this.title, this.note), this.frames);
+    this.real = element("img", { alt: "Real images" });
+    const real = element("figure", { class: "real", hidden: true }, this.real, element("figcaption", {}, "real"));
+    this.real.addEventListener("load", () => (real.hidden = false));
+    this.real.addEventListener("error", () => (real.hidden = true));
+    host.append(element("div", { class: "head" }, this.title, this.note), element("div", { class: "reel" }, this.frames, real));
     this.ask = followFilm((film) => {
       this.isAsked = false;
       this.film = film && { ...film, run: this.run };
@@ -28,6 +33,7 @@ export class Film {
     // The film stays with its node while ranks change.
     if (run.run !== this.run?.run || !ranked.includes(this.usual)) this.usual = median;
     if (run.run !== this.run?.run) [this.film, this.isAsked] = [null, run.count > 0];
+    if (run.run !== this.run?.run) this.real.parentElement.hidden = true;
     this.run = run;
     this.median = ranked.length > 2 && run.nodes.fid[median] !== null ? run.nodes.ids[median] : null;
     if (run.count) this.ask(run, index >= 0 ? index : (this.usual ?? 0));
@@ -50,6 +56,8 @@ export class Film {
       return figure;
     });
     this.frames.replaceChildren(...figures);
+    const src = frames.length && address([run.run, "real.png"]);
+    if (src && this.real.getAttribute("src") !== src) this.real.src = src;
   }
 }
 

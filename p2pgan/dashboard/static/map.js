@@ -162,7 +162,9 @@ export class OverlayMap {
     if (this.by === "status" || !known.length) return null;
     const last = known.length - 1;
     const ends = [known[Math.floor(last / 20)], known[Math.ceil(last - last / 20)]];
-    return this.by === "ms" ? ends.reverse() : ends;
+    // Scores of equal generators differ by sampling noise, so the scale spans a factor of 2 at least.
+    if (this.by === "fid") return [ends[0], Math.max(ends[1], 2 * ends[0])];
+    return this.by === "ms" ? [ends[1], Math.min(ends[0], ends[1] / 2)] : ends;
   }
 
   /** The drawing in pixels, for export. */

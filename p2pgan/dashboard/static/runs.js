@@ -1,6 +1,6 @@
 /** All runs, the newest first: searched, sorted, and two of them picked. */
 
-import { poll } from "./api.js";
+import { address, poll } from "./api.js";
 import { renew } from "./asking.js";
 import { byId, element, fill, small, td, th } from "./dom.js";
 import { go, keep, linkTo } from "./place.js";
@@ -41,7 +41,7 @@ function show(answer = told) {
   if (!told) return;
   const { runs, comparisons } = told;
   const words = search.value.toLowerCase().split(/\s+/);
-  const textOf = ({ name, about, state }) => `${name} ${about} ${STATES[state] ?? state}`.toLowerCase();
+  const textOf = ({ name, about, state, verdict }) => `${name} ${about} ${verdict} ${STATES[state] ?? state}`.toLowerCase();
   const found = runs.filter((run) => words.every((word) => textOf(run).includes(word))).sort(inOrder);
   const running = runs.filter(({ state }) => state === "running").length;
   picked = picked.filter((name) => runs.some((run) => run.name === name));
@@ -66,12 +66,17 @@ function inOrder({ [order.key]: a }, { [order.key]: b }) {
   return (a === null) - (b === null) || order.sign * rising;
 }
 
+/** The run's latest samples; the file's name keeps the browser from showing older ones. */
+const thumbnail = ({ name, picture }) =>
+  picture ? element("img", { src: address([name, "thumbnail.png"], { picture }), alt: `Samples of ${name}`, loading: "lazy" }) : "";
+
 function cells(run) {
   const { name, iterations, total } = run;
   const box = element("input", { type: "checkbox", value: name, "aria-label": `Compare ${name}` });
   return [
     th(box, element("a", { href: linkTo({ run: name }) }, name), small(run.about)),
     td(standing(run), small(run.note)),
+    td(element("span", { "data-tone": run.tone }, run.verdict), thumbnail(run)),
     td(number(run.fid), small(kindOf(run, "FID"))),
     td(number(iterations), iterations < total ? ` of ${count(total)}` : ""),
     td(number(run.nodes || null)),

@@ -1,7 +1,7 @@
 /** One run, the moment of it that is shown, and everything that draws it. */
 
 import { CARDS } from "./cards.js";
-import { Curves } from "./curves.js";
+import { Curves, leadChart } from "./curves.js";
 import { byId, calm, entitle } from "./dom.js";
 import { Legend } from "./legend.js";
 import { OverlayMap } from "./map.js";
@@ -57,7 +57,11 @@ const showWords = calm(() => {
   panel.show();
   legend.show(run);
 }, WORDS_MS);
-const showCurves = calm(() => curves.show(run.curves, run.end_s, run.is_live, run), CURVES_MS);
+const showLead = leadChart(byId("lead"));
+const showCurves = calm(() => {
+  curves.show(run.curves, run.end_s, run.is_live, run);
+  showLead(run);
+}, CURVES_MS);
 const ageMatrix = calm(() => matrix.age(run.run), MATRIX_MS);
 
 export const single = {

@@ -5,7 +5,7 @@ import { element } from "./dom.js";
 import { followMix } from "./mix.js";
 import { count, many, number, titled } from "./words.js";
 
-const TONES = { learning: "good", plateau: "good", far: "warn", flat: "warn", worse: "bad", diverged: "bad" };
+const NOISE = 1.3; // equal generators differ by up to this factor on 500 samples
 const NAMED = 3; // nodes of one trouble
 const SILENCE_MS = 5000; // a run that hangs sends no frames
 
@@ -61,6 +61,7 @@ export class Strip {
       const why = is_shared ? "all share the coordinator's generator" : fid === null ? unscored : "only one has a score";
       return { name, big: [is_shared ? "None" : "–"], note: [why] };
     }
+    if (worst.fid < NOISE * best.fid) return { name, big: ["None"], note: ["the scores differ no more than by sampling noise"] };
     return {
       name: trend === "diverged" ? "Worst of the other nodes" : name,
       big: [nodeButton(this.page, worst.id, `Node ${worst.id}`), element("small", {}, titled(` FID ${number(worst.fid)}`))],
@@ -89,13 +90,13 @@ export class Strip {
   }
 }
 
-function learning({ verdict, trend, fid, first_fid, lowest_fid, real_fid }) {
+function learning({ verdict, trend, tone, fid, first_fid, lowest_fid, real_fid }) {
   const turn = trend === "worse" && lowest_fid < first_fid ? lowest_fid : null;
   const way = [first_fid, turn, fid].filter((value) => value !== null).map(number).join(" → ");
   const none = trend === "diverged" ? "FID is not finite" : "no score";
   const real = real_fid === null ? "" : ` · real images score ${number(real_fid)}`;
   const note = [element("b", {}, titled(way ? `FID ${way}` : none)), real];
-  return { name: titled("Learning (lower FID is better)"), big: [verdict], note, tone: TONES[trend] };
+  return { name: titled("Learning (lower FID is better)"), big: [verdict], note, tone };
 }
 
 function progress({ standing, title, iterations, total, share }) {

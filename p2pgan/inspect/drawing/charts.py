@@ -21,7 +21,7 @@ from p2pgan.inspect.drawing.svg import (
     stretched,
     tick_text,
 )
-from p2pgan.inspect.text import number_text, printable
+from p2pgan.text.wording import number_text, printable
 
 DOTS_MAX: Final = 25
 """Lines with more points get no dots, which would touch."""

@@ -18,7 +18,7 @@ from p2pgan.inspect.drawing.svg import (
     percent,
     tick_text,
 )
-from p2pgan.inspect.text import count_text
+from p2pgan.text.wording import count_text
 
 LANE_PX: Final = 22
 

@@ -7,8 +7,7 @@ from typing import Any
 import msgspec
 
 from p2pgan.config.scorers import LOSS, worded
-from p2pgan.inspect.scores import LatestScores
-from p2pgan.inspect.text import RecordClock
+from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
 from p2pgan.overlay.files import from_node_link, read, to_node_link
 from p2pgan.overlay.graph import Overlay
@@ -26,6 +25,7 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
+from p2pgan.record.scores import LatestScores
 
 Pair = tuple[str, str]
 """Two nodes joined by an edge, in the order of their ids as text."""

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import chain, islice
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from p2pgan.config.toml import flat
 from p2pgan.errors import P2PGanError
@@ -23,7 +23,7 @@ from p2pgan.inspect.exports.trackers import End, Target, Tracked, Tracker
 from p2pgan.record.order import in_time
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import Log, RunDirectory, event_files
-from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RunStarted
+from p2pgan.record.schema import Record
 from p2pgan.text.escaping import printable
 
 LOOK_S: Final = 1.0
@@ -62,9 +62,7 @@ class Feed:
         self._followers: dict[Path, Follower] = {}
         self._tracker: Tracker | None = None
         self._first: Record | None = None
-        self._config: dict[str, Any] = {}
-        self._ends: dict[str, str] = {}
-        """Why each node has stopped; empty for one that has not."""
+        self._history = self._series.history
 
     @property
     def is_over(self) -> bool:
@@ -72,7 +70,7 @@ class Feed:
         log = self._source.log
         if isinstance(log, RunDirectory) and log.events in self._followers:
             return log.summary.is_file()
-        return bool(self._ends) and not self._series.living
+        return bool(self._history.ends) and not self._series.living
 
     def look(self) -> None:
         """Sends what is new.
@@ -89,8 +87,13 @@ class Feed:
         self._send(self._series.over_nodes(is_last=is_over))
         if self._tracker is None and self._first is not None:
             self._say(f"{self._target.name}: the log has no round or score to send")
-        is_whole = set(self._ends.values()) - {""} == {"finished"}
-        self.leave("running" if not is_over else "finished" if is_whole else "stopped")
+        said = self._history.verdict()
+        if is_over and self._tracker is not None and said.fid:
+            with self._client():
+                self._tracker.note(str(said))
+        self.leave(
+            "running" if not is_over else "finished" if said.standing == "finished" else "stopped"
+        )
 
     def leave(self, end: End = "running") -> None:
         """Closes the tracker's run, if it is open. Raises as `look`."""
@@ -107,13 +110,6 @@ class Feed:
         for record in heapq.merge(*news, key=in_time):
             if self._first is None or record.wall < self._first.wall:
                 self._first = record
-            match record.body:
-                case RunStarted():
-                    self._config = record.body.config
-                case NodeStarted():
-                    self._ends[record.node] = ""
-                case NodeStopped():
-                    self._ends[record.node] = record.body.reason
             yield record
 
     def _send(self, points: Iterator[MetricPoint]) -> None:
@@ -128,7 +124,7 @@ class Feed:
         assert self._first is not None
         name = "-".join(filter(None, [self._first.run, self._source.node]))
         digest = hashlib.sha256(f"{name} {self._first.wall}".encode()).hexdigest()
-        settings = flat(self._config).items()
+        settings = flat(self._history.settings).items()
         config = {key: _without_folders(value) for key, value in settings if key not in UNSENT}
         return Tracked(digest[:16], name, config, self._source.folder)
 

@@ -3,11 +3,12 @@
 import math
 from array import array
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from statistics import fmean
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
+from p2pgan.config.scorers import LOSS, worded
 from p2pgan.inspect.liveness import Liveness
+from p2pgan.record.history import RunHistory
 from p2pgan.record.rundir import Log, RunDirectory, check_node_id
 from p2pgan.record.schema import (
     Consensus,
@@ -18,14 +19,11 @@ from p2pgan.record.schema import (
     SamplesSaved,
     Scores,
 )
+from p2pgan.record.scores import spread
 from p2pgan.types import COORDINATOR
 
-OVER_NODES: Final[Mapping[str, Callable[[Iterable[float]], float]]] = {
-    "mean": fmean,
-    "lowest": min,
-    "highest": max,
-}
-"""The aggregates over all nodes."""
+OVER_NODES: Final = {"mean": "mean", "lowest": "min", "highest": "max"}
+"""The aggregates over the nodes that count, each with its field of `Spread`."""
 
 _PNG: Final = b"\x89PNG\r\n\x1a\n"
 
@@ -38,8 +36,8 @@ class MetricPoint(NamedTuple):
     name: str
     step: int
     wall_s: float
-    value: float | bytes
-    """A number, or a PNG file."""
+    value: float | bytes | str
+    """A number, a PNG file, or the verdict."""
 
 
 class Series:
@@ -47,7 +45,7 @@ class Series:
 
     def __init__(self, log: Log, *, has_samples: bool = True) -> None:
         self._log, self._has_samples = log, has_samples
-        self._standing = Liveness()
+        self._standing, self.history = Liveness(), RunHistory()
         self._reached: dict[str, int] = {}
         """Iterations of each node."""
         self._waiting: defaultdict[tuple[int, str], array[float]] = defaultdict(lambda: array("d"))
@@ -70,6 +68,7 @@ class Series:
         """
         for record in records:
             self._standing.add(record)
+            self.history.add(record)
             match body := record.body:
                 case NodeStarted():
                     self._reached.setdefault(record.node, 0)
@@ -77,20 +76,8 @@ class Series:
                     self._reached[record.node] = body.iterations
                     found = {"loss/discriminator": body.loss_d, "loss/generator": body.loss_g}
                     yield from self._of_node(record, body.iterations, found)
-                case Evaluated():
-                    group = "score" if body.after is None else f"score_after_{body.after}"
-                    loss = math.nan if body.fid is None else body.fid
-                    found = {f"{group}/loss": loss, f"{group}/accuracy": body.ms}
-                    yield from self._of_node(record, body.iterations, found)
                 case Scores():
-                    group = "score" if body.after is None else f"score_after_{body.after}"
-                    names = ("fid", "ms", "fid_all", "epsilon")
-                    found = {f"{group}/{name}": getattr(body, name) for name in names}
-                    if body.fid is None:  # diverged: the mean of the rest would flatter the run
-                        found |= dict.fromkeys((f"{group}/fid", f"{group}/ms"), math.nan)
-                    if body.fid_all is None and body.nodes_all:
-                        found[f"{group}/fid_all"] = math.nan
-                    yield from self._of_node(record, body.iterations, found)
+                    yield from self._of_node(record, body.iterations, _scores(body))
                 case Consensus():
                     yield from self._consensus(body, record.wall.timestamp())
                 case SamplesSaved() if self._has_samples and (png := self._picture(body)):
@@ -109,10 +96,9 @@ class Series:
         passed = min((self._reached[node] for node in leaders), default=0)
         for step, name in sorted(key for key in self._waiting if is_last or key[0] < passed):
             numbers, self._summed[name] = self._waiting.pop((step, name)), step
-            values = dict(zip(numbers[::3], numbers[2::3], strict=True)).values()
-            wall_s, has_nan = max(numbers[1::3]), any(map(math.isnan, values))
-            for of, over in OVER_NODES.items():
-                yield MetricPoint(of, name, step, wall_s, math.nan if has_nan else over(values))
+            over = spread([*dict(zip(numbers[::3], numbers[2::3], strict=True)).values()])
+            for of, field in OVER_NODES.items():
+                yield MetricPoint(of, name, step, max(numbers[1::3]), getattr(over, field))
 
     def _of_node(
         self, record: Record, step: int, found: Mapping[str, float | None]
@@ -121,7 +107,7 @@ class Series:
         number = self._numbers.setdefault(record.node, len(self._numbers))
         for name, value in found.items():
             if value is not None:
-                if step > self._summed.get(name, -1):
+                if step > self._summed.get(name, -1) and record.node not in self.history.hostile:
                     self._waiting[step, name].extend((number, wall_s, value))
                 if not math.isnan(value):
                     yield MetricPoint(of, name, step, wall_s, value)
@@ -149,3 +135,15 @@ class Series:
 def _of(node: str) -> str:
     check_node_id(node, at="node of a record")
     return f"nodes/{node}"
+
+
+def _scores(body: Scores) -> dict[str, float | None]:
+    """A record's scores by the names of their curves; NaN stands for a diverged one."""
+    found = {name: getattr(body, name) for name in ("fid", "ms", "fid_all", "epsilon")}
+    if body.fid is None:
+        found |= {"fid": math.nan, "ms": None if isinstance(body, Evaluated) else math.nan}
+    if body.fid_all is None and body.nodes_all:
+        found["fid_all"] = math.nan
+    scorer = LOSS if isinstance(body, Evaluated) else ""
+    group = "score" if body.after is None else f"score_after_{body.after}"
+    return {f"{group}/{name}": value for name, value in worded(found, scorer).items()}

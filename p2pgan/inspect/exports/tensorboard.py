@@ -63,7 +63,10 @@ class EventFiles:
         return sum(map(len, events.values()))
 
 
-def _content(value: float | bytes) -> dict[str, Any]:
+def _content(value: float | bytes | str) -> dict[str, Any]:
+    if isinstance(value, str):
+        text = {"dtype": "DT_STRING", "string_val": [value.encode()]}
+        return {"tensor": text, "metadata": {"plugin_data": {"plugin_name": "text"}}}
     if not isinstance(value, bytes):
         return {"simple_value": value}
     width, height, _, color = struct.unpack_from(">IIBB", value, 16)

@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pgan.config.scorers import LOSS, titles_of, worded
+from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.terminal.sentences import weight_of, words
 from p2pgan.inspect.terminal.tail import fields_of
-from p2pgan.inspect.text import RecordClock, natural
 from p2pgan.inspect.vectors.accounts import REPEATED
 from p2pgan.inspect.vectors.exchanges import AnyVector
 from p2pgan.record.rundir import Log, skimmed
@@ -37,6 +37,7 @@ from p2pgan.record.schema import (
     VectorSent,
     encode,
 )
+from p2pgan.text.wording import natural
 
 NODES, FID, MS, CONSENSUS = 1, 2, 3, 4
 """Groups of lanes, which the format takes for processes."""

@@ -5,6 +5,7 @@ Each client finds its server and credentials in its own files and environment va
 
 import json
 import re
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -46,6 +47,9 @@ class Tracker(Protocol):
     def write(self, points: Sequence[MetricPoint]) -> None:
         """Takes further points of the log, which is sent from its beginning."""
 
+    def note(self, verdict: str) -> None:
+        """Takes the verdict on a run that has ended."""
+
     def close(self, end: End) -> None:
         """Flushes and ends the run."""
 
@@ -66,6 +70,9 @@ class TensorBoard:
 
     def write(self, points: Sequence[MetricPoint]) -> None:
         self._files.write(points)
+
+    def note(self, verdict: str) -> None:
+        self._files.write([MetricPoint("mean", "verdict", 0, time.time(), verdict)])
 
     def close(self, end: End) -> None:
         """Nothing is buffered."""
@@ -124,6 +131,9 @@ class WeightsAndBiases:
             self._run.log({"iterations": step, **rows[step]})
         self._run.summary[self.STEPS] = json.dumps(self._steps)
 
+    def note(self, verdict: str) -> None:
+        self._run.summary["verdict"] = verdict
+
     def close(self, end: End) -> None:
         self._run.finish(exit_code=255 if end == "stopped" else 0)  # its own code for Ctrl-C
 
@@ -165,6 +175,9 @@ class MLflow:
             else:
                 metrics.append(Metric(key, point.value, round(point.wall_s * 1000), point.step))
         self._client.log_batch(self._id, metrics=metrics)
+
+    def note(self, verdict: str) -> None:
+        self._client.set_tag(self._id, "verdict", verdict)
 
     def close(self, end: End) -> None:
         if end in self.STATUSES:

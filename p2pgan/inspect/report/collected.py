@@ -12,12 +12,11 @@ from typing import Final, TypeVar
 import msgspec
 from markupsafe import Markup
 
+from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.drawing.charts import sheet
 from p2pgan.inspect.pictures import file_inside
 from p2pgan.inspect.report.figures import Lanes
 from p2pgan.inspect.report.pace import Pace
-from p2pgan.inspect.text import RecordClock, natural
-from p2pgan.inspect.vectors.traffic import MeasuredTraffic
 from p2pgan.record.schema import (
     Consensus,
     Record,
@@ -26,6 +25,8 @@ from p2pgan.record.schema import (
     SamplesSaved,
     VectorMixed,
 )
+from p2pgan.record.traffic import MeasuredTraffic
+from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR
 
 
@@ -55,8 +56,6 @@ class ReportData:
         self.distances: dict[str, float] = {}
         """Each generator's latest distance from the mean."""
         self.last: datetime | None = None
-        self.real_fids: list[float] = []
-        """The FID of real images, from each log that has it."""
 
     def add(self, record: Record) -> None:
         """Takes the next record, in the order of wall time."""
@@ -67,8 +66,6 @@ class ReportData:
         match body:
             case RunStarted():
                 self.versions, self.commit = self.versions or body.versions, body.commit
-                if body.real_fid is not None and math.isfinite(body.real_fid):
-                    self.real_fids.append(body.real_fid)
             case RoundFinished() if record.node != COORDINATOR or body.loss_g is not None:
                 self.losses[body.iterations][record.node] = body.loss_d, body.loss_g
             case VectorMixed() if body.staleness_rounds is not None:

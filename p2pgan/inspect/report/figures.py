@@ -1,6 +1,5 @@
 """The report's figures: incident timeline, charts, overlay map and exchange matrix."""
 
-import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
@@ -9,9 +8,9 @@ import msgspec
 from markupsafe import Markup
 from msgspec.structs import replace
 
-from p2pgan.config.scorers import OF_SINGLE, titles_of
+from p2pgan.config.scorers import networks_of, titles_of
 from p2pgan.errors import OverlayError
-from p2pgan.inspect.drawing.charts import Line, Point, bars, heat_map, line_chart
+from p2pgan.inspect.drawing.charts import Line, bars, heat_map, line_chart
 from p2pgan.inspect.drawing.overlay_map import CROWD, Mark, State, overlay_map, shape
 from p2pgan.inspect.drawing.svg import LEVELS, Levels, element, swatch
 from p2pgan.inspect.drawing.timeline import (
@@ -25,17 +24,14 @@ from p2pgan.inspect.drawing.timeline import (
     timeline,
 )
 from p2pgan.inspect.report.pace import Pace, either
+from p2pgan.inspect.run_charts import CurveChart, curve_charts, line_of
 from p2pgan.inspect.summary import (
-    ConsensusPoint,
     Curves,
     NodeSummary,
     RunSummary,
-    ScorePoint,
-    Spread,
     spread,
 )
 from p2pgan.inspect.terminal.sentences import Narrator, sentence
-from p2pgan.inspect.text import count_text, figure_text, natural, number_text
 from p2pgan.inspect.troubles import FAILURES
 from p2pgan.inspect.vectors.exchanges import VectorTally
 from p2pgan.overlay import files
@@ -55,6 +51,7 @@ from p2pgan.record.schema import (
     Record,
     SumFailed,
 )
+from p2pgan.text.wording import count_text, figure_text, natural, number_text
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
@@ -241,27 +238,22 @@ def charts(curves: Curves, losses: Losses, nodes: int, pace: Pace | None = None)
 
     With `pace`, each is there by time as well as by iterations.
     """
-    scores, distances = curves.scores, curves.consensus if nodes > 1 else []
-    fid = [Line(name="mean", points=_spreads(scores, lambda point: point.fid, log=True))]
-    ms = [Line(name="mean", points=_spreads(scores, lambda point: point.ms))]
-    apart = _of_both(_values(distances, lambda p: p.g), _values(distances, lambda p: p.d))
-    trained, titles = _of_both(_means(losses, 1), _means(losses, 0)), titles_of(curves.scorer)
-    if curves.scorer in OF_SINGLE:
-        apart, trained = ([replace(lines[0], name="network")] for lines in (apart, trained))
-    drawn = [
-        (titles["fid"], "lower is better; logarithmic", fid, _is_timed(scores)),
-        (titles["ms"], "higher is better", ms, _is_timed(scores)),
-        ("Consensus distance", "0: all are equal", apart, _is_timed(distances)),
-        ("Losses", "of a round", trained, False),
+    is_timed = any(point.time_s is not None for point in curves.scores or curves.consensus)
+    trained = [
+        line_of(name, [(made, _mean(losses[made], net)) for made in sorted(losses)], series)
+        for series, (net, name) in enumerate(networks_of(curves.scorer).items(), 1)
     ]
+    of_run = curve_charts(curves, by_time=is_timed)[: None if nodes > 1 else -1]
     return [
         Chart(
             title=title,
-            hint=hint,
-            svg=on_both_axes(title, shown, pace, is_timed=is_timed, log=lines is fid),
+            hint=hint + "; logarithmic" * log,
+            svg=on_both_axes(
+                title, shown, pace, is_timed=is_timed and lines is not trained, log=log
+            ),
             lines=[line.name for line in shown] if len(lines) > 1 else [],
         )
-        for title, hint, lines, is_timed in drawn
+        for title, hint, lines, log in (*of_run, CurveChart("Losses", "of a round", trained))
         if (shown := [line for line in lines if line.points])
     ]
 
@@ -294,46 +286,8 @@ def on_both_axes(
     return either(chart("iterations"), chart(pace.time_name, pace.times_s))
 
 
-def _means(losses: Losses, net: int) -> list[Point]:
-    return [
-        Point(x=made, y=mean)
-        for made, of_nodes in sorted(losses.items())
-        if math.isfinite(mean := spread([pair[net] for pair in of_nodes.values()]).mean)
-    ]
-
-
-def _of_both(g: Sequence[Point], d: Sequence[Point]) -> list[Line]:
-    pairs = zip(NETWORKS, (g, d), strict=True)
-    return [Line(name=name, points=points, series=n) for n, (name, points) in enumerate(pairs, 1)]
-
-
-def _spreads(
-    points: Iterable[ScorePoint], value: Callable[[ScorePoint], Spread], *, log: bool = False
-) -> list[Point]:
-    return [
-        Point(x=_x(point), y=of.mean, low=of.min, high=of.max)
-        for point in points
-        if math.isfinite((of := value(point)).mean) and (of.min > 0 or not log)
-    ]
-
-
-def _values(
-    points: Iterable[ConsensusPoint], value: Callable[[ConsensusPoint], float | None]
-) -> list[Point]:
-    return [
-        Point(x=_x(point), y=y)
-        for point in points
-        if (y := value(point)) is not None and math.isfinite(_x(point))
-    ]
-
-
-def _x(point: ScorePoint | ConsensusPoint) -> float:
-    x = point.iterations if point.time_s is None else point.time_s
-    return math.nan if x is None else x
-
-
-def _is_timed(points: Sequence[ScorePoint] | Sequence[ConsensusPoint]) -> bool:
-    return any(point.time_s is not None for point in points)
+def _mean(of_nodes: Mapping[str, tuple[float | None, float | None]], net: str) -> float:
+    return spread([pair["dg".index(net)] for pair in of_nodes.values()]).mean
 
 
 STATES: Mapping[State, str] = {

@@ -14,10 +14,10 @@ from p2pgan.inspect.drawing.charts import Line, Point, heat_map, line_chart
 from p2pgan.inspect.drawing.svg import Levels
 from p2pgan.inspect.report.figures import ReportFigure, on_both_axes
 from p2pgan.inspect.report.pace import Pace
-from p2pgan.inspect.text import figure_text, names_text, number_text
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.inspect.vectors.mixing import Mixing, mixing_of
 from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.text.wording import figure_text, names_text, number_text
 from p2pgan.types import Net
 
 NETWORKS: dict[Net, str] = {"G": "generators", "D": "discriminators"}

@@ -17,11 +17,9 @@ import msgspec
 from markupsafe import Markup
 
 from p2pgan.config.run import RunConfig
-from p2pgan.config.scorers import OF_SINGLE, titles_of
+from p2pgan.config.scorers import Metric, metrics_of, networks_of, titles_of
 from p2pgan.config.toml import RUN_TABLE, flat
 from p2pgan.errors import P2PGanError
-from p2pgan.inspect.progress import mean_fid
-from p2pgan.inspect.recognition import FORGOTTEN
 from p2pgan.inspect.report.collected import ReportData, of_the_end, over_time
 from p2pgan.inspect.report.figures import (
     charts,
@@ -31,14 +29,16 @@ from p2pgan.inspect.report.figures import (
     time_line,
 )
 from p2pgan.inspect.report.mixed import mixed
-from p2pgan.inspect.report.verdict import diverged_of, learning, state_of, verdict
-from p2pgan.inspect.summary import RunSummary, summarise
-from p2pgan.inspect.text import bytes_text, count_text, duration_text, figure_text, like, printable
+from p2pgan.inspect.report.verdict import diverged_of, state_of, verdict
+from p2pgan.inspect.summary import RunSummary, result_of, summarise
 from p2pgan.inspect.vectors.exchanges import VectorTally
-from p2pgan.inspect.vectors.traffic import kinds_table
+from p2pgan.record.history import figure_in
 from p2pgan.record.parts import is_there
+from p2pgan.record.recognition import FORGOTTEN
 from p2pgan.record.rundir import Log, RunDirectory
+from p2pgan.record.traffic import kinds_table
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.wording import bytes_text, count_text, duration_text, figure_text, like, printable
 from p2pgan.types import COORDINATOR
 
 # --------------------------------------------------------------------------------------------------
@@ -102,28 +102,26 @@ class Tile(msgspec.Struct, frozen=True, kw_only=True):
 def tiles(summary: RunSummary, result: Mapping[str, Any], collected: ReportData) -> list[Tile]:
     """The headline figures that are known; `result` is `summary.json` or empty."""
     found = []
+    metrics = metrics_of(summary.scorer) | {"fid_all": Metric("fid_all", "FID (all)", "lower")}
     for name, score in summary.scores.items():
-        if name == "ms" and not summary.has_ms:
+        if name not in metrics:
             continue
-        notes = [BETTER[name], *([f"scorer: {summary.scorer}"] if summary.scorer else [])]
+        notes = [metrics[name].better, *([f"scorer: {summary.scorer}"] if summary.scorer else [])]
         if math.isnan(score["mean"]):
             notes.append(_diverged_note(summary))
         if score["std"] > 0:
             notes.append(f"nodes: {figure_text(score['min'])} to {figure_text(score['max'])}")
-        if (real := _number(result, "real", name)) is not None and _number(
-            result, "real", "samples"
-        ):
+        if (real := figure_in(result, "real", name)) and figure_in(result, "real", "samples"):
             notes.append(f"real images: {figure_text(real)}")
         mean = figure_text(score["mean"])
         deviation = like(score["std"], mean) if score["std"] > 0 else ""
-        title = titles_of(summary.scorer).get(name, "FID (all)")
-        found.append(Tile(name=title, value=mean, deviation=deviation, notes=notes))
+        found.append(Tile(name=metrics[name].title, value=mean, deviation=deviation, notes=notes))
     last = summary.curves.consensus[-1] if summary.curves.consensus else None
-    g = last.g if last else _number(result, "consensus", "g")
-    d = last.d if last else _number(result, "consensus", "d")
+    g = last.g if last else figure_in(result, "consensus", "g") or None
+    d = last.d if last else figure_in(result, "consensus", "d") or None
     if g is not None and len(summary.nodes) > 1:
         notes = ["of generators, 0: all are equal", f"discriminators: {figure_text(d)}"]
-        notes = ["0: all are equal"] if summary.scorer in OF_SINGLE else notes
+        notes = notes if "d" in networks_of(summary.scorer) else ["0: all are equal"]
         found.append(Tile(name="Consensus distance", value=figure_text(g), notes=notes))
     if summary.sent:
         each = summary.bytes_sent / len(summary.nodes)
@@ -151,13 +149,6 @@ def _diverged_note(summary: RunSummary) -> str:
     return f"{'all' if diverged == scored else f'{diverged:,} of'} {scored:,} nodes have diverged"
 
 
-def _number(result: Mapping[str, Any], table: str, key: str) -> float | None:
-    """A number in an untrusted `summary.json`."""
-    below = result.get(table)
-    value = below.get(key) if isinstance(below, dict) else None
-    return float(value) if isinstance(value, int | float) else None
-
-
 SHEETS: Final = ("static/theme.css", "static/drawing.css", "report/templates/report.css")
 """The page's style sheets, within `p2pgan/inspect`."""
 
@@ -175,9 +166,8 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
     """
     collected, vectors = ReportData(), VectorTally()
     summary = summarise(log, collected, vectors=vectors)
-    result, tables = _result(log), _tables(log) or collected.traffic.config
+    result, tables = result_of(log), _tables(log) or collected.traffic.config
     stands = verdict(summary, collected.last, now, is_over=bool(result))
-    real_fid = mean_fid(collected.real_fids) or _number(result, "real", "fid")
     has_log = vectors.writers
     states = {
         node.node: state_of(node, stands.standing, has_log=node.node in has_log)
@@ -192,17 +182,12 @@ def report(log: Log, now: datetime, meanings: Mapping[str, str]) -> str:
         summary=summary,
         titles=titles_of(summary.scorer),
         verdict=stands,
-        learning=learning(summary, real_fid, stands.standing),
         states=states,
         now=now,
         tiles=tiles(summary, result, collected),
         map=nodes_map(log, summary, states, vectors, spokes),
         has_axes=pace.is_known,
-        charts=[
-            chart
-            for chart in charts(summary.curves, collected.losses, len(summary.nodes), pace)
-            if summary.has_ms or chart.title != titles_of(summary.scorer)["ms"]
-        ],
+        charts=charts(summary.curves, collected.losses, len(summary.nodes), pace),
         matrix=exchanges_map(vectors, spokes),
         grid=grid,
         pictures=[] if grid or not folder else of_the_end(folder),
@@ -232,16 +217,8 @@ def _again(log: Log, tables: Mapping[str, Any]) -> str | None:
     return f"p2pgan {command} --config {shell_word(log.path.name)}/run.toml"
 
 
-def _result(log: Log) -> dict[str, Any]:
-    """`summary.json`; empty where there is none yet, or none that can be read."""
-    try:
-        return log.read_summary() if isinstance(log, RunDirectory) else {}
-    except P2PGanError:
-        return {}
-
-
 def _tables(log: Log) -> dict[str, Any]:
-    """`run.toml`; empty as `_result`."""
+    """`run.toml`; empty where none can be read."""
     try:
         return log.read_run_toml() if isinstance(log, RunDirectory) else {}
     except P2PGanError:

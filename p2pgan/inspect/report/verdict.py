@@ -2,23 +2,17 @@
 
 import math
 from datetime import datetime
-from typing import Final, Literal
+from typing import Final
 
 import msgspec
 
-from p2pgan.config.scorers import titles_of
 from p2pgan.inspect.drawing.overlay_map import State
-from p2pgan.inspect.progress import Trend, in_steps, trend, trend_text
+from p2pgan.inspect.summary import SILENT_AFTER_S as SILENT_AFTER_S
 from p2pgan.inspect.summary import NodeSummary, RunSummary
-from p2pgan.inspect.text import count_text, figure_text
+from p2pgan.record.verdict import RunStatus as RunStatus
+from p2pgan.record.verdict import Trend
+from p2pgan.text.wording import count_text
 from p2pgan.types import COORDINATOR
-
-RunStatus = Literal["finished", "stopped", "running", "silent", "empty"]
-"""`finished`: all surviving nodes completed; `stopped`: ended early; `silent`: the log breaks off;
-`empty`: no records."""
-
-SILENT_AFTER_S: Final = 120.0
-"""An unfinished run counts as running while its last record is younger than this."""
 
 TITLES: Final[dict[RunStatus, str]] = {
     "finished": "Finished",
@@ -41,7 +35,9 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 def verdict(summary: RunSummary, last: datetime | None, now: datetime, *, is_over: bool) -> Verdict:
     """The state of a run whose last record is from `last`; `is_over`: it has a summary file."""
     silent_s = (now - last).total_seconds() if last else 0.0
-    standing = _standing(summary, is_live=not is_over and silent_s < SILENT_AFTER_S)
+    standing = summary.verdict.standing
+    if standing in ("running", "silent"):
+        standing = "running" if not is_over and silent_s < SILENT_AFTER_S else "silent"
     return Verdict(standing=standing, title=TITLES[standing], told=_told(standing, summary, last))
 
 
@@ -55,25 +51,15 @@ class Learning(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def learning(summary: RunSummary, real_fid: float | None, standing: RunStatus) -> Learning | None:
-    """`None` for a run without scores."""
-    diverged, scored = diverged_of(summary)
-    if not scored:
-        return None
-    curve = [(point.iterations, point.fid.mean) for point in summary.curves.scores]
-    fids = in_steps([point for point in curve if math.isfinite(point[1])])
-    tendency = "diverged" if diverged else trend(fids, real_fid)
-    title = trend_text(tendency, is_over=standing != "running", has_sound=diverged < scored)
-    told = ""
-    if fids and not diverged:
-        way = " → ".join(map(figure_text, [fids[0], *fids[1:][-1:]]))
-        real = f"; real images score {figure_text(real_fid)}" if real_fid else ""
-        told = f"{titles_of(summary.scorer)['fid']} {way}{real}"
-    return Learning(trend=tendency, title=title, told=told)
+    """The summary's verdict, which has the other arguments too; `None` for a run without scores."""
+    del real_fid, standing
+    said = summary.verdict
+    return Learning(trend=said.trend, title=said.title, told=said.detail) if said.fid else None
 
 
 def diverged_of(summary: RunSummary) -> tuple[int, int]:
     """How many nodes have diverged, and how many have scores."""
-    fids = [node.fid for node in summary.nodes if node.is_scored]
+    fids = [node.fid for node in summary.counted]
     return sum(fid is None or not math.isfinite(fid) for fid in fids), len(fids)
 
 
@@ -88,17 +74,6 @@ def state_of(node: NodeSummary, standing: RunStatus, *, has_log: bool) -> State:
     if node.stopped == "crash":
         return "gone"
     return "ended" if node.stopped == "finished" else "stopped"
-
-
-def _standing(summary: RunSummary, *, is_live: bool) -> RunStatus:
-    if not summary.records:
-        return "empty"
-    reasons = {node.stopped for node in _workers(summary) if node.rounds or node.stopped}
-    if None in reasons or not reasons:
-        if is_live:
-            return "running"
-        return "finished" if "finished" in reasons else "silent"
-    return "finished" if reasons <= {"finished", "crash"} else "stopped"
 
 
 def _told(standing: RunStatus, summary: RunSummary, last: datetime | None) -> str:

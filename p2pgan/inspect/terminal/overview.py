@@ -2,16 +2,17 @@
 
 import math
 import statistics
+import textwrap
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from p2pgan.config.run import partition_of
-from p2pgan.config.scorers import LOSS, OF_SINGLE, titles_of
+from p2pgan.config.scorers import metrics_of, networks_of, titles_of
 from p2pgan.inspect.summary import NodeSummary, RunSummary
 from p2pgan.inspect.terminal.tables import quality_lines, table
-from p2pgan.inspect.text import (
+from p2pgan.text.wording import (
     bytes_text,
     count_text,
     duration_text,
@@ -25,6 +26,7 @@ NODES_MAX: Final = 20
 """With more nodes, only the extremes are shown by default."""
 
 WARNING: Final = "warning: "
+_INDENT: Final = " " * 10
 
 
 class Column(NamedTuple):
@@ -106,10 +108,12 @@ def _standing(nodes: Sequence[NodeSummary]) -> str:
 
 def _scores(summary: RunSummary) -> Iterator[str]:
     samples = next((spread["samples"] for spread in summary.scores.values()), 0)
-    titles = titles_of(summary.scorer)
-    told = {"fid": (titles["fid"], "lower is better")}
-    if summary.has_ms:
-        told["ms"] = (titles["ms"], "higher is better")
+    if summary.verdict.fid and samples:
+        yield f"{'verdict':<10}{summary.verdict.title}"
+        yield from textwrap.wrap(
+            summary.verdict.remedy, 80, initial_indent=_INDENT, subsequent_indent=_INDENT
+        )
+    told = {key: (one.title, one.better) for key, one in metrics_of(summary.scorer).items()}
     if not samples:  # stand-ins for networks generate no images
         told = {"fid": ("distance", "from the mean of all optima")}
     for name, (title, meaning) in told.items():
@@ -119,12 +123,14 @@ def _scores(summary: RunSummary) -> Iterator[str]:
     if (of_all := summary.scores.get("fid_all")) is not None:
         whose = f"{of_all['images']:,} test images of {of_all['nodes']} nodes"
         yield f"{'FID (all)':<10}{_spread(summary, 'fid_all')} (against {whose})"
+    if summary.scores and summary.hostile:
+        yield f"{'hostile':<10}{names_text(summary.hostile)}, in no mean"
     if summary.scores and samples and summary.scorer:
         yield f"{'scorer':<10}{printable(summary.scorer)}"
     if summary.curves.consensus:
         last = summary.curves.consensus[-1]
         both = f"of G {figure_text(last.g)}, of D {figure_text(last.d)}"
-        told_of = figure_text(last.g) if summary.scorer in OF_SINGLE else both
+        told_of = both if "d" in networks_of(summary.scorer) else figure_text(last.g)
         yield f"{'consensus':<10}distance {told_of}"
     if summary.quality is not None:
         yield from quality_lines(summary.quality)
@@ -137,7 +143,7 @@ def _spread(summary: RunSummary, name: str) -> str:
         return "not finite"
     if not spread["std"]:
         return f"{figure_text(spread['mean'])} of each node"
-    (least, one), (most, other) = _ends([n for n in summary.nodes if n.is_scored], column)
+    (least, one), (most, other) = _ends(summary.counted, column)
     return (
         f"{figure_text(spread['mean'])} ± {figure_text(spread['std'])}, "
         f"{figure_text(least)} (`{printable(one)}`) to {figure_text(most)} (`{printable(other)}`)"
@@ -214,7 +220,8 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
     nodes = summary.nodes
     if not nodes:
         return ""
-    titles = {**titles_of(LOSS), "loss_g": "training loss"} if summary.scorer in OF_SINGLE else {}
+    titles = titles_of(summary.scorer)
+    titles |= {} if "d" in networks_of(summary.scorer) else {"loss_g": "training loss"}
     columns = [
         column._replace(title=titles.get(column.field, column.title))
         for column in COLUMNS

@@ -7,14 +7,15 @@ from typing import Any, Literal
 import msgspec
 
 from p2pgan.errors import RecordError
+from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.terminal.sentences import words
 from p2pgan.inspect.terminal.tail import fields_of
-from p2pgan.inspect.text import RecordClock, printable
 from p2pgan.inspect.vectors.accounts import REPEATED
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
 from p2pgan.record.rundir import Log, records_of, skimmed
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, VectorDropped, VectorSent
 from p2pgan.text.escaping import shell_word
+from p2pgan.text.wording import printable
 
 Fate = Literal["mixed", "judged", "discarded", "dropped", "held", "on_way", "refused"]
 """The outcome as `Edge` counts it; `refused` is for kinds without individual records."""

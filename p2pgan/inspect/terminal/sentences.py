@@ -9,10 +9,10 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Literal
 
+from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.liveness import Liveness
-from p2pgan.inspect.recognition import FORGOTTEN
 from p2pgan.inspect.terminal.tail import fields_of, head_of, plain
-from p2pgan.inspect.text import RecordClock, bytes_text, count_text, number_text, printable
+from p2pgan.record.recognition import FORGOTTEN
 from p2pgan.record.schema import (
     FaultInjected,
     LinkChanged,
@@ -21,6 +21,7 @@ from p2pgan.record.schema import (
     PeerLost,
     Record,
 )
+from p2pgan.text.wording import bytes_text, count_text, number_text, printable
 from p2pgan.types import COORDINATOR
 
 Weight = Literal["warning", "news", "progress", "detail"]

@@ -5,20 +5,12 @@ from typing import Final
 
 import msgspec
 
-from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of
+from p2pgan.config.scorers import metrics_of
+from p2pgan.inspect.clock import RecordClock
 from p2pgan.inspect.summary import NodeSummary, RunSummary, summarise
 from p2pgan.inspect.terminal.sentences import REFUSALS, Narrator, Weight, weight_of, words
 from p2pgan.inspect.terminal.tables import table
 from p2pgan.inspect.terminal.tail import check_nodes, fields_of
-from p2pgan.inspect.text import (
-    RecordClock,
-    bytes_text,
-    count_text,
-    figure_text,
-    names_text,
-    natural,
-    printable,
-)
 from p2pgan.inspect.vectors.exchanges import Edge, VectorTally
 from p2pgan.record.rundir import Log
 from p2pgan.record.schema import (
@@ -38,6 +30,14 @@ from p2pgan.record.schema import (
     VectorDropped,
     VectorReceived,
     VectorSent,
+)
+from p2pgan.text.wording import (
+    bytes_text,
+    count_text,
+    figure_text,
+    names_text,
+    natural,
+    printable,
 )
 
 TOGETHER_S: Final = 1.0
@@ -287,10 +287,10 @@ def story_lines(story: NodeStory) -> list[tuple[str, Weight]]:
     head = f"node {node.node} of run {story.run}: {made}, {node.ending}"
     lines: list[tuple[str, Weight]] = [(printable(head), "news")]
     if node.is_scored:
-        titles = titles_of(story.scorer)
-        ms = "" if story.scorer in WITHOUT_CLASSES else f", {titles['ms']} {figure_text(node.ms)}"
+        metrics = metrics_of(story.scorer).items()
+        scores = ", ".join(f"{one.title} {figure_text(getattr(node, key))}" for key, one in metrics)
         by = f", scored by `{printable(story.scorer)}`" if story.scorer else ""
-        lines.append((f"{titles['fid']} {figure_text(node.fid)}{ms}{by}", "progress"))
+        lines.append((scores + by, "progress"))
     lines.append(("", "progress"))
     lines += [(f"{one.at}  {one.text()}", one.weight) for one in story.chapters]
     rest = [

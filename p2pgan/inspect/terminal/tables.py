@@ -5,9 +5,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from p2pgan.errors import RecordError
-from p2pgan.inspect.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
 from p2pgan.inspect.summary import QUALITY_FIGURES
-from p2pgan.inspect.text import bytes_text, count_text, natural, number_text, printable
 from p2pgan.inspect.vectors.exchanges import (
     DENSE_NODES_MAX,
     By,
@@ -17,7 +15,9 @@ from p2pgan.inspect.vectors.exchanges import (
     What,
     matrix_of,
 )
-from p2pgan.inspect.vectors.traffic import Direction, Prediction, TrafficRow
+from p2pgan.record.recognition import FORGOTTEN, Classes, Recognitions, recognition_statistics
+from p2pgan.record.traffic import Direction, Prediction, TrafficRow
+from p2pgan.text.wording import bytes_text, count_text, natural, number_text, printable
 
 MATRIX_NODES_MAX = 12
 """With more nodes a matrix has shades in place of numbers, to fit a terminal."""

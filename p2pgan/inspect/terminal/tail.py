@@ -11,11 +11,12 @@ from typing import Any, Self
 import msgspec
 
 from p2pgan.errors import RecordError, unknown_name
-from p2pgan.inspect.text import RecordClock, bytes_text, natural, number_text, printable
+from p2pgan.inspect.clock import RecordClock
 from p2pgan.record.order import LogMerger
 from p2pgan.record.reader import Follower
 from p2pgan.record.rundir import Log, event_files, records_of
 from p2pgan.record.schema import KINDS, Envelope, Record, RoundFinished
+from p2pgan.text.wording import bytes_text, natural, number_text, printable
 
 _ENVELOPE = set(Envelope.__struct_fields__)
 

@@ -13,9 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 import msgspec
 
 from p2pgan.errors import RecordError
-from p2pgan.inspect.text import natural, printable
 from p2pgan.inspect.vectors.accounts import Accounts, Drop, OpenVectors
-from p2pgan.inspect.vectors.traffic import UNRECORDED
 from p2pgan.record.rundir import Log, skimmed_gulps
 from p2pgan.record.schema import (
     VECTORS,
@@ -29,6 +27,8 @@ from p2pgan.record.schema import (
     VectorSent,
     kind_of,
 )
+from p2pgan.record.traffic import UNRECORDED
+from p2pgan.text.wording import natural, printable
 
 if TYPE_CHECKING:
     import numpy as np

@@ -16,7 +16,6 @@ from p2pgan.config.robust import RobustConfig
 from p2pgan.errors import RecordError
 from p2pgan.inspect.algorithms import APART, LOG_TRAITS, traits_of
 from p2pgan.inspect.terminal.tables import MATRIX_NODES_MAX, table
-from p2pgan.inspect.text import count_text, natural, number_text, printable
 from p2pgan.inspect.vectors.exchanges import DENSE_NODES_MAX
 from p2pgan.inspect.vectors.remix import FOLLOWED, Lineage, Matrix, MixingMode, Remix, Vector
 from p2pgan.overlay.analysis import metropolis_hastings, spectral_gap, steady_distance
@@ -31,6 +30,7 @@ from p2pgan.record.schema import (
     VectorMixed,
 )
 from p2pgan.seeds import stream
+from p2pgan.text.wording import count_text, natural, number_text, printable
 from p2pgan.types import COORDINATOR, NETS, Net
 from p2pgan.user_code import is_own
 

@@ -15,7 +15,6 @@ from typing import Final, Literal, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.inspect.text import natural
 from p2pgan.record.schema import (
     CheckpointRestored,
     CheckpointSaved,
@@ -27,6 +26,7 @@ from p2pgan.record.schema import (
     VectorReturned,
     VectorSent,
 )
+from p2pgan.text.wording import natural
 from p2pgan.types import COORDINATOR, Net
 
 Vector = npt.NDArray[np.float64]

@@ -12,11 +12,10 @@ import numpy as np
 import torch
 from msgspec.structs import replace
 
-from p2pgan.compression.sparse import changed
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
-from p2pgan.mixing.fl_gan import Server, fair, mean, robust_mean, shares, stretch
+from p2pgan.mixing.fl_gan import Server, combined, fair, shares, stretch
 from p2pgan.mixing.robust import rule_for
 from p2pgan.mixing.secure_keys import WORD, clipped, decode, encode
 from p2pgan.mixing.secure_sum import Identity, Masker, SumTerms, Unmasker, least_of
@@ -29,7 +28,7 @@ from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.md_gan import words
-from p2pgan.run.updates import UpdateWriter, parameter_servers, read_update
+from p2pgan.run.updates import UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.types import COORDINATOR, NETS, Net
 
 
@@ -125,24 +124,16 @@ class ModelWork(CoordinatorWork):
             changes = [read_update(self._experiment, update.data) for update in updates]
             weights_K = fair(weights_K, [one.loss for one in changes], config.fairness)
         for net, server in self._servers.items():
-            model_P, trained = server.model_P.cpu(), self._networks[net].parameters
-            vectors = [changed(model_P, one.changes[net], trained) for one in changes]
+            model_P, is_delta = server.model_P.cpu(), config.send == "deltas"
+            vectors = applied(self._experiment, changes, net, model_P)
             vectors = vectors or [part(self._experiment, update, net) for update in updates]
-            mean_E = self._merged(net, vectors, weights_K).to(server.model_P)
-            server.step(mean_E, deltas=config.send == "deltas")
+            begun_E, size = None if is_delta else model_P, self._networks[net].size
+            mean_E = combined(self._rules[net], vectors, weights_K, begun_E, size)
+            server.step(mean_E.to(server.model_P), deltas=is_delta)
             without_negative_moments(server.model_P, self._networks[net])
         self._rounds += 1
         exchanges = [update.exchange for update in updates]
         return dict(zip(exchanges, weights_K.tolist(), strict=True))
-
-    def _merged(
-        self, net: Net, vectors: Sequence[torch.Tensor], weights_K: np.ndarray
-    ) -> torch.Tensor:
-        if (rule := self._rules[net]) is None:
-            return mean(vectors, weights_K)
-        sends_deltas = self._experiment.config.fl.send == "deltas"
-        begun_E = None if sends_deltas else self._servers[net].model_P.cpu()
-        return robust_mean(rule, vectors, weights_K, begun_E, self._networks[net].size)
 
     def score(self) -> NodeScores:
         return self._score_model({net: self._vector(net) for net in NETS}, self._iterations)
@@ -193,10 +184,8 @@ class AsyncModelWork(ModelWork):
         """Applies the updates in order; their workers then get the result."""
         given = {}
         for update in updates:
-            changes = read_update(self._experiment, update.data).changes
-            for net, server in self._parameters.items():
-                change_P = changes[net].to(server.model_P)
-                given[update.exchange] = server.push(update.peer, change_P, update.slot)
+            changes = read_update(self._experiment, update.data)
+            given[update.exchange] = push(self._parameters, update.peer, changes, update.slot)
         for server in self._parameters.values():
             self._rounds = server.pushes // len(self._experiment.nodes)
             for update in updates:

@@ -97,13 +97,7 @@ class GeneratorWork(CoordinatorWork):
                     said[one.slot] = self._payloads.received(one.data, self._device)
                 except RemoteProtocolError:
                     refused.append(one.slot)
-            if self._asynchronous:
-                for slot, given in said.items():
-                    made = self._source.again(self._waiting.pop(slot), 1)
-                    self._source.learn(made, given.gradient[None])
-            elif said:
-                batches = self._waiting[next(iter(said))]
-                self._source.learn(batches, self._parties.combined(said))
+            self._parties.step(self._source, self._waiting, said)
         return refused
 
     def score(self) -> NodeScores:

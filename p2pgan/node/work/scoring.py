@@ -9,10 +9,10 @@ from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.node.jobs import NodeScores, NodeWork
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do
+from p2pgan.record.schema import Evaluated
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.results.best_checkpoint import keep_if_best
-from p2pgan.run.scoring import scores_record
+from p2pgan.run.results.scoring_step import score_and_keep
 from p2pgan.types import Net
 
 
@@ -38,20 +38,18 @@ class ScoredWork(NodeWork):
         saved = place.save_samples(plan, networks.generator, networks.iterations)
         if not has_tests and shared is None:
             return NodeScores(samples=0, saved=saved)
-        measured = plan.score(networks.generator, place.node, shared.real if shared else None)
-        scores = scores_record(measured, shared, iterations=networks.iterations, epsilon=epsilon)
-        fid = scores.fid if has_tests else scores.fid_all
-        is_shared = plan.config.score.all_sites and shared is not None
-        keep_if_best(plan, place.checkpoint, networks, scores.fid_all if is_shared else fid)
+        scores = score_and_keep(
+            plan, networks, place.checkpoint, shared, epsilon, has_tests=has_tests
+        )
         return NodeScores(
-            fid=fid,
+            fid=scores.fid if has_tests else scores.fid_all,
             ms=scores.ms,
             samples=scores.samples,
             epsilon=scores.epsilon,
             fid_all=scores.fid_all,
             images_all=scores.images_all,
             saved=saved,
-            is_single=plan.model.objective is not None,
+            is_single=isinstance(scores, Evaluated),
         )
 
 

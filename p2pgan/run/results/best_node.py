@@ -7,15 +7,15 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from p2pgan.config.scorers import OF_SINGLE
+from p2pgan.config.scorers import samples_of, titles_of
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
-from p2pgan.inspect.scores import LatestScores
-from p2pgan.inspect.text import number_text, printable
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.mixing.attacks import attackers
 from p2pgan.record.rundir import skimmed
 from p2pgan.record.schema import Scores
+from p2pgan.record.scores import LatestScores
 from p2pgan.run.results.saved import Run
+from p2pgan.text.wording import number_text, printable
 from p2pgan.user_code import is_own
 
 
@@ -46,11 +46,14 @@ class ChosenNode:
         if self.fid is None:
             return who
         fid = number_text(self.fid)
-        if self.scorer in OF_SINGLE:
-            return f"{who} (loss {fid} on {self.samples:,} test examples)"
         if self.fid_all is not None:
             fid += f", FID (all) {number_text(self.fid_all)}"
-        return f"{who} (FID {fid} on {self.samples:,} images by `{self.scorer}`)"
+        on = (
+            f"images by `{self.scorer}`"
+            if samples_of(self.scorer) == "samples"
+            else "test examples"
+        )
+        return f"{who} ({titles_of(self.scorer)['fid']} {fid} on {self.samples:,} {on})"
 
 
 def taken(run: Run, node: str | None) -> ChosenNode:

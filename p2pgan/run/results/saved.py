@@ -262,6 +262,19 @@ class Run:
         """
         return self.sampler([node], seed).images(count, label)
 
+    def real_images(self, data_dir: Path, count: int) -> np.ndarray:
+        """Returns training images `(K, C, H, W)` in [-1, 1], if this machine has them."""
+        self.check_generates()
+        here = [node for node in self.overlay.nodes if remembered(self.directory.path, node)]
+        place = remembered(self.directory.path, here[0]) if here else None
+        plain = {
+            "overlay": str(self._overlay_file),
+            "nodes": None,
+            "data": place or self.config.data,
+        }
+        config = msgspec.structs.replace(without_code(self.config), **plain)
+        return prepare(config, data_dir).scoring.real_images(count).numpy()
+
     def sampler(self, nodes: Sequence[str], seed: int, truncation: float = 1.0) -> Sampler:
         """The generators of these nodes.
 

@@ -14,13 +14,13 @@ from p2pgan.config.run import partition_of
 from p2pgan.data.partition import unheld
 from p2pgan.gan.checkpoint import load
 from p2pgan.gan.scoring.quality import Quality
-from p2pgan.inspect.recognition import recognition_statistics
-from p2pgan.inspect.scores import OfAll
-from p2pgan.inspect.summary import quality_statistics, score_statistics, traffic
-from p2pgan.inspect.text import names_text
 from p2pgan.mixing.averaging import consensus_of
 from p2pgan.record import schema
+from p2pgan.record.history import RunHistory
+from p2pgan.record.recognition import recognition_statistics
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.scores import OfAll, quality_statistics, score_statistics
+from p2pgan.record.traffic import traffic
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.results.best_checkpoint import best_summary
@@ -30,7 +30,10 @@ from p2pgan.run.results.collapse import VARIETY_IMAGES as VARIETY_IMAGES
 from p2pgan.run.results.collapse import failure
 from p2pgan.run.results.collapse import variety as variety
 from p2pgan.run.results.coverage import site_coverage
+from p2pgan.text.wording import names_text
 from p2pgan.types import Net
+
+_VERDICT = ("standing", "trend", "title", "tone", "detail", "remedy")
 
 
 def _failures(plan: RunPlan, directory: RunDirectory, iterations: int) -> dict[str, str]:
@@ -153,6 +156,8 @@ class Outcome:
     kinds: Mapping[str, schema.Tally] = field(default_factory=dict)
     """What all nodes sent, by kind of message. In MD-GAN `messages` and `bytes_total` follow from
     it, since its batches and feedback are no networks."""
+    history: RunHistory | None = None
+    """The reading of the log; `None`: it is yet to be read."""
 
 
 def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[str, Any]:
@@ -171,6 +176,10 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
     speed = outcome.node_iterations / outcome.busy_s if outcome.busy_s else 0.0
     failures = _failures(design, directory, outcome.iterations)
     best = best_summary(design, directory)
+    history = outcome.history or (
+        RunHistory.of(directory) if directory.event_files() else RunHistory()
+    )
+    said = history.verdict(real_fid=real.fid if real.samples else None)
     return {
         "run": directory.path.name,
         "algorithm": config.algorithm,
@@ -186,6 +195,7 @@ def summary(directory: RunDirectory, design: RunPlan, outcome: Outcome) -> dict[
         "exchange_every": config.exchange_every,
         "seed": config.seed,
         "interrupted": outcome.interrupted,
+        "verdict": {key: getattr(said, key) for key in _VERDICT},
         "warnings": _warnings(design, failures),
         "unusable": failures,
         "unheld": _unheld(design),

@@ -8,10 +8,17 @@ from collections.abc import Mapping
 import torch
 from torch import Tensor
 
-from p2pgan.compression.sparse import changed
-from p2pgan.mixing.fl_gan import fair, mean, robust_mean
+from p2pgan.mixing.fl_gan import combined, fair
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.updates import Update, UpdateWriter, Vectors, parameter_servers, read_update
+from p2pgan.run.updates import (
+    Update,
+    UpdateWriter,
+    Vectors,
+    applied,
+    parameter_servers,
+    push,
+    read_update,
+)
 from p2pgan.sim.lockstep.fl_gan import Federation, Weights
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.types import COORDINATOR, NETS, Net
@@ -40,15 +47,9 @@ class ChangeFederation(Federation):
         losses = [update.loss for update in updates]
         weights_K = fair([*weights.values()], losses, self._experiment.config.fl.fairness)
         for net, server in self._servers.items():
-            model_P, network, rule = server.model_P, self._networks[net], self._rules[net]
-            vectors = [
-                changed(model_P, update.changes[net].to(model_P), network.parameters)
-                for update in updates
-            ]
-            if rule is None:
-                server.step(mean(vectors, weights_K))
-            else:
-                server.step(robust_mean(rule, vectors, weights_K, model_P, network.size))
+            model_P, size = server.model_P, self._networks[net].size
+            vectors = applied(self._experiment, updates, net, model_P)
+            server.step(combined(self._rules[net], vectors, weights_K, model_P, size))
             self._exchanged[net][:] = self._sent(net)
         return dict(zip(weights, weights_K.tolist(), strict=True))
 
@@ -94,8 +95,8 @@ class AsyncFederation(ChangeFederation):
         for worker in self._rng.permutation(len(weights)).tolist():
             update = self._update(worker, {net: self._pulled[net][worker] for net in NETS})
             node, version = self._experiment.nodes[worker], self._versions[worker]
+            given[worker] = push(self._parameters, node, update, version)
             for net, server in self._parameters.items():
-                given[worker] = server.push(node, update.changes[net].to(server.model_P), version)
                 server.pull(node)
                 self._pulled[net][worker], self._versions[worker] = self._sent(net), server.pushes
         for net, server in self._parameters.items():

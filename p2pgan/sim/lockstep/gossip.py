@@ -21,7 +21,6 @@ from p2pgan.gan.cohort import Losses
 from p2pgan.gan.scoring.quality import FIGURES, Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.inspect.vectors.traffic import count_sent, count_vector
 from p2pgan.mixing.averaging import (
     Rows,
     copying_rows,
@@ -35,6 +34,7 @@ from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
 from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.record import schema
+from p2pgan.record.traffic import count_sent, count_vector
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round

@@ -30,10 +30,10 @@ from p2pgan.gan.networks import Network
 from p2pgan.gan.players import UpdateCounts
 from p2pgan.gan.serialisation import packed, restored, unpacked
 from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
-from p2pgan.inspect.vectors.traffic import count_sent
 from p2pgan.mixing.averaging import distances_from_mean
 from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.record import schema
+from p2pgan.record.traffic import count_sent
 from p2pgan.run.batches import RealBatches
 from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.seeds import EVERYONE, stream
@@ -434,19 +434,12 @@ class MdGanLockstep(Simulation):
     def _learn(self, batches: dict[int, Batches], feedback: dict[int, Opinion]) -> None:
         slots = sorted(feedback)
         if not self.experiment.config.md.asynchronous:
-            total = self.parties.combined({slot: feedback[slot] for slot in slots})
-            self._follow(batches[slots[0]], total)
+            in_order = {slot: feedback[slot] for slot in slots}
+            self.parties.step(self._source, batches, in_order, self._reminder)
             return
         for slot in self._arrivals.permutation(slots).tolist():
-            made = self._source.again(batches[slot], 1)
-            self._follow(made, feedback[slot].gradient[None].clone())
+            self.parties.step(self._source, batches, {slot: feedback[slot]}, self._reminder)
             self._waiting[slot] = self._source.generate(self.parties.own_batches)
-
-    def _follow(self, batches: Batches, gradient: Tensor) -> None:
-        """Steps the generator, with the reminder's gradient once a worker is lost."""
-        if self._reminder is not None:
-            gradient += self._reminder.gradient(batches.images, batches.z_KBZ)
-        self._source.learn(batches, gradient)
 
     # -- moves and crashes--------------------------------------------------------------------------
 

@@ -15,7 +15,6 @@ from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.files import remove_parts
-from p2pgan.inspect.text import count_text
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.writer import exclusive, rewind
@@ -38,6 +37,7 @@ from p2pgan.sim.output import (
 )
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
+from p2pgan.text.wording import count_text
 
 ENGINES: Final[Mapping[SystemName, type[Simulation]]] = {
     "peers": Lockstep,

@@ -16,11 +16,11 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.gan.serialisation import packed, restored, unpacked
-from p2pgan.inspect.scores import OfAll
 from p2pgan.mixing.averaging import consensus_of
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.scores import OfAll, spread
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run import resume
 from p2pgan.run.experiment import Experiment
@@ -120,7 +120,7 @@ class Simulation(ABC):
                 self.score()
             if self.scored_round == self.round and self.scores:
                 self._keep_best()
-                self.patience.note(sum(one.fid for one in self.scores) / len(self.scores))
+                self.patience.note(spread([one.fid for one in self.scores]).mean)
             with self._timed("log_s"):
                 if self._is_saved_now():
                     self._save()

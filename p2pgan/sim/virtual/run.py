@@ -24,13 +24,14 @@ from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol import instructions as do
 from p2pgan.record import schema
 from p2pgan.record.rundir import RunDirectory
+from p2pgan.record.scores import mean_fid
 from p2pgan.record.writer import RecordWriter, exclusive
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.prepare import prepare_all
-from p2pgan.run.results.best_checkpoint import keep_if_best
+from p2pgan.run.results.scoring_step import score_and_keep
 from p2pgan.run.results.summary import consensus_record
-from p2pgan.run.scoring import as_logged, scores_record, spread_out
+from p2pgan.run.scoring import spread_out
 from p2pgan.run.start import attacks, begin, first_record
 from p2pgan.run.validation import check_own_draw
 from p2pgan.seeds import EVERYONE, stream
@@ -407,10 +408,9 @@ class VirtualRun:
         scored = self._with_running_means(networks_of)
         fids = []
         for node in spread_out(list(networks_of), self.design.config.virtual.score_nodes):
-            fids.append(self._score(node, scored[node]["G"]))
-            self._keep_if_best(node, scored[node], fids[-1])
+            fids.append(self._score(node, scored[node]))
             self._recognise(node, networks_of[node])
-        self._fid = sum(fids) / len(fids) if fids else None
+        self._fid = mean_fid(fids)
         self._is_scored = True
         self._save_samples(scored)
         self._write_consensus(networks_of)
@@ -426,8 +426,7 @@ class VirtualRun:
         is_logged = self.records is not None and design.config.revision > 1
         for node in filter(self._is_cut_short, self.survivors) if is_logged else ():
             saved = load(self.directory.checkpoint(node), design.model)
-            fid = self._score(node, saved.generator)
-            self._keep_if_best(node, {**saved.vectors, "G": saved.generator}, fid)
+            self._score(node, {**saved.vectors, "G": saved.generator})
             self._save_samples({node: {"G": saved.generator}})
             if not has_hub:
                 networks_of[node] = dict(saved.vectors)
@@ -444,27 +443,20 @@ class VirtualRun:
         is_early = ended is not None and ended.reason != "finished"
         return counts and is_early and self.directory.checkpoint(node).is_file()
 
-    def _score(self, node: str, generator_P: Tensor) -> float:
-        """Logs the scores of a node's generator and returns its FID."""
-        machine = self.world.members[node].machine
+    def _score(self, node: str, vectors: Mapping[Net, Tensor]) -> float | None:
+        """Logs the scores of a node's networks and returns their FID."""
+        machine, state = self.world.members[node].machine, self.world.members[node].position
         totals = machine.totals() if machine is not None else ()
         shared = self.design.everybody((len(one.nodes), one.data) for one in totals)
-        real = None if shared is None else shared.real
-        scores = self.design.score(generator_P, node, real)
-        state = self.world.members[node].position
         epsilon = self.design.epsilon(state.iterations, None if node == COORDINATOR else node)
-        body = scores_record(
-            scores, shared, round_=state.round, iterations=state.iterations, epsilon=epsilon
+        networks = Checkpoint(
+            vectors=vectors, run=self.name, node=node, iterations=state.iterations
         )
-        self._write(as_logged(body, self.design), node, state.clock)
-        return scores.fid
-
-    def _keep_if_best(self, node: str, vectors: Mapping[Net, Tensor], fid: float) -> None:
-        if isinstance(self.design, StandIn):  # whose networks are not worth keeping
-            return
-        made = self.world.members[node].position.iterations
-        networks = Checkpoint(vectors=vectors, run=self.name, node=node, iterations=made)
-        keep_if_best(self.design, self.directory.checkpoint(node), networks, fid)
+        body = score_and_keep(
+            self.design, networks, self.directory.checkpoint(node), shared, epsilon
+        )
+        self._write(msgspec.structs.replace(body, round=state.round), node, state.clock)
+        return body.fid
 
     def _recognise(self, node: str, vectors: Mapping[Net, Tensor]) -> None:
         state = self.world.members[node].position

@@ -16,9 +16,9 @@ from p2pgan.inspect.terminal.tables import (
 )
 from p2pgan.inspect.vectors.exchanges import VectorTally as Counted
 from p2pgan.inspect.vectors.exchanges import What, tally
-from p2pgan.inspect.vectors.traffic import Prediction, compared
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Tally, VectorReceived
+from p2pgan.record.traffic import Prediction, compared
 
 
 def test_columns_are_aligned() -> None:

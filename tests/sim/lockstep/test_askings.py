@@ -13,10 +13,10 @@ from p2pgan.config.toml import config_from, read_settings
 from p2pgan.config.training import JudgesConfig
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import load
-from p2pgan.inspect.vectors.traffic import measure
 from p2pgan.node.roles import check_algorithm
 from p2pgan.record import schema
 from p2pgan.record.reader import read
+from p2pgan.record.traffic import measure
 from p2pgan.run.prepare import prepare
 from p2pgan.run.traffic_formulas import RunExtent, predict
 from p2pgan.sim.lockstep.exchange_log import FeedbackRequests

@@ -2,10 +2,8 @@
 
 import math
 from collections.abc import Iterable
-from datetime import UTC, datetime, time
 
 from p2pgan.files import natural as natural
-from p2pgan.record.schema import Record, RunStarted
 from p2pgan.text.escaping import printable as printable
 
 
@@ -63,41 +61,3 @@ def names_text(names: Iterable[str], most: int = 6) -> str:
     if len(ordered) > most:
         return f"{', '.join(shown)} and {len(ordered) - most} more"
     return " and ".join([", ".join(shown[:-1]), shown[-1]] if len(shown) > 1 else shown)
-
-
-# --------------------------------------------------------------------------------------------------
-# Record times
-
-
-class RecordClock:
-    """Gives the time of records: time of day (UTC), or virtual seconds.
-
-    It must see the first record, which says whether time is virtual.
-    """
-
-    def __init__(self) -> None:
-        self.is_virtual = False
-        self._first: datetime | None = None
-
-    def see(self, record: Record) -> None:
-        if self._first is None:
-            self._first = record.wall
-        if isinstance(record.body, RunStarted):
-            self.is_virtual |= record.body.time == "virtual"
-
-    def since_s(self, record: Record) -> float:
-        """Seconds since the run began."""
-        if self.is_virtual:
-            return record.time_s
-        return (record.wall - self._first).total_seconds() if self._first else 0.0
-
-    def on_first_day(self, of_day: time) -> datetime:
-        """A time of day (UTC), on the day on which the run began."""
-        assert self._first is not None, "it has seen no record yet"
-        return datetime.combine(self._first.astimezone(UTC).date(), of_day, UTC)
-
-    def text(self, record: Record) -> str:
-        """A record's time, at least twelve characters wide."""
-        if self.is_virtual:
-            return f"{record.time_s:>10.3f} s"
-        return record.wall.astimezone(UTC).strftime("%H:%M:%S.%f")[:-3]

@@ -285,3 +285,15 @@ def _count(counts: dict[str, Tally], kind: str, tally: Tally) -> None:
         payload_bytes=before.payload_bytes + tally.payload_bytes,
         bytes=(before.bytes or 0) + (tally.bytes or 0) if known else None,
     )
+
+
+def traffic(
+    messages: int, bytes_total: int, nodes: int, kinds: Mapping[str, Tally]
+) -> dict[str, Any]:
+    """`traffic` of `summary.json`: vectors sent, their bytes, and the mean of bytes over nodes."""
+    return {
+        "messages": messages,
+        "bytes_total": bytes_total,
+        "bytes_per_node": bytes_total / nodes if nodes else 0.0,
+        "kinds": kinds_table(kinds),
+    }

@@ -5,16 +5,6 @@ from typing import Any, get_args
 
 import pytest
 
-from p2pgan.inspect.vectors.traffic import (
-    DIRECTIONS,
-    MeasuredTraffic,
-    Prediction,
-    compared,
-    directions_of,
-    kinds_table,
-    measure,
-    vectors_of,
-)
 from p2pgan.protocol.messages import Purpose
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
@@ -26,6 +16,16 @@ from p2pgan.record.schema import (
     Tally,
     Traffic,
     VectorSent,
+)
+from p2pgan.record.traffic import (
+    DIRECTIONS,
+    MeasuredTraffic,
+    Prediction,
+    compared,
+    directions_of,
+    kinds_table,
+    measure,
+    vectors_of,
 )
 
 

@@ -2,11 +2,10 @@
 
 import pytest
 
-from p2pgan.inspect import scores
-from p2pgan.inspect.scores import LatestScores, ScoreCurve
-from p2pgan.record import schema
+from p2pgan.record import schema, scores
 from p2pgan.record.reader import read
 from p2pgan.record.schema import Scores
+from p2pgan.record.scores import LatestScores, ScoreCurve
 
 
 def filled() -> ScoreCurve:

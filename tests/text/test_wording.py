@@ -8,8 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pgan.inspect.text import (
-    RecordClock,
+from p2pgan.inspect.clock import RecordClock
+from p2pgan.record.schema import PeerJoined, Record, RunStarted
+from p2pgan.text.wording import (
     bytes_text,
     count_text,
     duration_text,
@@ -19,7 +20,6 @@ from p2pgan.inspect.text import (
     number_text,
     printable,
 )
-from p2pgan.record.schema import PeerJoined, Record, RunStarted
 
 
 def test_numbers_in_names_are_numbers() -> None:

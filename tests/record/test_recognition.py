@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from p2pgan.inspect.pictures import draw_recognition
-from p2pgan.inspect.recognition import Recognitions, recognition_statistics
 from p2pgan.inspect.terminal.tables import recognition_text
+from p2pgan.record.recognition import Recognitions, recognition_statistics
 from p2pgan.record.schema import Body, Recognition, Record, RoundFinished
 
 Looks = list[tuple[int, str, list[float | None]]]

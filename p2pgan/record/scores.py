@@ -1,8 +1,9 @@
 """Scores over nodes: their curve, in bounded memory, and the latest valid ones."""
 
 import math
-from collections.abc import Collection, Sequence
-from typing import Final, NamedTuple, Self
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from operator import attrgetter
+from typing import Any, Final, NamedTuple, Self
 
 import msgspec
 
@@ -219,3 +220,61 @@ def _point(scores: Collection[Score]) -> ScorePoint:
         fid=spread([score.fid for score in scores]),
         ms=spread([score.ms for score in scores]),
     )
+
+
+QUALITY_FIGURES = ("fid", "ms", "precision", "recall", "classes", "class_kl", "nearest", "sure")
+"""The fields of a `quality` record that are aggregated over nodes."""
+
+
+def score_statistics(
+    scores: Iterable[tuple[float | None, float | None]], samples: int, of_all: Sequence[OfAll] = ()
+) -> dict[str, dict[str, float]]:
+    """`scores` of `summary.json`: the spread of FID and MS over nodes; empty without nodes.
+
+    Args:
+        scores: FID and MS of each node; `None` counts as not finite.
+        samples: generated images of each score.
+        of_all: of the nodes that know the shared test statistics; with them there is `fid_all`.
+    """
+    pairs = list(scores)
+    if not pairs:
+        return {}
+    columns = {"fid": [fid for fid, _ in pairs], "ms": [ms for _, ms in pairs]}
+    if of_all:
+        columns["fid_all"] = [score.fid for score in of_all]
+    found = {
+        name: {**msgspec.structs.asdict(spread(values)), "samples": samples}
+        for name, values in columns.items()
+    }
+    if of_all:
+        whose = min(of_all, key=attrgetter("nodes"))
+        found["fid_all"] |= {"nodes": whose.nodes, "images": whose.images}
+    return found
+
+
+def quality_statistics(rows: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+    """`quality` of `summary.json` without `real`, from each node's record on equally many
+    images."""
+    first = next(iter(rows.values()))
+    shares = [list(row["histogram"]) for row in rows.values()]
+    return {
+        "samples": first["samples"],
+        "nodes": list(rows),
+        "compared": first["compared"],
+        "nearest_samples": first["nearest_samples"],
+        **{
+            name: msgspec.structs.asdict(spread([row.get(name) for row in rows.values()]))
+            for name in QUALITY_FIGURES
+        },
+        "histogram": [spread(of_class).mean for of_class in zip(*shares, strict=True)],
+        "least_share": spread([share for of_node in shares for share in of_node]).min,
+    }
+
+
+def mean_fid(fids: Iterable[float | None]) -> float | None:
+    """Returns the mean over nodes, or `None` without any.
+
+    It is NaN if a node has diverged, since the mean of the rest would flatter the run.
+    """
+    values = list(fids)
+    return spread(values).mean if values else None

@@ -5,8 +5,8 @@ import statistics
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from p2pgan.inspect.text import natural
 from p2pgan.record.schema import CheckpointRestored, NodeStarted, Recognition, Record
+from p2pgan.text.wording import natural
 
 FORGOTTEN: Final = 0.25
 """Below it a class is forgotten: three times of four, a real image of it looks less real to the

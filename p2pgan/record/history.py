@@ -1,0 +1,221 @@
+"""The one reading of a log: which nodes count, whether the run has finished, and its verdict."""
+
+import math
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from p2pgan.config.scorers import metrics_of, scorer_of
+from p2pgan.record import schema, verdict
+from p2pgan.record.rundir import Log, skimmed
+from p2pgan.record.schema import VECTORS, Record, RunStarted, Scores, Shard
+from p2pgan.record.scores import LatestScores, Score, ScoreCurve, ScorePoint, mean_fid, spread
+from p2pgan.record.verdict import STEPS, Ranked, RunStatus, RunVerdict
+from p2pgan.text.wording import figure_text, natural
+from p2pgan.types import COORDINATOR
+
+_SERIES_MAX: Final = 100
+"""Scores kept of each node for the trend; beyond it, every other one is dropped."""
+
+
+class RunHistory:
+    """Consumes the records of a run in order. Its memory grows with nodes, not with vectors."""
+
+    def __init__(self) -> None:
+        self.settings: dict[str, Any] = {}
+        self.starts: list[RunStarted] = []
+        self.is_virtual = False
+        self.hostile: set[str] = set()
+        self.crashed: set[str] = set()
+        """Nodes that the simulator has let crash, and not brought back."""
+        self.diverged: set[str] = set()
+        """Nodes whose latest score or losses are not finite."""
+        self.ends: dict[str, str] = {}
+        """Why each node that has started has stopped; empty while it has not."""
+        self.seen: dict[str, datetime] = {}
+        """When each node wrote its last record."""
+        self.stopped_s = 0.0
+        """The time of the last stop, on the run's clock."""
+        self.latest, self.curve = LatestScores(), ScoreCurve()
+        self._lost: dict[str, datetime] = {}
+        self._had_losses: set[str] = set()
+        self._looks: set[float] = set()
+        """The moments in virtual time at which all nodes were scored."""
+        self._series: defaultdict[str, list[tuple[int, float]]] = defaultdict(list)
+        """The iterations and finite FIDs of each node."""
+
+    @classmethod
+    def of(cls, log: Log) -> "RunHistory":
+        """Reads a whole log, or raises a `RecordError`."""
+        history = cls()
+        for record in skimmed(log):
+            history.add(record)
+        return history
+
+    def add(self, record: Record) -> None:
+        """Takes the next record."""
+        node, kind = record.node, record.kind
+        if kind != "fault_injected":  # which the simulator writes in the node's name
+            self.seen[node] = record.wall
+        if kind in VECTORS or kind == "traffic":
+            return
+        self.latest.add(record)
+        match body := record.body:
+            case schema.RoundFinished():
+                if any(math.isfinite(x) for x in (body.loss_d, body.loss_g) if x is not None):
+                    self._had_losses.add(node)
+                elif node in self._had_losses and node != COORDINATOR:
+                    self.diverged.add(node)
+            case Scores():
+                self._add_scores(node, body, record.time_s)
+            case schema.Consensus():
+                self._looks.add(record.time_s)
+            case RunStarted():
+                self.starts.append(body)
+                self.settings = self.settings or body.config
+                self.is_virtual = body.time == "virtual"
+            case schema.NodeStarted():
+                self.ends[node] = ""
+                self.crashed.discard(node)
+                self.diverged.discard(node)
+            case schema.NodeStopped():
+                self.ends[node], self.stopped_s = body.reason, record.time_s
+            case schema.FaultInjected(fault="attack"):
+                self.hostile.add(node)
+            case schema.FaultInjected(fault="crash") if not self.ends.get(node):
+                self.crashed.add(node)
+            case schema.PeerLost() if body.reason not in ("left", "detached"):
+                self._lost[body.peer] = record.wall
+
+    def _add_scores(self, node: str, body: Scores, time_s: float) -> None:
+        if body.fid is not None and math.isfinite(body.fid):
+            self.diverged.discard(node)
+            series = self._series[node]
+            # A restart or a last step replaces the scores from these iterations on.
+            series[bisect_right(series, (body.iterations,)) :] = [(body.iterations, body.fid)]
+            if len(series) > _SERIES_MAX:
+                del series[1:-1:2]
+        elif body.samples:
+            self.diverged.add(node)
+        if body.after is None and node not in self.hostile:
+            self.curve.add(time_s if self.is_virtual else body.iterations, node, body)
+
+    @property
+    def gone(self) -> set[str]:
+        """Nodes without a stop record that crashed, or were lost after their last record."""
+        silent = {node for node, wall in self._lost.items() if wall > self.seen.get(node, wall)}
+        return {node for node in self.crashed | silent if self.ends.get(node) == ""}
+
+    def counted(self) -> dict[str, Scores]:
+        """Returns the scores that a mean over nodes is taken of, in natural order.
+
+        Attackers never count, and a node that died counts with the scores of its checkpoint.
+        """
+        last = self.latest.without(self.gone)
+        return {node: last[node] for node in sorted(last.keys() - self.hostile, key=natural)}
+
+    def points(self) -> list[ScorePoint]:
+        """Returns the curve of the scores that count, without those after a last step."""
+        if not self.is_virtual:
+            return list(self.curve.points().values())
+        is_of_all = self.curve.last().keys() == {COORDINATOR}
+        looks = set(self.curve.points()) if is_of_all else self._looks
+        return self.curve.points_at(looks, [*map(Score.of, self.counted().values())])
+
+    def standing(self, *, is_live: bool) -> RunStatus:
+        """Returns whether the run has ended, and how; `is_live`: its log may still grow."""
+        ends = {end for node, end in self.ends.items() if end != "crash"} - {""}
+        is_open = not ends or len(self.gone) < sum(not end for end in self.ends.values())
+        if not self.seen:
+            return "empty"
+        if is_open and (is_live or not ends):
+            return "running" if is_live else "silent"
+        duration_s = figure_in(self.settings, "virtual", "duration_s") if self.is_virtual else 0
+        return "finished" if ends == {"finished"} or 0 < duration_s <= self.stopped_s else "stopped"
+
+    def shards(self) -> tuple[list[str], dict[str, Shard]]:
+        """Returns the names of all classes, and each node's shard with counts in their order."""
+        held = {
+            node: (shard, dict(zip(start.class_names or (), shard.classes or (), strict=False)))
+            for start in self.starts
+            for node, shard in (start.shards or {}).items()
+        }
+        names = list(dict.fromkeys(name for _, counts in held.values() for name in counts))
+        return names, {
+            node: replace(
+                shard, classes=[counts.get(name, 0) for name in names] if counts else None
+            )
+            for node, (shard, counts) in held.items()
+        }
+
+    def verdict(self, *, is_live: bool = False, real_fid: float | None = None) -> RunVerdict:
+        """Judges the run so far. `real_fid` is for old logs, which lack that of real images."""
+        standing, last = self.standing(is_live=is_live), self.counted()
+        logged = (start.real_fid for start in self.starts if start.real_fid is not None)
+        real_fid = mean_fid(fid for fid in logged if math.isfinite(fid)) or real_fid or None
+        sound = [node for node in last if node not in self.diverged and self._series.get(node)]
+        fids, has_diverged = self._mean_course(sound, last), bool(self.diverged - self.hostile)
+        course = [*fids, math.nan] if has_diverged else fids
+        trend, tone = verdict.judged(course, real_fid, is_over=standing != "running")
+        has_sound = bool(sound) and COORDINATOR not in last
+        title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
+        way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))
+        detail = f"{metrics_of(scorer_of(self.settings))['fid'].title} {way}"
+        detail += f"; real images score {figure_text(real_fid)}" if real_fid else ""
+        if last and not any(scores.samples for scores in last.values()):
+            trend, tone, title, has_diverged, fids = "unknown", "", "No networks trained", False, []
+        ranked, advice = self._ranked(sound, last), ""
+        if tone in ("warn", "bad"):
+            shards = self.shards()[1].values()
+            advice = verdict.remedy(course, self.settings, shards, bool(self.hostile))
+        return RunVerdict(
+            standing=standing,
+            trend=trend,
+            title=title,
+            tone=tone,
+            detail=detail if fids and not has_diverged else "",
+            remedy=advice,
+            fid=spread([scores.fid for scores in last.values()]) if last else None,
+            ms=spread([scores.ms for scores in last.values()]) if last else None,
+            first_fid=fids[0] if len(fids) > 1 else None,
+            lowest_fid=min(fids, default=None),
+            real_fid=real_fid,
+            best=ranked[0] if len(ranked) > 1 else None,
+            worst=ranked[-1] if len(ranked) > 1 else None,
+        )
+
+    def _up_to(self, node: str, iterations: float) -> list[tuple[int, float]]:
+        series = self._series[node]
+        return series[: bisect_right(series, (iterations, math.inf))] or series[:1]
+
+    def _mean_course(self, nodes: list[str], last: dict[str, Scores]) -> list[float]:
+        """Returns the mean FID at the first score, in each of `STEPS` segments, and at the last.
+
+        A segment is a share of each node's own iterations, since nodes may differ in pace.
+        """
+        steps: defaultdict[int, list[float]] = defaultdict(list)
+        for node in nodes:
+            *earlier, (total, fid) = self._up_to(node, last[node].iterations)
+            steps[STEPS + 1].append(fid)
+            for place, (iterations, fid) in enumerate(earlier):
+                steps[iterations * STEPS // max(total, 1) if place else -1].append(fid)
+        return [spread(steps[step]).mean for step in sorted(steps)]
+
+    def _ranked(self, nodes: list[str], last: dict[str, Scores]) -> list[Ranked]:
+        """Returns the living nodes, best first, by their scores at the slowest one's iterations."""
+        gone = self.gone
+        living = [node for node in nodes if node not in gone]
+        common = (1 + verdict.NOISE) * min((last[node].iterations for node in living), default=0)
+        ranked = (Ranked(node, self._up_to(node, common)[-1][1]) for node in living)
+        return sorted(ranked, key=lambda one: one.fid)
+
+
+def figure_in(tables: object, *keys: str) -> float:
+    """The positive number at `keys` in untrusted nested tables; else 0."""
+    for key in keys:
+        tables = tables.get(key) if isinstance(tables, Mapping) else None
+    return tables if isinstance(tables, int | float) and 0 < tables <= 2**31 - 1 else 0

@@ -1,0 +1,181 @@
+"""The verdict on a run: its trend and level in words, and what to try if it has failed."""
+
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, Literal
+
+import msgspec
+import numpy as np
+
+from p2pgan.record.schema import Shard
+from p2pgan.record.scores import Spread
+
+RunStatus = Literal["finished", "stopped", "running", "silent", "empty"]
+"""`finished`: all surviving nodes completed; `stopped`: ended early; `silent`: the log breaks off;
+`empty`: no records."""
+
+Trend = Literal["unknown", "learning", "plateau", "far", "failed", "flat", "worse", "diverged"]
+"""`plateau`: FID has fallen and falls no more; `far`: it stays far above that of real images;
+`failed`: it has ended very far above; `flat`: it has not fallen."""
+
+
+NOISE: Final = 0.1
+"""Share of an FID by which another must differ to count as lower or higher."""
+
+
+NEAR_REAL: Final = 3
+"""A level FID within this factor of that of real images has fallen before the first score."""
+
+
+FAR_FROM_REAL: Final = 5
+"""A level FID beyond this factor of that of real images is no success; good runs end near 2."""
+
+
+STEPS: Final = 10
+"""Segments of the run whose mean FIDs give its trend."""
+
+
+VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
+    "unknown": ("Too early to say", "Too few scores to say"),
+    "learning": ("It is learning", "It kept learning"),
+    "plateau": ("Learned, now level", "Learned, then level"),
+    "far": ("Stalled, far from real images", "Far from real images"),
+    "failed": ("It has failed", "It has failed"),
+    "flat": ("Not improving", "It did not improve"),
+    "worse": ("Getting worse", "It got worse"),
+    "diverged": ("It has diverged", "It has diverged"),
+}
+"""The wording of each trend during the run and after it."""
+
+_FAILED: Final = 10
+"""A run that ends beyond this factor of the FID of real images has failed, whatever its trend."""
+
+_TONES: Final = {
+    "learning": "good",
+    "plateau": "good",
+    "far": "warn",
+    "flat": "warn",
+    "unknown": "",
+}
+
+UNEVEN_SHARE: Final = 0.1
+"""Shards are uneven if equalizing them would relabel this share of images, beyond chance."""
+
+UNEVEN_SIZE: Final = 2
+"""Shards are also uneven above this ratio of the largest to the smallest."""
+
+SWAP_HINT: Final = "the shards are uneven: try `--algorithm gossip-swap`"
+_FOR_UNEVEN: Final = ("gossip-swap", "gossip-samples", "gossip-sites", "md-gan", "centralised")
+
+
+class Ranked(msgspec.Struct, frozen=True):
+    """A node with its score."""
+
+    id: str
+    fid: float
+
+
+class RunVerdict(msgspec.Struct, frozen=True, kw_only=True):
+    """What every view says of a run. Only `RunHistory.verdict` decides it."""
+
+    standing: RunStatus = "empty"
+    trend: Trend = "unknown"
+    title: str = ""
+    tone: str = ""
+    """`good`, `warn`, `bad`, or empty while it is too early to say."""
+    detail: str = ""
+    """The scores behind the title."""
+    remedy: str = ""
+    fid: Spread | None = None
+    """The latest scores of the nodes that count, as in `summary.json`."""
+    ms: Spread | None = None
+    first_fid: float | None = None
+    lowest_fid: float | None = None
+    real_fid: float | None = None
+    best: Ranked | None = None
+    worst: Ranked | None = None
+    """Both by their scores after about equally many iterations."""
+
+    def __str__(self) -> str:
+        detail = f" ({self.detail})" if self.detail else ""
+        return f"{self.title}{detail}{f'; {self.remedy}' if self.remedy else ''}"
+
+
+def trend(fids: Sequence[float], real_fid: float | None = None) -> Trend:
+    """Classifies mean FIDs taken at about even steps, earliest first."""
+    if fids and not math.isfinite(fids[-1]):
+        return "diverged"
+    fids = [fid for fid in fids if math.isfinite(fid)]
+    if len(fids) < 2:
+        return "unknown"
+    first, best, last = fids[0], min(fids), fids[-1]
+    if last > best * (1 + 2 * NOISE) and last > (first + best) / 2:  # half of the gain is lost
+        return "worse"
+    if last > first * (1 - NOISE):
+        return "plateau" if real_fid and last < NEAR_REAL * real_fid else "flat"
+    later = fids[len(fids) // 3 :]
+    half = len(later) // 2
+    is_level = half > 1 and sum(later[-half:]) > sum(later[:half]) * (1 - NOISE / 2)
+    if not is_level:
+        return "learning"
+    return "far" if real_fid and last > FAR_FROM_REAL * real_fid else "plateau"
+
+
+def trend_text(tendency: Trend, *, is_over: bool, has_sound: bool) -> str:
+    """A trend in words; `has_sound`: some generator has a finite score."""
+    is_partly = tendency == "diverged" and has_sound
+    return "Partly diverged" if is_partly else VERDICTS[tendency][is_over]
+
+
+def in_steps(curve: Sequence[tuple[int, float]]) -> list[float]:
+    """Of `(iterations, FID)`: the first FID, the mean of each of `STEPS` segments, and the last."""
+    if len(curve) < 2:
+        return [fid for _, fid in curve]
+    (_, first), *between, (total, last) = curve
+    steps: dict[int, list[float]] = {}
+    for iterations, fid in between:
+        steps.setdefault(iterations * STEPS // max(total, 1), []).append(fid)
+    return [first, *(sum(fids) / len(fids) for fids in steps.values()), last]
+
+
+def judged(fids: Sequence[float], real_fid: float | None, *, is_over: bool) -> tuple[Trend, str]:
+    """Returns the trend and its tone. The level counts too: a falling FID may still be far off."""
+    tendency = trend(fids, real_fid)
+    ratio = fids[-1] / real_fid if fids and real_fid else 0
+    if is_over and ratio > _FAILED and tendency != "diverged":
+        tendency = "failed"
+    elif ratio > FAR_FROM_REAL and tendency == "learning":
+        return ("far", "warn") if is_over else ("learning", "")
+    return tendency, _TONES.get(tendency, "bad")
+
+
+def remedy(
+    fids: Sequence[float], settings: Mapping[str, Any], shards: Iterable[Shard], has_attackers: bool
+) -> str:
+    """Returns what to try for a run whose verdict is not good, by its most likely cause."""
+    tendency, robust = trend(fids), settings.get("robust")
+    if has_attackers and isinstance(robust, Mapping) and robust.get("generator") == "mean":
+        return "attackers take part, so set a robust rule (`robust.generator`)"
+    if tendency in ("diverged", "worse"):
+        return "`--checkpoint best` has the best networks; a lower `train.learning_rate` may help"
+    if settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):
+        return SWAP_HINT
+    if tendency in ("learning", "unknown"):
+        return "train longer, with more `--iterations`"
+    if settings.get("defaults") == "plain":
+        return "the default settings do better than `defaults=plain`"
+    return "try more `--iterations`, another `--model` or another `train.learning_rate`"
+
+
+def are_uneven(shards: Iterable[Shard]) -> bool:
+    """Returns whether shards differ much in size or in classes, which are in a common order."""
+    shards = list(shards)
+    sizes = [shard.images for shard in shards if shard.images and not shard.is_private]
+    counts_NC = np.array([shard.classes for shard in shards if shard.classes], dtype=float).clip(0)
+    is_sized = max(sizes, default=0) > UNEVEN_SIZE * min(sizes, default=0)
+    if is_sized or not (total := counts_NC.sum()):
+        return is_sized
+    # The total variation between each node's mix and that of all, less that of a random deal.
+    even_NC = np.outer(counts_NC.sum(1), counts_NC.sum(0)) / total
+    chance_NC = np.sqrt(2 / np.pi * even_NC)  # about the mean deviation of a Poisson count
+    return bool((abs(counts_NC - even_NC) - chance_NC).sum() / (2 * total) > UNEVEN_SHARE)

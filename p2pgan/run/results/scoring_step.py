@@ -1,0 +1,31 @@
+"""The step that scores a node's networks: measure, build the record, and keep the best ones."""
+
+from pathlib import Path
+
+from p2pgan.gan.checkpoint import Checkpoint
+from p2pgan.gan.scoring.sums import SharedReference
+from p2pgan.record import schema
+from p2pgan.run.plan import RunPlan
+from p2pgan.run.results.best_checkpoint import keep_if_best
+from p2pgan.run.scoring import as_logged, scores_record
+
+
+def score_and_keep(
+    plan: RunPlan,
+    networks: Checkpoint,
+    last: Path,
+    shared: SharedReference | None,
+    epsilon: float | None,
+    *,
+    has_tests: bool = True,
+) -> schema.Scores:
+    """Returns the record of a generator's scores, without its round; the caller logs it.
+
+    The networks are saved beside the checkpoint `last` if they are the node's best so far. A node
+    without test images is judged by the shared statistics alone.
+    """
+    measured = plan.score(networks.generator, networks.node, shared.real if shared else None)
+    scores = scores_record(measured, shared, iterations=networks.iterations, epsilon=epsilon)
+    is_shared = not has_tests or (plan.config.score.all_sites and shared is not None)
+    keep_if_best(plan, last, networks, scores.fid_all if is_shared else scores.fid)
+    return as_logged(scores, plan)
