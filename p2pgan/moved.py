@@ -183,6 +183,7 @@ MOVED: Final = {
     "node.outgoing": "node.wire",
     "node.roles": "node.roles",
     "comparison.grid": "comparison.grid",
+    "data.datasets": "data.benchmarks.read",
     "run.compatibility": "run.compatibility",
     "run.validation": "run.compatibility",
     "node.samples": "node.saving",

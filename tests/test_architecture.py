@@ -7,7 +7,9 @@ lists its offenders as `file:line: what is wrong`, and every rule is shown to ca
 import ast
 import graphlib
 import io
+import re
 import tokenize
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property
@@ -15,11 +17,13 @@ from pathlib import Path
 
 import pytest
 
+from p2pgan import optional
+
 ROOT = Path(__file__).parents[1]
 PACKAGE = "p2pgan"
 
 GROUND = {
-    *("__init__", "moved", "paper"),
+    *("__init__", "moved", "optional", "paper"),
     *("errors", "types", "seeds", "pixels", "files", "text", "user_code"),
 }
 PURE = {"protocol", "overlay", "data", "compression"}
@@ -103,6 +107,8 @@ class Import:
     line: int
     is_at_head: bool
     """Executed when the importing module is: neither in a function nor for type checkers only."""
+    is_on_demand: bool = False
+    """Reached through `p2pgan.optional`."""
 
 
 @dataclass(frozen=True)
@@ -145,6 +151,10 @@ class Source:
             else:
                 continue
             found += [Import(name, node.lineno, node.lineno not in later) for name in names]
+        for name, line in self.names:
+            feature = name.removeprefix("optional.")
+            if feature != name and feature in optional.MODULES:
+                found.append(Import(optional.MODULES[feature], line, False, is_on_demand=True))
         if self.inside == "__init__.py":  # its exports are loaded at their first use, from above
             return [imported for imported in found if imported.is_at_head]
         return found
@@ -413,7 +423,9 @@ def test_the_layers_themselves_have_no_cycle() -> None:
 def circle(modules: Sequence[Source]) -> list[str]:
     """Modules that import each other in a circle; empty if there is none."""
     graph = {
-        source.module: {i.module for i in source.imports if part_of(i.module) is not None}
+        source.module: {
+            i.module for i in source.imports if part_of(i.module) and not i.is_on_demand
+        }
         for source in modules
     }
     try:
@@ -447,3 +459,64 @@ def test_help_waits_for_nothing_slow() -> None:
                 waiting.append(imported.module)
     assert slow == []
     assert seen >= {"p2pgan.cli.app", "p2pgan.errors"}
+
+
+CORE = """
+    __init__ errors files moved optional pixels seeds types user_code text/* config/*
+    compression/codec compression/formats data/batches data/datasets data/partition data/sheets
+    data/types gan/* gan/scoring/* gan/sites/* mixing/* node/* node/work/* overlay/*
+    overlay/formats/nodelink protocol/* protocol/gossip/* protocol/links/* protocol/membership/*
+    protocol/vectors/* record/* run/* run/results/* sim/* sim/lockstep/* sim/parallel/* daemon/*
+    daemon/network/*
+""".split()  # noqa: SIM905
+"""Where the modules lie that a daemon and the lockstep simulator import, even inside a function.
+None of them is in `p2pgan.optional`."""
+
+CORE_LINES_MAX = 27_000
+
+BUDGETS = {
+    "protocol": 9_000, "inspect": 6_200, "sim": 6_500, "gan": 5_900, "daemon": 5_500, "run": 5_000,
+    "node": 3_600, "cli": 3_400, "data": 3_200, "overlay": 3_000, "library": 3_000,
+    "comparison": 2_900, "dashboard": 2_600, "record": 2_300, "mixing": 2_100, "config": 1_200,
+}  # fmt: skip
+"""Code lines of each folder. A commit that raises one says why."""
+
+
+def core() -> list[Source]:
+    by_module = {source.module: source for source in sources()}
+    waiting, seen = ["p2pgan.sim.lockstep.run", "p2pgan.daemon.process"], set[str]()
+    while waiting:
+        if (name := waiting.pop()) in by_module and name not in seen:
+            seen.add(name)
+            waiting += [one.module for one in by_module[name].imports if not one.is_on_demand]
+    return [by_module[name] for name in sorted(seen)]
+
+
+def test_the_core_imports_no_optional_feature() -> None:
+    strangers = [
+        source.inside
+        for source in core()
+        if source.module in optional.MODULES.values()
+        or not any(Path("/", source.inside).match(f"/{place}.py") for place in CORE)
+    ]
+    assert strangers == []
+    assert sum(len(source.code_lines) for source in core()) <= CORE_LINES_MAX
+
+
+def test_every_optional_feature_loads() -> None:
+    assert {name: getattr(optional, name).__name__ for name in optional.MODULES} == optional.MODULES
+    assert not hasattr(optional, "os")
+
+
+def test_the_reading_path_is_short_and_inside_the_core() -> None:
+    page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
+    path = re.findall(r"(?m)^\| \d+ \| `(.*?)`", page)
+    assert 0 < len(path) <= 15
+    assert set(path) <= {source.inside for source in core()}
+
+
+def test_every_folder_keeps_its_budget() -> None:
+    lines = Counter[str]()
+    for source in sources():
+        lines[source.part] += len(source.code_lines)
+    assert {part: lines[part] for part in BUDGETS if lines[part] > BUDGETS[part]} == {}

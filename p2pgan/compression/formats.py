@@ -15,6 +15,7 @@ Shape letters: N vectors, V values of each, B bytes of each, K blocks of values.
 from dataclasses import dataclass
 from typing import Final, Protocol
 
+import numpy as np
 import torch
 from torch import Tensor
 from torch.nn.functional import pad
@@ -253,3 +254,13 @@ def _parted(coded_NB: Tensor, values: int) -> tuple[Tensor, Tensor]:
     filled = pad(coded_NB, (0, size - coded_NB.shape[1]))
     coded = filled.view(len(filled), blocks, WORD_BYTES + BLOCK_VALUES)
     return coded[..., :WORD_BYTES].contiguous(), coded[..., WORD_BYTES:].contiguous()
+
+
+def words(values: Tensor) -> bytes:
+    """A tensor as little-endian float32 bytes."""
+    return values.detach().cpu().numpy().astype("<f4", copy=False).tobytes()
+
+
+def numbers(data: bytes, device: torch.device | str = "cpu") -> Tensor:
+    """A new tensor from little-endian float32 bytes."""
+    return torch.from_numpy(np.frombuffer(data, dtype="<f4").copy()).to(device)

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     RUN_TABLE,
@@ -30,7 +31,6 @@ from p2pgan.record.reader import skimmed
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
 from p2pgan.record.schema import NodeStarted
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.results.saved import Run
 from p2pgan.run.resume import extend_daemons, extended, stored_config
 from p2pgan.run.start import commit, start_of, versions
 
@@ -224,7 +224,9 @@ def _check_same_run(config: RunConfig, directory: RunDirectory, run: str) -> Non
     unlike = sorted(key for key in ours if ours[key] != theirs.get(key))
     if name == run and not unlike:
         if config.model != there.model:
-            Run.open(directory.path, config.model)  # refuses own networks that are not the run's
+            optional.saved_runs.Run.open(
+                directory.path, config.model
+            )  # refuses own networks that are not the run's
         return
     raise RecordError(
         expected=f"run `{run}` with the same settings{_listed(unlike, ours)}",
@@ -329,7 +331,9 @@ def resumed_config(
             ),
         )
     if wanted.model != was.model:
-        Run.open(directory.path, wanted.model)  # refuses own networks that are not the run's
+        optional.saved_runs.Run.open(
+            directory.path, wanted.model
+        )  # refuses own networks that are not the run's
     if directory.start.is_file() and wanted.start_from == was.start_from:
         return replace(wanted, start_from=str(directory.start))
     return wanted

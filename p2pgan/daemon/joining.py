@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from p2pgan import optional
 from p2pgan.config.daemon import TABLE_NODES_MAX
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import LOCAL_KEYS, as_continued, read_settings, tables_of
-from p2pgan.daemon.doctor import reach
 from p2pgan.daemon.network.client import conversation, numeric
 from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.names import LOOKUP_S
@@ -64,7 +64,7 @@ def ask(address: str, timeout_s: float = ASK_S, keys: Keyring | None = None) -> 
         TransportError: if the member is unreachable, rejects us or times out.
         RemoteProtocolError: if the answer is malformed or the run is closed.
     """
-    if address.startswith("tcp://") and (problem := reach(address, timeout_s)):
+    if address.startswith("tcp://") and (problem := optional.doctor.reach(address, timeout_s)):
         raise TransportError(
             expected="a member of a run that listens there",
             got=problem,

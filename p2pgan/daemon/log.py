@@ -5,9 +5,9 @@ from typing import Final
 
 import msgspec
 
+from p2pgan import optional
 from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import RecordError
-from p2pgan.inspect.terminal.sentences import Teller
 from p2pgan.node.saving import Resumption
 from p2pgan.protocol.instructions import Record
 from p2pgan.record import schema
@@ -34,7 +34,7 @@ class Log:
 
     def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
         self._writer, self._directory, self._say = writer, directory, say
-        self._teller = Teller()
+        self._teller = optional.sentences.Teller()
         self._saved = ""
         self._slow: SlowLinks | None = None
         self.has_met = False

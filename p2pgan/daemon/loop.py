@@ -13,12 +13,11 @@ from typing import Final
 
 import msgspec
 
+from p2pgan import optional
 from p2pgan.daemon import control
 from p2pgan.daemon.health import Health, Observed, Reach, Watcher, standing
 from p2pgan.daemon.network.transport import ControlRequest, Transport
-from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.trainer import Trainer
-from p2pgan.node.differences import Differences
 from p2pgan.node.host import Ended, EventHandler, Forger, Host, Recorder, Surroundings
 from p2pgan.protocol import events as ev
 from p2pgan.protocol.instructions import Record
@@ -74,7 +73,7 @@ class NodeLoop:
         self._wishes: deque[ev.Event] = deque()
         self._settle: Callable[[], None] = lambda: None
         self._records_lost: Callable[[], int] = lambda: 0
-        self._log_server: LogServer | None = None
+        self._log_server: optional.remote_logs.LogServer | None = None
 
     @property
     def addresses(self) -> tuple[str, str]:
@@ -87,7 +86,7 @@ class NodeLoop:
         seal: Callable[[bytes], bytes],
         voice: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
-        differences: Differences | None = None,
+        differences: "optional.differences.Differences | None" = None,
     ) -> None:
         """As `Host.provide`."""
         self._host.provide(snapshot, seal, voice, write, differences)
@@ -108,7 +107,7 @@ class NodeLoop:
         """Sets the counter of unwritten records that a status reports."""
         self._records_lost = records_lost
 
-    def lend(self, librarian: LogServer) -> None:
+    def lend(self, librarian: "optional.remote_logs.LogServer") -> None:
         """Serves remote readers of the log; without a server they get no answer."""
         self._log_server = librarian
 

@@ -15,11 +15,11 @@ from typing import Final, NoReturn, TypeVar
 
 import torch
 
+from p2pgan import optional
 from p2pgan.daemon.directory import node_lock
 from p2pgan.daemon.log import Log, had_met
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.network.transport import Transport
-from p2pgan.daemon.remote_logs import LogServer
 from p2pgan.daemon.startup import (
     NodePlan,
     Say,
@@ -34,7 +34,6 @@ from p2pgan.errors import P2PGanError, RemoteProtocolError, TransportError
 from p2pgan.files import Reached, unwatched
 from p2pgan.node.host import Ended
 from p2pgan.node.roles import assemble
-from p2pgan.node.tape import Tape, TapeHeader
 from p2pgan.overlay import files as overlay_files
 from p2pgan.protocol import events as ev
 from p2pgan.record.rundir import RunDirectory
@@ -107,9 +106,9 @@ def _run_locked(
     keys = keyring_of(plan, overlay, say)
     place = place_of(plan, experiment, keys, reached, say)
     known = known_members(plan, experiment, overlay)
-    tape = Tape(
+    tape = optional.tape.Tape(
         directory.checkpoint(plan.node).parent,
-        lambda: TapeHeader.of(experiment, overlay, place, known),
+        lambda: optional.tape.TapeHeader.of(experiment, overlay, place, known),
         int(plan.config.daemon.tape_mb * MEGABYTE),
     )
     parts = assemble(experiment, overlay, place, known, tape.settings)
@@ -159,9 +158,11 @@ def _run_locked(
     return _status(ended, plan, say)
 
 
-def _log_server(plan: NodePlan, directory: RunDirectory, transport: Transport) -> LogServer:
+def _log_server(
+    plan: NodePlan, directory: RunDirectory, transport: Transport
+) -> "optional.remote_logs.LogServer":
     log, readers = directory.node_events(plan.node), plan.config.daemon.readers
-    return LogServer(log, plan.node, plan.run, readers, transport.wake)
+    return optional.remote_logs.LogServer(log, plan.node, plan.run, readers, transport.wake)
 
 
 def with_secret(experiment: Experiment) -> Experiment:

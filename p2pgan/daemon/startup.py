@@ -8,12 +8,12 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import (
     told_settings,
 )
 from p2pgan.daemon.joining import Newcomer
-from p2pgan.daemon.network.circuits.routing import Station
 from p2pgan.daemon.network.keys import Keyring, check_exposure, folder_of
 from p2pgan.daemon.network.names import is_wildcard, look_up, places_of
 from p2pgan.daemon.network.sockets import allow_descriptors
@@ -168,7 +168,7 @@ def open_transport(
             say(f"warning: {places.remark}")
             (address,) = places.addresses
     allow_descriptors()
-    station = Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
+    station = optional.routing.Station(plan.node, plan.config.daemon.relays, _as_bytes(keys))
     return Transport(address, neighbors, say=say, keys=keys, station=station)
 
 

@@ -14,11 +14,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.benchmarks.read import MissingDataError as MissingDataError
-from p2pgan.data.benchmarks.read import elsewhere, files_at, folder_of, note_of, read_published
-from p2pgan.data.benchmarks.read import find_file as find_file
-from p2pgan.data.folder import AS_IT_IS, ReadOptions, read_folder
-from p2pgan.data.images.archive import archive_of
+from p2pgan import optional
 from p2pgan.data.types import ImagesU8, Labels
 from p2pgan.errors import DataError, unknown_name
 from p2pgan.pixels import scaled as scaled
@@ -107,7 +103,7 @@ def load(
     *,
     image_shape: tuple[int, int, int] = FOLDER_SHAPE,
     seed: int = 0,
-    reading: ReadOptions = AS_IT_IS,
+    reading: "optional.folders.ReadOptions | None" = None,
 ) -> Dataset:
     """A data set, read from its publishers' files and checked, or from a folder of images.
 
@@ -124,7 +120,13 @@ def load(
     """
     kind = kind_of(name)
     if kind == FOLDER:
-        return _folder(name.partition(":")[2], data_dir, image_shape, seed, reading)
+        return _folder(
+            name.partition(":")[2],
+            data_dir,
+            image_shape,
+            seed,
+            reading or optional.folders.AS_IT_IS,
+        )
     if kind not in _LOADERS:
         raise DataError(
             expected="one data set, which can be cut into shards",
@@ -202,16 +204,18 @@ def _is_digits_table(table: npt.NDArray[np.float64]) -> bool:
 
 def _published(name: str, data_dir: Path) -> Dataset:
     """MNIST or CIFAR-10, with the publishers' own cut."""
-    with files_at(folder_of(name, data_dir)) as files:
-        if not files.has(name) and (other := elsewhere(name, data_dir)):
-            raise MissingDataError(
+    with optional.benchmarks.files_at(optional.benchmarks.folder_of(name, data_dir)) as files:
+        if not files.has(name) and (other := optional.benchmarks.elsewhere(name, data_dir)):
+            raise optional.benchmarks.MissingDataError(
                 expected=f"the data set `{name}`",
                 got=f"no files, but some of its format in `{other}`",
                 at=str(files.place),
                 hint="move them here, or read them as another data set: `--dataset folder:PATH`; "
                 f"`p2pgan data download {name}` fetches it",
             )
-        training, tests = (read_published(name, files, is_test=each) for each in (False, True))
+        training, tests = (
+            optional.benchmarks.read_published(name, files, is_test=each) for each in (False, True)
+        )
     return Dataset(
         name=name,
         images=training.images,
@@ -219,17 +223,25 @@ def _published(name: str, data_dir: Path) -> Dataset:
         test_images=tests.images,
         test_labels=tests.labels,
         classes=10,
-        note=note_of(training, tests),
+        note=optional.benchmarks.note_of(training, tests),
     )
 
 
 def _folder(
-    path: str, data_dir: Path, shape: tuple[int, int, int], seed: int, reading: ReadOptions
+    path: str,
+    data_dir: Path,
+    shape: tuple[int, int, int],
+    seed: int,
+    reading: "optional.folders.ReadOptions",
 ) -> Dataset:
     place = folder_at(path, data_dir)
-    if not place.exists() and not archive_of(place):
-        raise MissingDataError(expected="a folder of images", got="no such folder", at=str(place))
-    found = read_folder(place, shape, stream(seed, EVERYONE, "test-images"), reading)
+    if not place.exists() and not optional.archives.archive_of(place):
+        raise optional.benchmarks.MissingDataError(
+            expected="a folder of images", got="no such folder", at=str(place)
+        )
+    found = optional.folders.read_folder(
+        place, shape, stream(seed, EVERYONE, "test-images"), reading
+    )
     cut = found.test_images
     note = found.note
     if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
@@ -250,7 +262,7 @@ def _folder(
 def folder_at(path: str, data_dir: Path) -> Path:
     """The folder in the working directory, or else in that of the data sets."""
     here = Path(path).expanduser()
-    return here if here.exists() or archive_of(here) else data_dir / here
+    return here if here.exists() or optional.archives.archive_of(here) else data_dir / here
 
 
 _LOADERS: dict[str, Callable[[Path], Dataset]] = {

@@ -19,11 +19,11 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.checkpoint import Memory, ResumableSampler, to_bytes, to_tensor
 from p2pgan.gan.hardware import Hardware, blocks, keep_freed_memory, products_in, threads_of_calls
-from p2pgan.gan.judges import Asking, AskingBlock
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
 from p2pgan.gan.models import Model
@@ -49,7 +49,7 @@ class Inputs:
     """B: images per step."""
     samplers: Sequence[ResumableSampler] = ()
     """Each node's sampler, to save and restore its position."""
-    asking: Asking | None = None
+    asking: "optional.judges.Asking | None" = None
     """How the nodes judge each other's images; `None`: each trains alone."""
     stores: Stores | None = None
     """Generated images that some of the real ones are replaced by, if any are."""
@@ -208,7 +208,9 @@ class Cohort:
                 proximal=config.proximal,
             )
 
-        make = Block if inputs.asking is None else partial(AskingBlock, inputs.asking)
+        make = (
+            Block if inputs.asking is None else partial(optional.judges.AskingBlock, inputs.asking)
+        )
         self.blocks = {
             nodes: make(self._game, player("G", nodes), player("D", nodes))
             for nodes in blocks(model, len(rows["G"]), machine)

@@ -23,8 +23,8 @@ from typing import Literal
 
 import torch
 
+from p2pgan import optional
 from p2pgan.gan.models import Model
-from p2pgan.gan.modules.state import EXCLUSIVE
 
 # --------------------------------------------------------------------------------------------------
 # How precisely a GPU multiplies.
@@ -49,14 +49,14 @@ def products_in(precision: Precision) -> Iterator[None]:
         yield  # no tensor is on a GPU
         return
     switches = (torch.backends.cuda.matmul, torch.backends.cudnn.conv)  # type: ignore[attr-defined]
-    with EXCLUSIVE:
+    with optional.module_state.EXCLUSIVE:
         _entered.append([switch.fp32_precision for switch in switches])
         for switch in switches:
             switch.fp32_precision = _SWITCH[precision]
     try:
         yield
     finally:
-        with EXCLUSIVE:
+        with optional.module_state.EXCLUSIVE:
             for switch, value in zip(switches, _entered.pop(), strict=True):
                 switch.fp32_precision = value
 

@@ -14,6 +14,7 @@ from typing import Any, Final, Literal
 import torch
 from torch import nn
 
+from p2pgan import optional
 from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.gan.convolutions import Conv, Deconv
 from p2pgan.gan.layers import (
@@ -28,9 +29,6 @@ from p2pgan.gan.layers import (
     relu,
     tanh,
 )
-from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
-from p2pgan.gan.modules.network import ModuleNetwork
-from p2pgan.gan.modules.state import seeded
 from p2pgan.gan.networks import Network
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring import resnet
@@ -424,14 +422,18 @@ def _site_model(name: str, classes: int = 0) -> Model:
     assert found is not None
     channels, side, is_projected = 1 if found[3] else 3, int(found[2]), found[1] == PROJECTED
 
-    def network(build: Callable[[], nn.Module], *identity: str) -> ModuleNetwork:
+    def network(
+        build: Callable[[], nn.Module], *identity: str
+    ) -> "optional.module_network.ModuleNetwork":
         def made(seed: int) -> nn.Module:
-            with torch.inference_mode(False), seeded(seed):
+            with torch.inference_mode(False), optional.module_state.seeded(seed):
                 return build()
 
-        traits = ModuleTraits(is_random=False, couples_samples=False)
-        layer = ModuleLayer(made(0), "--model", traits)
-        return ModuleNetwork((layer,), (name, *identity, *map(repr, layer.slots())), made)
+        traits = optional.module_layer.ModuleTraits(is_random=False, couples_samples=False)
+        layer = optional.module_layer.ModuleLayer(made(0), "--model", traits)
+        return optional.module_network.ModuleNetwork(
+            (layer,), (name, *identity, *map(repr, layer.slots())), made
+        )
 
     generator = network(partial(new_generator, channels, side, classes))
     heads = partial(SiteDiscriminator, channels, views_of(side), is_projected=is_projected)

@@ -13,9 +13,9 @@ from typing import Final, Protocol
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.config.robust import RobustConfig, rule_text
 from p2pgan.mixing.averaging import Incoming, merge, shares
-from p2pgan.mixing.robust import Aggregator, OwnRule, aggregate, aggregator
 from p2pgan.types import Net
 
 USUAL_REACH: Final = 2.0
@@ -128,7 +128,7 @@ class Choosing(Forgetful):
     Where fewer have come than it takes to tell a lie, the node keeps its own.
     """
 
-    def __init__(self, rule: Aggregator) -> None:
+    def __init__(self, rule: "optional.robust.Aggregator") -> None:
         self._rule = rule
 
     def __call__(
@@ -139,7 +139,9 @@ class Choosing(Forgetful):
             return [0.0] * len(incoming)
         weights_K = shares(own_weight, [came.weight for came in incoming])
         vectors_KP = torch.stack([own_P, *(came.vector_P for came in incoming)])
-        own_P.copy_(aggregate(self._rule, vectors_KP, torch.from_numpy(weights_K), own_P))
+        own_P.copy_(
+            optional.robust.aggregate(self._rule, vectors_KP, torch.from_numpy(weights_K), own_P)
+        )
         given: list[float] = weights_K[1:].tolist()
         return given
 
@@ -170,9 +172,11 @@ class ScoreGate:
         return [next(shares_of) if is_heard else 0.0 for is_heard in passes]
 
 
-def rows_min(rule: Aggregator) -> int:
+def rows_min(rule: "optional.robust.Aggregator") -> int:
     """Fewest vectors, the own one among them, that a rule makes something of in gossip."""
-    return rule.rows_min if isinstance(rule, OwnRule) else max(rule.rows_min, ROWS_MIN)
+    return (
+        rule.rows_min if isinstance(rule, optional.robust.OwnRule) else max(rule.rows_min, ROWS_MIN)
+    )
 
 
 def distance(one_P: Tensor, other_P: Tensor) -> float:
@@ -195,6 +199,6 @@ def mixer(config: RobustConfig, net: Net, start_P: Tensor, merit: MeritFunction)
     if rule.name == "clipped-gossip":
         mixes = ClippedGossip(start_P, *rule.numbers)
     else:
-        chosen = aggregator(text, key)
+        chosen = optional.robust.aggregator(text, key)
         mixes = Trusting() if chosen is None else Choosing(chosen)
     return ScoreGate(mixes, merit, config.score_gate) if config.score_gate else mixes

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from torch import Tensor
 
 from p2pgan.compression.copies import Decoded
+from p2pgan.compression.formats import words
 from p2pgan.node.vectors import MALFORMED
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -19,7 +20,6 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import Nets, VectorAck
 from p2pgan.protocol.settings import Inspection
 from p2pgan.protocol.vectors.gate import NO_COPY
-from p2pgan.run.md_gan import words
 from p2pgan.run.plan import RunPlan
 from p2pgan.types import Net
 

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple, Protocol
 
 from msgspec.structs import replace
 
+from p2pgan import optional
 from p2pgan.errors import P2PGanError
-from p2pgan.node.differences import Differences
 from p2pgan.node.jobs import Job, JobDone
 from p2pgan.node.wire import Tallies
 from p2pgan.protocol import events as ev
@@ -147,7 +147,7 @@ class Host:
         self._seal: Callable[[bytes], bytes] = lambda state: state
         self._attacker: Forger | None = None
         self._encode: Callable[[Net, bytes], bytes] = lambda net, data: data
-        self._differences: Differences | None = None
+        self._differences: optional.differences.Differences | None = None
         self._events: deque[ev.Event] = deque()
         self._snapshot: Mapping[Net, bytes] = {}
         self._joined: dict[Nets, bytes] = {}
@@ -177,7 +177,7 @@ class Host:
         seal: Callable[[bytes], bytes],
         voice: Forger | None = None,
         write: Callable[[Net, bytes], bytes] = lambda net, data: data,
-        differences: Differences | None = None,
+        differences: "optional.differences.Differences | None" = None,
     ) -> None:
         """Takes the fields of `NodeParts` that sending and saving need; `voice` is its attacker."""
         self._snapshot, self._seal, self._attacker, self._encode = snapshot, seal, voice, write

@@ -8,13 +8,13 @@ from typing import Final, Literal
 import msgspec
 import numpy as np
 
+from p2pgan import optional
 from p2pgan.config.daemon import MembershipConfig
 from p2pgan.node.saving import NodePlace
 from p2pgan.overlay.analysis import metropolis_hastings_of, spectral_gap
 from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.mending import adjacency_now
-from p2pgan.protocol.coordinator.settings import JoinSettings
 from p2pgan.protocol.links.charter import Charter
 from p2pgan.protocol.messages import Member
 from p2pgan.protocol.settings import (
@@ -133,7 +133,7 @@ def around_of(
 
 def arrivals_of(
     design: RunPlan, seat: NodePlace, company: KnownMembers | None
-) -> JoinSettings | str:
+) -> "optional.coordinator_settings.JoinSettings | str":
     """A coordinator's settings for admitting workers, or the reason why it admits none."""
     config = design.config
     if company is None or not company.config:
@@ -143,7 +143,7 @@ def arrivals_of(
     if reason := design.system.closed_because:
         return reason
     workers = (Member(node=n, address=company.base.address(n) or "") for n in design.nodes)
-    return JoinSettings(
+    return optional.coordinator_settings.JoinSettings(
         workers=tuple(workers),
         charter=_charter_of(seat, company),
         knows=known_to(seat),

@@ -11,59 +11,30 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from p2pgan.gan.scoring.sums import most_nodes
+from p2pgan import optional
 from p2pgan.mixing.algorithms import ALGORITHMS
-from p2pgan.mixing.common_sum import Masks
-from p2pgan.mixing.fl_gan import asked, count, select
-from p2pgan.mixing.last_step import Schedule, Voter, judges_of
-from p2pgan.mixing.md_gan import first_places, moved, replacement
 from p2pgan.mixing.peer_selection import push_targets, stops
-from p2pgan.mixing.secure_sum import least_of, most_bytes
-from p2pgan.node.differences import Differences
 from p2pgan.node.jobs import NodeWork
 from p2pgan.node.members import (
     KnownMembers,
     Views,
     around_of,
-    arrivals_of,
     links_workers,
     timing_of,
 )
-from p2pgan.node.partial_views import has_partial_views, with_partial_views
 from p2pgan.node.saving import NodePlace, Resumption, SealedState, positions, set_positions
 from p2pgan.node.vectors import (
     Attacker,
     VectorEncoder,
     attacker_of,
-    of_discriminators,
-    of_feedback,
     of_networks,
-    of_updates,
-)
-from p2pgan.node.work.fl_gan import (
-    AsyncModelWork,
-    MaskedModelWork,
-    MaskedUpdateWork,
-    ModelWork,
-    UpdateWork,
 )
 from p2pgan.node.work.gossip import CohortWork, Row, own_cohort
-from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
 from p2pgan.overlay.graph import Overlay
 from p2pgan.protocol.build import machine_of
-from p2pgan.protocol.coordinator.settings import (
-    CoordinatorSettings,
-    FlGan,
-    MdGan,
-    Places,
-    Placing,
-    Selection,
-    WorkerSettings,
-)
 from p2pgan.protocol.links.handshake import Identity
 from p2pgan.protocol.machine import Machine
 from p2pgan.protocol.settings import (
-    Inspection,
     LastStepSettings,
     NodeSettings,
     OwnSettings,
@@ -71,14 +42,11 @@ from p2pgan.protocol.settings import (
     SumSettings,
     SwapSettings,
 )
-from p2pgan.protocol.timers import DeadlineSettings
 from p2pgan.run import compatibility
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.updates import most_update_bytes
 from p2pgan.run.validation import check_own_draw
-from p2pgan.seeds import EVERYONE, stream
+from p2pgan.seeds import stream
 from p2pgan.types import COORDINATOR, Net
 
 Snapshot = Mapping[Net, bytes]
@@ -103,7 +71,7 @@ class NodeParts:
     """Forges the vectors of a hostile peer."""
     restored: Resumption | None = None
     """The checkpoint that the node resumes from."""
-    differences: Differences | None = None
+    differences: "optional.differences.Differences | None" = None
     """The copies of sparse gossip."""
 
 
@@ -137,7 +105,7 @@ def assemble(
     make_work, snapshot = _work_of(experiment, seat, row)
     differences = None
     if isinstance(settings, PeerSettings) and settings.encoded_max:
-        differences = Differences(experiment, settings.inspect)
+        differences = optional.differences.Differences(experiment, settings.inspect)
         settings = replace(settings, encode=differences.encode, inspect=differences.inspect)
     return NodeParts(
         machine=machine_of(listen(settings)),
@@ -156,21 +124,17 @@ def machine_inputs(
     experiment: RunPlan, overlay: Overlay, seat: NodePlace, company: KnownMembers | None = None
 ) -> MachineInputs:
     """The settings of a node's machine. They need no images, so a replay can rebuild them."""
-    system = _system_of(experiment)
-    if system is None:
-        return _peer(experiment, overlay, seat, company)
-    role = _coordinator if seat.node == COORDINATOR else _worker
-    return role(system(_with_data(experiment), seat), company)
+    if experiment.system.hubs:
+        return optional.coordinated.machine_inputs(_with_data(experiment), seat, company)
+    return _peer(experiment, overlay, seat, company)
 
 
 def _work_of(
     plan: RunPlan, place: NodePlace, row: Row | None
 ) -> tuple[Callable[[], NodeWork], Snapshot]:
-    system = _system_of(plan)
-    if system is None:
-        return lambda: CohortWork(plan, place, row or own_cohort(_with_data(plan), place.node)), {}
-    sides = system(_with_data(plan), place)
-    return sides.coordinator_work() if place.node == COORDINATOR else (sides.worker_work, {})
+    if plan.system.hubs:
+        return optional.coordinated.work_of(_with_data(plan), place)
+    return lambda: CohortWork(plan, place, row or own_cohort(_with_data(plan), place.node)), {}
 
 
 def _with_data(plan: RunPlan) -> Experiment:
@@ -200,11 +164,13 @@ def whole_overlay(design: RunPlan) -> Overlay:
     return design.system.with_hubs(design.overlay)
 
 
-def _seal(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
+def sealed_with(streams: Sequence[np.random.Generator], state: bytes) -> bytes:
+    """Returns a machine's state with the positions of its random streams."""
     return SealedState(machine=state, draws=positions(streams)).encode()
 
 
-def _identity(plan: RunPlan, place: NodePlace) -> Identity:
+def identity_of(plan: RunPlan, place: NodePlace) -> Identity:
+    """Returns what a node says of itself in a handshake."""
     return Identity(
         node=place.node,
         run=place.run,
@@ -226,8 +192,14 @@ def _peer(
     draws = peer_draws(experiment, place)
     settings = peer_settings(experiment, overlay, place, draws)
     timing = timing_of(experiment.config.membership, "lan")
-    if known is not None and timing is not None and has_partial_views(experiment):
-        settings = with_partial_views(settings, experiment, place, known, timing)
+    if (
+        known is not None
+        and timing is not None
+        and optional.partial_views.has_partial_views(experiment)
+    ):
+        settings = optional.partial_views.with_partial_views(
+            settings, experiment, place, known, timing
+        )
     elif known is not None and timing is not None and settings.neighbors:
         views = known.views or Views(known.base, mend=experiment.config.membership.mend)
         around = around_of(experiment, place, known, timing, views)
@@ -249,7 +221,7 @@ class PeerDraws(NamedTuple):
 
     def seal(self, state: bytes) -> bytes:
         """Adds the streams' positions to a machine's state."""
-        return _seal(self, state)
+        return sealed_with(self, state)
 
 
 def peer_draws(design: RunPlan, seat: NodePlace) -> PeerDraws:
@@ -272,7 +244,7 @@ def peer_settings(
         return push_targets(ready, exchange.fanout, rng, exchange.probability, taken)
 
     return PeerSettings(
-        identity=_identity(design, seat),
+        identity=identity_of(design, seat),
         neighbors=neighbors_of(design, overlay, seat.node),
         groups=design.algorithm.groups,
         net_bytes={net: codec.bytes for net, codec in design.codecs.items()},
@@ -293,7 +265,7 @@ def peer_settings(
         state=resumption.sealed.machine if resumption is not None else b"",
         is_again=resumption is not None,
         last_step=_last_step(design, overlay, seat.node, draws.judges),
-        common=_common(design, seat, ways=2),
+        common=sum_settings(design, seat, ways=2),
         wait_s=config.daemon.wait_s,
         drain_s=config.daemon.drain_s,
         is_plain=design.is_plain,
@@ -311,15 +283,17 @@ def _own(plan: RunPlan, node: str) -> OwnSettings | None:
     return OwnSettings(overlay=plan.own_exchange.first, draw=draw, mixes=chosen.has_own_mixer)
 
 
-def _common(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings | None:
+def sum_settings(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings | None:
     """The settings for summing statistics of test images, if nodes share them."""
     if not plan.sums_bytes:
         return None
     is_hub = place.node == COORDINATOR
     return SumSettings(
-        masks=Masks(place.node, place.boot, place.keys.secret if place.keys else place.random(32)),
+        masks=optional.common_sum.Masks(
+            place.node, place.boot, place.keys.secret if place.keys else place.random(32)
+        ),
         bytes=plan.sums_bytes,
-        most=most_nodes(plan.sums_bytes),
+        most=optional.sums.most_nodes(plan.sums_bytes),
         gives=not is_hub and plan.gives_sums(place.node),
         ways=ways,
         is_hub=is_hub,
@@ -356,192 +330,15 @@ def _last_step(
             wait_s=daemon.final_wait_s,
             round_s=daemon.final_round_s,
         )
-    schedule = Schedule(plan.rehearsed_rounds)
+    schedule = optional.last_step.Schedule(plan.rehearsed_rounds)
     return LastStepSettings(
         name="agree",
         groups=(plan.algorithm.shared,),
         around=around,
         rounds=schedule.rounds,
-        voter=Voter(node),
+        voter=optional.last_step.Voter(node),
         stage=lambda round_: schedule.stage(round_).value,
-        judges=lambda ready: judges_of(ready, rng),
+        judges=lambda ready: optional.last_step.judges_of(ready, rng),
         wait_s=daemon.final_wait_s,
         round_s=daemon.final_round_s,
     )
-
-
-# -- systems with a coordinator --------------------------------------------------------------------
-
-
-class _FlGan:
-    """The parts that set FL-GAN's coordinator and workers apart."""
-
-    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
-        self.experiment, self.place = experiment, place
-        self._config = experiment.config.fl
-
-    def sizes(self) -> FlGan:
-        model_bytes = sum(codec.bytes for codec in self.experiment.codecs.values())
-        if self.experiment.sends_changes:
-            return FlGan(
-                model_bytes=model_bytes,
-                update_max=most_update_bytes(self.experiment),
-                is_asynchronous=bool(self.experiment.algorithm.staleness),
-            )
-        if not self._config.secure:
-            return FlGan(model_bytes=model_bytes)
-        workers = self.experiment.round_nodes
-        return FlGan(
-            model_bytes=model_bytes, masks_bytes=most_bytes(workers), least=least_of(workers)
-        )
-
-    def draws(self) -> tuple[Selection, np.random.Generator]:
-        rng = stream(self.experiment.config.seed, EVERYONE, "selection")
-
-        def draw(ready: Sequence[str], round_: int) -> tuple[Sequence[str], int]:
-            workers = max(len(self.experiment.nodes), len(ready))  # newcomers count too
-            needed = count(self._config.fraction, workers)
-            number = asked(needed, self._config.over_selection, len(ready))
-            return select(ready, number, rng), min(needed, len(ready))
-
-        return Selection(select=draw), rng
-
-    def coordinator_gate(self) -> Inspection:
-        return of_updates(self.experiment, self.place)
-
-    def worker_gate(self) -> Inspection:
-        return of_networks(self.experiment, self.place)
-
-    def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
-        """Built at once, because workers get the model before the first job."""
-        plain = AsyncModelWork if self.experiment.algorithm.staleness else ModelWork
-        work = (MaskedModelWork if self._config.secure else plain)(self.experiment, self.place)
-        return work.in_this_thread, work.snapshot()
-
-    def worker_work(self) -> NodeWork:
-        return (MaskedUpdateWork if self._config.secure else UpdateWork)(
-            self.experiment, self.place
-        )
-
-
-class _MdGan:
-    """The parts that set MD-GAN's coordinator and workers apart."""
-
-    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
-        self.experiment, self.place = experiment, place
-        self._parties = Parties(experiment)
-
-    def sizes(self) -> MdGan:
-        parties, config = self._parties, self.experiment.config
-        payloads, kinds = Payloads.of(parties), range(len(parties.kinds))
-        return MdGan(
-            batches_bytes=payloads.batches_bytes,
-            feedback_bytes=payloads.feedback_bytes,
-            move_bytes=tuple(discriminator_bytes(parties, kind) for kind in kinds),
-            discriminators=parties.discriminators,
-            grows=config.md.discriminators is None,
-            replaces_refused=config.revision > 1,
-            is_asynchronous=config.md.asynchronous,
-        )
-
-    def draws(self) -> tuple[Placing, np.random.Generator]:
-        rng, kinds = self._parties.draws(), len(self._parties.kinds)
-
-        def replaced(
-            slot: int, places: Places, workers: Sequence[str]
-        ) -> tuple[int | None, str] | None:
-            return replacement(slot, dict(places), workers, kinds, rng)
-
-        def move(places: Places, workers: Sequence[str]) -> Places:
-            return moved(dict(places), workers, rng)
-
-        placing = Placing(
-            first=first_places(self.experiment.nodes, self._parties.discriminators, rng),
-            replacement=replaced,
-            moved=move if self.experiment.config.md.moves else None,
-        )
-        return placing, rng
-
-    def coordinator_gate(self) -> Inspection:
-        return of_feedback(self._parties)
-
-    def worker_gate(self) -> Inspection:
-        return of_discriminators(self._parties)
-
-    def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
-        return partial(GeneratorWork, self._parties, self.place), {}
-
-    def worker_work(self) -> NodeWork:
-        return CriticWork(self._parties, self.place)
-
-
-_System = _FlGan | _MdGan
-_SYSTEMS: Final[Mapping[str, type[_System]]] = {"federated": _FlGan, "split": _MdGan}
-
-
-def _system_of(plan: RunPlan) -> type[_System] | None:
-    """`None`: the run has peers and no coordinator."""
-    return _SYSTEMS.get(plan.algorithm.system)
-
-
-def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
-    experiment, place = system.experiment, system.place
-    config = experiment.config
-    neighbors = neighbors_of(experiment, experiment.overlay, place.node)
-    since = known.since if known is not None else 0
-    has_bytes = isinstance(system, _MdGan) and config.md.images == "bytes"
-    settings = WorkerSettings(
-        identity=_identity(experiment, place),
-        neighbors=(COORDINATOR,) if since else neighbors,  # which tells a newcomer of the others
-        address=known.address if known is not None else "",
-        since=since,
-        is_again=known is not None and since > 0 and not known.is_new,
-        coordinator=COORDINATOR,
-        system=system.sizes(),
-        iterations=config.iterations,
-        exchange_every=experiment.exchange_every,
-        wait_s=config.daemon.wait_s,
-        drain_s=config.daemon.drain_s,
-        alone_s=config.coordinator.wait_s,
-        common=_common(experiment, place, ways=1),
-        is_plain=experiment.is_plain and not has_bytes,
-        inspect=system.worker_gate(),
-    )
-    return MachineInputs(settings)
-
-
-def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
-    experiment, place = system.experiment, system.place
-    config = experiment.config
-    rule, rng = system.draws()
-    sealed = place.resumption.sealed if place.resumption is not None else None
-    if sealed is not None:
-        set_positions([rng], sealed.draws)
-    limits = config.coordinator
-    settings = CoordinatorSettings(
-        identity=_identity(experiment, place),
-        neighbors=experiment.nodes,
-        system=system.sizes(),
-        rule=rule,
-        iterations=config.iterations,
-        exchange_every=experiment.exchange_every,
-        is_scored=experiment.is_scored,
-        patience=config.score.patience,
-        deadline=DeadlineSettings(
-            first_s=limits.deadline_first_s,
-            min_s=limits.deadline_min_s,
-            spread=limits.deadline_spread,
-        ),
-        lost_after_s=limits.lost_after_s,
-        alone_s=limits.wait_s,
-        checkpoint_every=limits.checkpoint_every,
-        arrivals=arrivals_of(experiment, place, known),
-        common=_common(experiment, place, ways=1),
-        state=sealed.machine if sealed is not None else b"",
-        is_again=sealed is not None,
-        wait_s=config.daemon.wait_s,
-        drain_s=config.daemon.drain_s,
-        is_plain=experiment.is_plain,
-        inspect=system.coordinator_gate(),
-    )
-    return MachineInputs(settings, partial(_seal, [rng]))

@@ -11,12 +11,12 @@ import msgspec
 import numpy as np
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import CheckpointError
 from p2pgan.files import Reached, unwatched, write_atomic
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
-from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.node.wire import NodeKeys
 from p2pgan.record.schema import SamplesSaved
 from p2pgan.run.experiment import Experiment
@@ -232,14 +232,14 @@ class Ledger:
     @property
     def epsilon(self) -> float:
         """ε of all iterations that may have been made."""
-        return epsilon([*self._before, self._spending(self._used)], self._delta)
+        return optional.privacy.epsilon([*self._before, self._spending(self._used)], self._delta)
 
     def _book(self, iterations: int) -> None:
         entries = [*self._before, self._spending(iterations)]
         write_atomic(self._path, msgspec.json.encode(entries), CheckpointError)
         self._booked = iterations
 
-    def _spending(self, iterations: int) -> Spending:
+    def _spending(self, iterations: int) -> "optional.privacy.Spending":
         return self._price.spending(self._shard, iterations)
 
 
@@ -254,7 +254,7 @@ def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
     return Ledger(design, node, ledger_beside(checkpoint))
 
 
-def read_ledger(path: Path) -> list[Spending]:
+def read_ledger(path: Path) -> "list[optional.privacy.Spending]":
     """The entries of a ledger; empty if the file is missing.
 
     Raises:
@@ -263,7 +263,7 @@ def read_ledger(path: Path) -> list[Spending]:
     if not path.is_file():
         return []
     try:
-        return msgspec.json.decode(path.read_bytes(), type=list[Spending])
+        return msgspec.json.decode(path.read_bytes(), type=list[optional.privacy.Spending])
     except (OSError, msgspec.DecodeError) as error:
         raise CheckpointError(
             expected="what the images of this node were used for",

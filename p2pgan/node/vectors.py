@@ -9,10 +9,10 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.compression.codec import Codec
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.networks import Network
-from p2pgan.mixing.attacks import AIMED, Crowd, forged
 from p2pgan.mixing.norms import Segment, UsualNorms
 from p2pgan.node.saving import NodePlace
 from p2pgan.protocol import instructions as do
@@ -20,9 +20,7 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.messages import OPAQUE
 from p2pgan.protocol.settings import Inspection
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import WORD_BYTES, Parties, Payloads
 from p2pgan.run.plan import RunPlan
-from p2pgan.run.updates import read_update
 from p2pgan.seeds import stream
 from p2pgan.types import NETS, Net
 
@@ -55,7 +53,7 @@ def part(design: RunPlan, arrival: Arrival, net: Net) -> Tensor:
     """Decodes one network of an arrival, with moments if they travel, `(E,)`."""
     if design.sparse:  # `Differences` has made float32 vectors of those that are mixed
         sizes = [design.codecs[other].values for other in arrival.nets]
-        if len(arrival.data) == WORD_BYTES * sum(sizes):
+        if len(arrival.data) == optional.md_parties.WORD_BYTES * sum(sizes):
             return torch.split(_row(arrival.data, "<f4")[0], sizes)[arrival.nets.index(net)]
     codecs = design.codecs
     begin = sum(codecs[other].bytes for other in arrival.nets[: arrival.nets.index(net)])
@@ -181,7 +179,7 @@ def _of_changes(plan: RunPlan) -> Inspection:
         pieces.append((net, [changes, *parts[network.trained :]]))
 
     def values(arrival: Arrival) -> np.ndarray:
-        update = read_update(plan, arrival.data)
+        update = optional.updates.read_update(plan, arrival.data)
         return torch.cat([*update.changes.values(), torch.tensor([update.loss])]).numpy()
 
     return _gate(plan, lambda arrival: pieces, values)
@@ -205,12 +203,12 @@ def _of_written(plan: RunPlan, pieces_of: Callable[[Arrival], Sequence[Piece]]) 
     return _gate(plan, pieces_of, None if plan.is_plain else read)
 
 
-def of_feedback(parties: Parties) -> Inspection:
+def of_feedback(parties: "optional.md_parties.Parties") -> Inspection:
     """The check of MD-GAN's coordinator. Gradients have no usual norm before the first arrive, and
     iterations count as rounds."""
-    payloads = Payloads.of(parties)
+    payloads = optional.md_parties.Payloads.of(parties)
     told = payloads.logit_values
-    values = payloads.feedback_bytes // WORD_BYTES - told
+    values = payloads.feedback_bytes // optional.md_parties.WORD_BYTES - told
     parts = [Segment(values, varies=True, trained=FEEDBACK_NORM)]
     if payloads.share < 1:  # positions follow
         parts = [
@@ -225,10 +223,10 @@ def of_feedback(parties: Parties) -> Inspection:
     return lambda arrival, round: inspect(arrival, arrival.round)
 
 
-def of_discriminators(parties: Parties) -> Inspection:
+def of_discriminators(parties: "optional.md_parties.Parties") -> Inspection:
     """The check of MD-GAN's workers: discriminators, and generated images in [-1, 1] with their
     labels. Where images are bytes, it alone checks that any of them is finite."""
-    payloads = Payloads.of(parties)
+    payloads = optional.md_parties.Payloads.of(parties)
     largest = math.sqrt(2 * (payloads.values + payloads.labels * payloads.classes**2))
     batches = [Segment(2 * (payloads.values + payloads.labels), largest)]
 
@@ -241,7 +239,14 @@ def of_discriminators(parties: Parties) -> Inspection:
 
     def pieces_of(arrival: Arrival) -> Sequence[Piece]:
         if arrival.purpose == "move":
-            return [(arrival.slot, discriminator(arrival.slot, len(arrival.data) // WORD_BYTES))]
+            return [
+                (
+                    arrival.slot,
+                    discriminator(
+                        arrival.slot, len(arrival.data) // optional.md_parties.WORD_BYTES
+                    ),
+                )
+            ]
         return [("images", batches)]
 
     def read(arrival: Arrival) -> np.ndarray:
@@ -306,7 +311,7 @@ class Attacker:
 
     def hear(self, arrivals: Sequence[Arrival]) -> None:
         """Remembers received vectors, if the attack uses them."""
-        if self._attack.kind in AIMED:
+        if self._attack.kind in optional.attacks.AIMED:
             for arrival in arrivals:
                 for net in self._known.keys() & set(arrival.nets):
                     self._known[net][arrival.peer] = part(self._plan, arrival, net)
@@ -329,8 +334,8 @@ class Attacker:
 
     def _forged(self, net: Net, own_E: torch.Tensor, receiver: str) -> torch.Tensor:
         known = self._known[net]
-        crowd = Crowd.of(torch.stack(list(known.values()))) if known else None
-        return forged(self._attack, own_E, self._rng, known.get(receiver), crowd)
+        crowd = optional.attacks.Crowd.of(torch.stack(list(known.values()))) if known else None
+        return optional.attacks.forged(self._attack, own_E, self._rng, known.get(receiver), crowd)
 
 
 def attacker_of(design: RunPlan, node: str) -> Attacker | None:

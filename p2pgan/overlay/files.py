@@ -9,9 +9,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from p2pgan import optional
 from p2pgan.errors import OverlayError, unknown_name
 from p2pgan.files import write_atomic
-from p2pgan.overlay.formats import cytoscape, dot, edgelist, nodelink, xml
+from p2pgan.overlay.formats import nodelink
 from p2pgan.overlay.formats.nodelink import to_node_link
 from p2pgan.overlay.graph import NUMERIC, Overlay, RawEdge, RawGraph, assemble, composed
 from p2pgan.text.decoding import unicode_encoding
@@ -41,27 +42,38 @@ class Format:
     parse: Callable[[bytes, str], RawGraph] | None
 
 
+def _on_demand(module: str, function: str) -> Callable[..., Any]:
+    """Returns a reader or writer whose module is loaded at its first call."""
+    return lambda *arguments: getattr(getattr(optional, module), function)(*arguments)
+
+
 FORMATS: Mapping[str, Format] = {
     "json": Format((".json",), nodelink.render, nodelink.parse),
-    "graphml": Format((".graphml",), xml.render_graphml, xml.parse_graphml),
-    "gexf": Format((".gexf",), xml.render_gexf, xml.parse_gexf),
-    "edges": Format((".edges", ".edgelist", ".txt"), edgelist.render, edgelist.parse),
-    "dot": Format((".dot", ".gv"), dot.render, None),
-    "cytoscape": Format((".cyjs",), cytoscape.render, nodelink.parse),
+    "graphml": Format(
+        (".graphml",), _on_demand("xml", "render_graphml"), _on_demand("xml", "parse_graphml")
+    ),
+    "gexf": Format((".gexf",), _on_demand("xml", "render_gexf"), _on_demand("xml", "parse_gexf")),
+    "edges": Format(
+        (".edges", ".edgelist", ".txt"),
+        _on_demand("edgelist", "render"),
+        _on_demand("edgelist", "parse"),
+    ),
+    "dot": Format((".dot", ".gv"), _on_demand("dot", "render"), None),
+    "cytoscape": Format((".cyjs",), _on_demand("cytoscape", "render"), nodelink.parse),
 }
 """Every format by the name that `--format` takes."""
 
 _ONLY_READ: Mapping[str, Callable[[bytes, str], RawGraph]] = {
-    **dict.fromkeys((".csv", ".tsv", ".ncol", ".mtx"), edgelist.parse),
-    ".adjlist": edgelist.parse_adjacency,
-    ".graphmlz": xml.parse_graphml,
-    ".xml": xml.parse_graphml,
+    **dict.fromkeys((".csv", ".tsv", ".ncol", ".mtx"), _on_demand("edgelist", "parse")),
+    ".adjlist": _on_demand("edgelist", "parse_adjacency"),
+    ".graphmlz": _on_demand("xml", "parse_graphml"),
+    ".xml": _on_demand("xml", "parse_graphml"),
 }
 
 _BEGINNINGS = {
     r'\{\s*"': nodelink.parse,
-    r"(?=<).*<gexf\b": xml.parse_gexf,
-    r"(?=<).*<graphml\b": xml.parse_graphml,
+    r"(?=<).*<gexf\b": _on_demand("xml", "parse_gexf"),
+    r"(?=<).*<graphml\b": _on_demand("xml", "parse_graphml"),
 }
 """Content patterns that override the suffix: Notepad and browsers append `.txt` or `.xml`."""
 

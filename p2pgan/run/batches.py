@@ -12,12 +12,12 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.batches import BatchSampler, PoissonSampler
 from p2pgan.data.datasets import Dataset, scaled
 from p2pgan.gan.latents import GPU_AT_ONCE, to_device
-from p2pgan.gan.privacy import PrivacyTerms, Spending, epsilon, noise_for
 from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import as_inputs
 from p2pgan.run.systems import system_of
@@ -66,7 +66,7 @@ class PrivateBatches:
     def _gather(self, index_NB: torch.Tensor, nodes: Sequence[int]) -> Batch:
         somewhere = index_NB.clamp(min=0)  # where there is no image, any will do
         privacy = self._privacy
-        terms = PrivacyTerms(
+        terms = optional.privacy.PrivacyTerms(
             present_NB=(index_NB >= 0).float(),
             streams=[self._noise[node] for node in nodes],
             clip=privacy.clip,
@@ -95,27 +95,31 @@ class PrivacyCost:
             is_split = system_of(config).steps_per_batch > 1
         return cls(config.privacy, config.batch_size, config.train.discriminator_steps, is_split)
 
-    def spending(self, shard: int, iterations: int) -> Spending:
+    def spending(self, shard: int, iterations: int) -> "optional.privacy.Spending":
         """So many iterations on a shard of so many images.
 
         L steps on one sample tell as much as one with a noise of `σ / √L`: their mean has it.
         """
         noise, rate = self.privacy.noise, self.batch / shard
         if self.is_split:
-            return Spending(noise=noise / math.sqrt(self.steps), rate=rate, steps=iterations)
-        return Spending(noise=noise, rate=rate, steps=iterations * self.steps)
+            return optional.privacy.Spending(
+                noise=noise / math.sqrt(self.steps), rate=rate, steps=iterations
+            )
+        return optional.privacy.Spending(noise=noise, rate=rate, steps=iterations * self.steps)
 
     def epsilon(self, shard: int, iterations: int) -> float:
-        return epsilon([self.spending(shard, iterations)], self.privacy.delta)
+        return optional.privacy.epsilon([self.spending(shard, iterations)], self.privacy.delta)
 
     def noise(self, shard: int, iterations: int) -> float:
         """σ with which so many iterations cost `privacy.epsilon`."""
         assert self.privacy.epsilon is not None
         rate, delta = self.batch / shard, self.privacy.delta
         if self.is_split:
-            found = noise_for(self.privacy.epsilon, delta, rate, iterations)
+            found = optional.privacy.noise_for(self.privacy.epsilon, delta, rate, iterations)
             return found * math.sqrt(self.steps)
-        return noise_for(self.privacy.epsilon, delta, rate, iterations * self.steps)
+        return optional.privacy.noise_for(
+            self.privacy.epsilon, delta, rate, iterations * self.steps
+        )
 
 
 def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -> RunConfig:

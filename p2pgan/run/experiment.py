@@ -16,6 +16,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
@@ -24,23 +25,17 @@ from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs
 from p2pgan.gan.hardware import Hardware
-from p2pgan.gan.judges import Asking
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import PROJECTED
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.scoring.sums import (
-    SharedReference,
-    everybody,
-)
 from p2pgan.gan.sites.groups import Groups
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.scoring import Scoring
-from p2pgan.run.single import LossScoring
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity, is_own
@@ -200,7 +195,7 @@ class Experiment(RunPlan):
         *,
         threads: int | None = None,
         rows: dict[Net, Tensor] | None = None,
-        asking: Asking | None = None,
+        asking: "optional.judges.Asking | None" = None,
     ) -> Cohort:
         """A cohort of these nodes before its first iteration.
 
@@ -344,7 +339,7 @@ class Experiment(RunPlan):
     @cached_property
     def scoring(self) -> Scoring:
         """All measures of the run. The methods below are those that `RunPlan` asks for."""
-        return (LossScoring if self.model.objective else Scoring)(
+        return (optional.single.LossScoring if self.model.objective else Scoring)(
             plan=replace(self),  # a copy: a reference cycle would keep the images alive
             dataset=self.dataset,
             whole=self.whole,
@@ -383,8 +378,10 @@ class Experiment(RunPlan):
     def sums(self, node: str) -> bytes:
         return self.scoring.sums(node)
 
-    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
-        return everybody(totals)
+    def everybody(
+        self, totals: Iterable[tuple[int, bytes]]
+    ) -> "optional.sums.SharedReference | None":
+        return optional.sums.everybody(totals)
 
     # Aliases, for programs written against 0.1.0.
     scorer = property(attrgetter("scoring.scorer"))

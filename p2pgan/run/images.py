@@ -13,6 +13,7 @@ from typing import Final, TypeVar
 import msgspec
 import numpy as np
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.data.datasets import (
@@ -26,11 +27,6 @@ from p2pgan.data.datasets import (
     kind_of,
     load,
 )
-from p2pgan.data.examples import read_examples
-from p2pgan.data.folder import ReadOptions
-from p2pgan.data.images.cache import usual_store
-from p2pgan.data.memory import MemoryImages, held, is_held
-from p2pgan.data.own import ImageSpec, OwnImages, own_of_examples, read_own, read_sites, site_places
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, DataError
 from p2pgan.overlay.graph import composed
@@ -78,14 +74,14 @@ def has_own(config: RunConfig) -> bool:
     return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
 
 
-def held_images(config: RunConfig) -> MemoryImages | None:
+def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
     """The images of a run, if a program has handed them over.
 
     Raises:
         MissingDataError: if that was another process.
     """
     name = config.data or config.dataset.removeprefix(f"{SITES}:")
-    return held(name) if is_held(name) else None
+    return optional.memory.held(name) if optional.memory.is_held(name) else None
 
 
 def shared_images(
@@ -98,13 +94,21 @@ def shared_images(
     """
     classes: tuple[str, ...] = ()
     wanted, (kind, _, path) = _wanted(config, shape), config.dataset.partition(":")
-    if is_held(config.dataset):
-        found = _one_held(config, held(config.dataset), wanted, unheard)
+    if optional.memory.is_held(config.dataset):
+        found = _one_held(config, optional.memory.held(config.dataset), wanted, unheard)
         whole, classes = replace(found.whole, name=MEMORY), found.classes
-    elif wanted.is_exact and kind == FOLDER and (exact := read_examples(folder_at(path, data_dir))):
-        whole = replace(own_of_examples(exact, wanted, path, say).dataset, name=FOLDER)
+    elif (
+        wanted.is_exact
+        and kind == FOLDER
+        and (exact := optional.examples.read_examples(folder_at(path, data_dir)))
+    ):
+        whole = replace(
+            optional.own_images.own_of_examples(exact, wanted, path, say).dataset, name=FOLDER
+        )
     else:
-        reading = ReadOptions(classes=config.classes, store=usual_store(), say=say)
+        reading = optional.folders.ReadOptions(
+            classes=config.classes, store=optional.image_cache.usual_store(), say=say
+        )
         whole = load(
             config.dataset, data_dir, image_shape=wanted.shape, seed=config.seed, reading=reading
         )
@@ -174,11 +178,18 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
         return _one_held(config, given, wanted, say)
     kind, _, path = config.dataset.partition(":")
     if config.data is not None:
-        own = read_own(Path(config.data).expanduser(), wanted, store=usual_store(), say=say)
+        own = optional.own_images.read_own(
+            Path(config.data).expanduser(),
+            wanted,
+            store=optional.image_cache.usual_store(),
+            say=say,
+        )
         _check_classes(config, own)
         return RunImages(own.dataset, own.dataset, own.classes)
     if kind == SITES:
-        found = read_sites(Path(path).expanduser(), wanted, store=usual_store(), say=say)
+        found = optional.own_images.read_sites(
+            Path(path).expanduser(), wanted, store=optional.image_cache.usual_store(), say=say
+        )
         return _joined(config, found)
     raise ConfigError(
         expected="this node's own images",
@@ -188,8 +199,8 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
     )
 
 
-def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> ImageSpec:
-    return ImageSpec(
+def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> "optional.own_images.ImageSpec":
+    return optional.own_images.ImageSpec(
         shape=picture_shape(shape),
         is_exact=config.scorer in OF_SINGLE and is_own(config.model or ""),
         classes=config.classes,
@@ -198,13 +209,18 @@ def _wanted(config: RunConfig, shape: tuple[int, int, int]) -> ImageSpec:
     )
 
 
-def _one_held(config: RunConfig, given: MemoryImages, wanted: ImageSpec, say: Say) -> RunImages:
+def _one_held(
+    config: RunConfig,
+    given: "optional.memory.MemoryImages",
+    wanted: "optional.own_images.ImageSpec",
+    say: Say,
+) -> RunImages:
     (own,) = given.read(wanted, say).values()
     _check_classes(config, own)
     return RunImages(own.dataset, own.dataset, own.classes)
 
 
-def _joined(config: RunConfig, sites: Mapping[str, OwnImages]) -> RunImages:
+def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImages]") -> RunImages:
     """Images of all sites one after the other."""
     owns = list(sites.values())
     classes = max((own.classes for own in owns), key=len)
@@ -253,7 +269,7 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
         whole = np.arange(len(data.images)), np.arange(len(data.test_images))
         return replace(images, sites=dict.fromkeys(nodes, whole))
     if len(sites) != len(nodes):
-        is_list = is_held(at.removeprefix(f"{SITES}:"))
+        is_list = optional.memory.is_held(at.removeprefix(f"{SITES}:"))
         raise DataError(
             expected=f"{'images' if is_list else 'a subfolder'} for each of {len(nodes)} nodes",
             got=f"{len(sites)}",
@@ -290,9 +306,12 @@ def named(config: RunConfig, images: RunImages, say: Say) -> RunConfig:
         names = ", ".join(f"`{name}`" for name in images.classes)
         say(f"other nodes are told the names of the classes, so that they have the same: {names}")
     kind, _, path = config.dataset.partition(":")
-    place = path if is_held(path) else Path(path).expanduser().absolute()
+    place = path if optional.memory.is_held(path) else Path(path).expanduser().absolute()
     if path.endswith(SITE_SEPARATOR):
-        place = "".join(f"{each.absolute()}{SITE_SEPARATOR}" for _, each in site_places(Path(path)))
+        place = "".join(
+            f"{each.absolute()}{SITE_SEPARATOR}"
+            for _, each in optional.own_images.site_places(Path(path))
+        )
     dataset = f"{SITES}:{place}" if kind == SITES else OWN
     return msgspec.structs.replace(
         config,
@@ -331,7 +350,7 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
         )
 
 
-def _check_classes(config: RunConfig, own: OwnImages) -> None:
+def _check_classes(config: RunConfig, own: "optional.own_images.OwnImages") -> None:
     if config.train.conditional and not own.classes:
         labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
         raise ConfigError(
@@ -363,7 +382,9 @@ def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
     """What the owner of the images calls each node's site; the node's id where it has no name."""
     kind, _, path = config.dataset.partition(":")
     names = (
-        [name for name, _ in site_places(Path(path))] if kind == SITES and not is_held(path) else []
+        [name for name, _ in optional.own_images.site_places(Path(path))]
+        if kind == SITES and not optional.memory.is_held(path)
+        else []
     )
     return _dealt({name: name for name in (names if len(names) == len(nodes) else nodes)}, nodes)
 
@@ -378,4 +399,4 @@ def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None
     kind, _, path = config.dataset.partition(":")
     if kind != SITES or node not in nodes:
         return None
-    return str(_dealt(dict(site_places(Path(path))), nodes)[node])
+    return str(_dealt(dict(optional.own_images.site_places(Path(path))), nodes)[node])

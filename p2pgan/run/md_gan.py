@@ -10,6 +10,8 @@ import torch
 from torch import Tensor
 
 from p2pgan.compression.formats import WORD_BYTES as WORD_BYTES
+from p2pgan.compression.formats import numbers as numbers
+from p2pgan.compression.formats import words as words
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.cohort import adam_of, game_of
@@ -340,16 +342,6 @@ def _rounded(images: Tensor) -> tuple[Tensor, Tensor]:
 def _restored(scales: Tensor, pixels: Tensor) -> Tensor:
     images: Tensor = scaled(pixels.float())
     return images.mul_(scales)
-
-
-def words(values: Tensor) -> bytes:
-    """A tensor as little-endian float32 bytes."""
-    return values.detach().cpu().numpy().astype("<f4", copy=False).tobytes()
-
-
-def numbers(data: bytes, device: torch.device | str = "cpu") -> Tensor:
-    """A new tensor from little-endian float32 bytes."""
-    return torch.from_numpy(np.frombuffer(data, dtype="<f4").copy()).to(device)
 
 
 def discriminator_bytes(parties: Parties, slot: int) -> int:

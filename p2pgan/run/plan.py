@@ -14,21 +14,17 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.compression.codec import Codec, Sender
-from p2pgan.compression.copies import Copies
-from p2pgan.compression.sparse import SparseCodec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
-from p2pgan.gan.scoring.sums import SharedReference
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.gan.stores import packet_bytes
 from p2pgan.mixing.algorithms import Algorithm
-from p2pgan.mixing.attacks import Liar, attackers
-from p2pgan.mixing.last_step import averaging_rounds, spreading_rounds
 from p2pgan.mixing.own_calls import OwnExchange
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
@@ -111,7 +107,9 @@ class RunPlan(ABC):
         """Statistics of a node's test images, as they are added up."""
         raise AssertionError(f"`{node}` shares none")
 
-    def everybody(self, totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
+    def everybody(
+        self, totals: Iterable[tuple[int, bytes]]
+    ) -> "optional.sums.SharedReference | None":
         """The shared reference, from totals of statistics and the number of nodes in each."""
         del totals
         return None
@@ -209,19 +207,23 @@ class RunPlan(ABC):
     @cached_property
     def attackers(self) -> frozenset[str]:
         """The hostile members; none if the algorithm exchanges nothing."""
-        if not self.algorithm.reads("attack.kind"):
+        if self.config.attack.kind == "none" or not self.algorithm.reads("attack.kind"):
             return frozenset()
-        return attackers(self.config.attack, self.nodes, self.config.seed)
+        return optional.attacks.attackers(self.config.attack, self.nodes, self.config.seed)
 
     @cached_property
     def idle(self) -> frozenset[str]:
         """The free riders, which only pretend to train."""
         return self.attackers if self.config.attack.kind == "free-rider" else frozenset()
 
-    def liar(self, node: str) -> Liar | None:
+    def liar(self, node: str) -> "optional.attacks.Liar | None":
         """The forger of a hostile worker's updates; `None` for an honest one."""
         config = self.config
-        return Liar(config.attack, node, config.seed) if node in self.attackers else None
+        return (
+            optional.attacks.Liar(config.attack, node, config.seed)
+            if node in self.attackers
+            else None
+        )
 
     @cached_property
     def honest(self) -> tuple[str, ...]:
@@ -281,19 +283,21 @@ class RunPlan(ABC):
         }
 
     @cached_property
-    def sparse(self) -> Mapping[Net, SparseCodec]:
+    def sparse(self) -> "Mapping[Net, optional.sparse.SparseCodec]":
         """How the changes of each network are written; empty without a sparse codec."""
         found, bits = self.algorithm.sparse(self.config), self.config.codec.bits
         return {
-            net: SparseCodec(tuple(one.matrices), one.size - one.parameters, bits, *found)
+            net: optional.sparse.SparseCodec(
+                tuple(one.matrices), one.size - one.parameters, bits, *found
+            )
             for net, one in self.model.networks.items()
             if found is not None
         }
 
-    def copies(self, nets: Iterable[Net]) -> Copies:
+    def copies(self, nets: Iterable[Net]) -> "optional.copies.Copies":
         """A peer's new memory for sparse gossip of one group of networks."""
         codecs = [(self.codecs[net], self.sparse[net]) for net in nets]
-        return Copies(codecs, self.config.codec.copies)
+        return optional.copies.Copies(codecs, self.config.codec.copies)
 
     @cached_property
     def sends_changes(self) -> bool:
@@ -334,7 +338,11 @@ class RunPlan(ABC):
     @cached_property
     def rehearsed_rounds(self) -> int:
         """Rounds of averaging or spreading in the last step of nodes at their own pace."""
-        rounds = averaging_rounds if self.config.final == "average" else spreading_rounds
+        rounds = (
+            optional.last_step.averaging_rounds
+            if self.config.final == "average"
+            else optional.last_step.spreading_rounds
+        )
         draw = self.algorithm.draw(self.config.exchange, lockstep=False)
         rng = stream(self.config.seed, EVERYONE, "rehearsal")
         rehearsed = rounds(draw, self.overlay.neighbor_indices(), rng)

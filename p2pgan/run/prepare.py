@@ -8,16 +8,16 @@ import msgspec
 import numpy as np
 import torch
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
 from p2pgan.config.values import check
-from p2pgan.data.datasets import OWN, MissingDataError, kind_of
+from p2pgan.data.datasets import OWN, kind_of
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
-from p2pgan.gan.scoring.sums import bytes_of, images_min, most_nodes
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
@@ -204,7 +204,7 @@ def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> Non
         return
     features = experiment.scoring.scorer.features
     if not experiment.sums_bytes:
-        most = most_nodes(bytes_of(features))
+        most = optional.sums.most_nodes(optional.sums.bytes_of(features))
         say(f"scores are held against a node's own images alone: more than {most} nodes")
         return
     for node in experiment.nodes[: 1 if is_alone else None]:
@@ -212,8 +212,8 @@ def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> Non
             who = "this node" if is_alone else f"`{node}`"
             say(
                 f"{who} has {len(experiment.tests[node])} test images, too few to share statistics "
-                f"of them ({images_min(features)} at least); it is still scored against those of "
-                "others"
+                f"of them ({optional.sums.images_min(features)} at least); it is still scored "
+                "against those of others"
             )
 
 
@@ -280,7 +280,7 @@ def _for_coordinator(config: RunConfig, chosen: Algorithm, data_dir: Path, say: 
     else:
         try:
             return _from_shared(config, chosen, data_dir, say)
-        except MissingDataError as error:
+        except optional.benchmarks.MissingDataError as error:
             say(f"this coordinator does not score: {error.got}, at {error.at}")
             images = without_images(kind_of(config.dataset), shape)
     overlay = overlay_of(config, chosen)

@@ -17,6 +17,7 @@ import torch
 from msgspec.structs import asdict
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.data.datasets import OWN, SITES, Dataset, to_float
 from p2pgan.gan.hardware import products_in
 from p2pgan.gan.latents import images
@@ -25,16 +26,6 @@ from p2pgan.gan.scoring import merit
 from p2pgan.gan.scoring.quality import Quality, Yardstick
 from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import Reference, Scores, reference, score
-from p2pgan.gan.scoring.sums import (
-    MOST_IMAGES,
-    PrivacyBudget,
-    SharedReference,
-    bytes_of,
-    everybody,
-    images_min,
-    most_nodes,
-    sums_of,
-)
 from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
 from p2pgan.seeds import EVERYONE, stream
@@ -49,7 +40,7 @@ TRAINING_AT_ONCE = 5_000
 
 def scores_record(
     scores: Scores,
-    shared: SharedReference | None,
+    shared: "optional.sums.SharedReference | None",
     *,
     iterations: int,
     epsilon: float | None,
@@ -178,30 +169,40 @@ class Scoring:
         """Size of a node's statistics; 0 if none are shared."""
         if not (self.plan.config.score.shared and self.dataset.name in (OWN, SITES)):
             return 0
-        size = 0 if self.has_all_sites else bytes_of(self.scorer.features)
-        return size if size and len(self.plan.nodes) <= most_nodes(size) else 0
+        size = 0 if self.has_all_sites else optional.sums.bytes_of(self.scorer.features)
+        return size if size and len(self.plan.nodes) <= optional.sums.most_nodes(size) else 0
 
     def gives_sums(self, node: str) -> bool:
         """Whether a node has enough test images to share statistics of them."""
-        return len(self.tests.get(node, ())) >= images_min(self.scorer.features)
+        return len(self.tests.get(node, ())) >= optional.sums.images_min(self.scorer.features)
 
     def sums(self, node: str) -> bytes:
         """A node's statistics. Under differential privacy they cost a test image the same ε that
         the whole training costs a training image."""
         config = self.plan.config
-        chosen = stream(self._seed, node, "test-images").permutation(self.tests[node])[:MOST_IMAGES]
+        chosen = stream(self._seed, node, "test-images").permutation(self.tests[node])[
+            : optional.sums.MOST_IMAGES
+        ]
         parts = _float_parts(self.dataset.test_images[np.sort(chosen)])
         epsilon = self.plan.epsilon(config.iterations, node)
-        guard = None if epsilon is None else PrivacyBudget(epsilon, config.privacy.delta)
-        return sums_of(self.scorer, parts, guard, stream(self.privacy_seed, node, "privacy-sums"))
+        guard = (
+            None if epsilon is None else optional.sums.PrivacyBudget(epsilon, config.privacy.delta)
+        )
+        return optional.sums.sums_of(
+            self.scorer, parts, guard, stream(self.privacy_seed, node, "privacy-sums")
+        )
 
     @cached_property
-    def shared_reference(self) -> SharedReference | None:
+    def shared_reference(self) -> "optional.sums.SharedReference | None":
         """The sum of all nodes' statistics, if this process has their images and they suffice."""
         if self.dataset.name != SITES or not self.plan.config.score.shared or self.has_all_sites:
             return None
         givers = [node for node in self.plan.nodes if self.gives_sums(node)]
-        return everybody((1, self.sums(n)) for n in givers) if len(givers) >= SUMMANDS_MIN else None
+        return (
+            optional.sums.everybody((1, self.sums(n)) for n in givers)
+            if len(givers) >= SUMMANDS_MIN
+            else None
+        )
 
     # Measures on a node's own shard.
 

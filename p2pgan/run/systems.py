@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar, Final, NamedTuple, TypeVar
 
+from p2pgan import optional
 from p2pgan.compression import codec
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import common_settings
-from p2pgan.mixing import fl_gan, md_gan
 from p2pgan.mixing.algorithms import Algorithm, Family, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family, resolve
@@ -203,7 +203,7 @@ class FlGan(Star):
     best_settings: ClassVar[Mapping[str, float]] = {}
 
     def round_nodes(self, nodes: int) -> int:
-        return fl_gan.count(self.config.fl.fraction, nodes)
+        return optional.fl_rules.count(self.config.fl.fraction, nodes)
 
     def quorum(self, nodes: int) -> Quorum:
         return Quorum(self.round_nodes(nodes), "workers in a round")
@@ -241,7 +241,7 @@ class MdGan(Star):
 
     def quorum(self, nodes: int) -> Quorum:
         md, discriminators = self.config.md, self.round_nodes(nodes)
-        batches = md_gan.batch_count(md.batches, discriminators, md.logarithm)
+        batches = optional.md_rules.batch_count(md.batches, discriminators, md.logarithm)
         return Quorum(discriminators // batches, "discriminators that judge the same batch")
 
     def traffic(self, networks: tuple[int, int], kinds: Mapping[str, Tally]) -> tuple[int, int]:

@@ -10,23 +10,19 @@ from typing import NoReturn
 
 import numpy as np
 
+from p2pgan import optional
 from p2pgan.config.robust import rule_text
 from p2pgan.config.run import RunConfig
 from p2pgan.data.datasets import Dataset
 from p2pgan.errors import ConfigError, DataError, unknown_name
 from p2pgan.gan.losses import loss
 from p2pgan.gan.models import MODELS, USUAL_MODEL, Model, model
-from p2pgan.gan.privacy import check_library
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.mixing.algorithms import ALGORITHMS, Algorithm
-from p2pgan.mixing.fl_gan import count
-from p2pgan.mixing.md_gan import batch_count
 from p2pgan.mixing.mixers import rows_min
-from p2pgan.mixing.robust import aggregator, check_rows
 from p2pgan.overlay.graph import Overlay
 from p2pgan.run.compatibility import check
 from p2pgan.run.plan import RunPlan, for_classes
-from p2pgan.run.single import check_examples
 from p2pgan.run.systems import system_of
 from p2pgan.types import NETS, Net
 
@@ -81,7 +77,7 @@ def check_buffer(config: RunConfig, chosen: Algorithm) -> None:
 
 def check_fits(pair: Model, dataset: Dataset, config: RunConfig, batch_size: int) -> None:
     if pair.objective is not None:
-        check_examples(pair, dataset)
+        optional.single.check_examples(pair, dataset)
     elif pair.image_shape != dataset.image_shape:
         raise ConfigError(
             expected=f"a model for images of {dataset.image_shape}",
@@ -165,7 +161,7 @@ def check_judges(config: RunConfig, overlay: Overlay, shards: Sequence[np.ndarra
 def check_secure(config: RunConfig, chosen: Algorithm, workers: int) -> None:
     """Refuses settings under which secure aggregation is impossible or hides nothing."""
     check(config, None, chosen)
-    made_of = count(config.fl.fraction, workers)
+    made_of = system_of(config, chosen).round_nodes(workers)
     if config.fl.secure and made_of < MASKED_MIN:
         raise ConfigError(
             expected=f"at least {MASKED_MIN} workers in a round: of two, each knows the other's",
@@ -186,7 +182,7 @@ def check_parties(config: RunConfig, pair: Model, workers: int, batch_size: int)
             at="md.discriminators",
             hint="take fewer, or more `--nodes`",
         )
-    batches = batch_count(config.md.batches, discriminators, config.md.logarithm)
+    batches = optional.md_rules.batch_count(config.md.batches, discriminators, config.md.logarithm)
     if batches > discriminators:
         raise ConfigError(
             expected=f"at most {discriminators} batches, one per discriminator",
@@ -250,8 +246,8 @@ def check_rules(config: RunConfig, chosen: Algorithm, nodes: int) -> None:
     quorum = system_of(config, chosen).quorum(nodes)
     for key, text in _robust_rules(config).items() if quorum else ():
         assert quorum is not None
-        check_rows(text, key, *quorum)
-        rule = aggregator(text, key)
+        optional.robust.check_rows(text, key, *quorum)
+        rule = optional.robust.aggregator(text, key)
         # Clipping limits even a single vector. Stored runs of earlier revisions still open.
         is_vote = config.revision > 2 and not text.startswith("centred-clipping")
         if rule is not None and is_vote and quorum.size < rows_min(rule):
@@ -311,7 +307,11 @@ def check_own_draw(plan: RunPlan) -> None:
 def _check_arrivals(config: RunConfig, net: Net, arrivals: int, hint: str) -> None:
     """`{}` in the hint is the number that the network's rule needs."""
     key, text = config.robust.rule(net)
-    rule = None if rule_text(text, key).name == "clipped-gossip" else aggregator(text, key)
+    rule = (
+        None
+        if rule_text(text, key).name in ("mean", "clipped-gossip")
+        else optional.robust.aggregator(text, key)
+    )
     needed = 0 if rule is None else rows_min(rule) - 1
     if arrivals < needed:
         raise ConfigError(
@@ -329,7 +329,7 @@ def _refuse(key: str, text: str, expected: str, hint: str) -> NoReturn:
 def check_privacy(config: RunConfig, pair: Model) -> None:
     """Refuses settings that would leak images past DP-SGD, or a missing Opacus."""
     check(config, None)
-    check_library()
+    optional.privacy.check_library()
     for own in (pair, *_other_models(config)):
         if own.discriminator.couples_samples:
             raise ConfigError(

@@ -19,12 +19,10 @@ import zmq
 from msgspec.structs import replace
 from zmq.utils.monitor import recv_monitor_message
 
+from p2pgan import optional
 from p2pgan.daemon.control_socket import ControlSocket
 from p2pgan.daemon.health import OPEN, Entrance
 from p2pgan.daemon.network.auth import Authenticator
-from p2pgan.daemon.network.circuits.routing import Routing, Station
-from p2pgan.daemon.network.circuits.sealing import is_envelope
-from p2pgan.daemon.network.circuits.switch import End, Handshakes, Trunk
 from p2pgan.daemon.network.dialer import Dialer
 from p2pgan.daemon.network.intake import Intake, Source
 from p2pgan.daemon.network.keys import Keyring
@@ -88,7 +86,7 @@ class Transport:
         clock: Callable[[], float] = time.monotonic,
         say: Callable[[str], None] = lambda line: None,
         keys: Keyring | None = None,
-        station: Station | None = None,
+        station: "optional.routing.Station | None" = None,
     ) -> None:
         self._control = ControlSocket()
         self._clock = clock
@@ -105,9 +103,11 @@ class Transport:
         self._has_circuits = station is not None
         self._listed = dict(neighbors) if station is not None else {}
         """The overlay's addresses, which stay a fallback when members report others."""
-        self._routing = Routing(station or Station("", 0), self._dialer, self.tallies, clock)
+        self._routing = optional.routing.Routing(
+            station or optional.routing.Station("", 0), self._dialer, self.tallies, clock
+        )
         self._switch, self._events = self._routing.switch, self._routing.events
-        self._handshakes = Handshakes(self._switch, self._dialer.write, self._write)
+        self._handshakes = optional.switch.Handshakes(self._switch, self._dialer.write, self._write)
         self._routes: dict[int, set[bytes]] = {}
         """Connections of callers by descriptor, with their routes once they have said hello."""
         self._ended: dict[bytes, float] = {}
@@ -325,9 +325,11 @@ class Transport:
         else:
             self._ended[route] = self._clock()
 
-    def _is_carried(self, trunk: Trunk | None, frames: Frames, heard: Heard) -> bool:
+    def _is_carried(
+        self, trunk: "optional.switch.Trunk | None", frames: Frames, heard: Heard
+    ) -> bool:
         """Whether a message was a circuit's; a broken one is malformed like any other."""
-        if trunk is None or not is_envelope(frames[0]):
+        if trunk is None or not optional.sealing.is_envelope(frames[0]):
             return False
         try:
             self._switch.hear(trunk, frames)
@@ -468,7 +470,7 @@ class Transport:
                 self._changed(change)
 
 
-def _way(end: End | None, *, is_direct: bool) -> Way:
+def _way(end: "optional.switch.End | None", *, is_direct: bool) -> Way:
     if end is None:
         return "direct" if is_direct else "none"
     return "reverse" if end.relay is None else "relayed"

@@ -17,9 +17,8 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from p2pgan import optional
 from p2pgan.gan.losses import Curve, Loss
-from p2pgan.gan.modules.layer import ModuleLayer, recordable
-from p2pgan.gan.modules.state import copied, tensors_of
 from p2pgan.gan.players import Player
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.groups import Groups, SizeTable
@@ -51,13 +50,13 @@ class _Bound:
 
     def __init__(self, player: Player) -> None:
         (layer,) = player.network.layers
-        assert isinstance(layer, ModuleLayer)
-        self.module = copied(layer.module).to(player.tensors[0].device)
+        assert isinstance(layer, optional.module_layer.ModuleLayer)
+        self.module = optional.module_state.copied(layer.module).to(player.tensors[0].device)
         self._player, self._entries = player, layer.entries
-        self._tensors = tensors_of(self.module, layer.entries)
+        self._tensors = optional.module_state.tensors_of(self.module, layer.entries)
         self.trained = self._tensors[: layer.trained]
         for entry, own, row in zip(self._entries, self._tensors, player.tensors, strict=True):
-            own.data = entry.for_module(recordable(row[0]))
+            own.data = entry.for_module(optional.module_layer.recordable(row[0]))
 
     def descend(self, loss: Tensor) -> None:
         """One step of the node's optimiser along the gradient of a loss."""

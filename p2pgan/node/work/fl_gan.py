@@ -12,6 +12,7 @@ import numpy as np
 import torch
 from msgspec.structs import replace
 
+from p2pgan.compression.formats import words
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import RowViews
@@ -27,7 +28,6 @@ from p2pgan.node.work.gossip import CohortWork, own_cohort, without_negative_mom
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol.frames import Arrival
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import words
 from p2pgan.run.updates import UpdateWriter, applied, parameter_servers, push, read_update
 from p2pgan.types import COORDINATOR, NETS, Net
 

@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan.compression.formats import words
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
 from p2pgan.gan.cohort import Losses, Trainees
@@ -31,7 +32,6 @@ from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.instructions import OwnMix
 from p2pgan.record.schema import Recognition
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import words
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
 from p2pgan.types import NETS, Net

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import torch
 
+from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import RemoteProtocolError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import mean_losses
@@ -30,7 +31,7 @@ from p2pgan.node.work.gossip import without_negative_moments
 from p2pgan.node.work.scoring import CoordinatorWork
 from p2pgan.protocol import instructions as do
 from p2pgan.protocol.frames import Arrival
-from p2pgan.run.md_gan import Parties, Payloads, numbers, words
+from p2pgan.run.md_gan import Parties, Payloads
 from p2pgan.types import COORDINATOR, Net
 
 AHEAD = 50

@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from p2pgan import optional
 from p2pgan.errors import LocalProtocolError
 from p2pgan.protocol import events as ev
 from p2pgan.protocol import instructions as do
@@ -20,7 +21,6 @@ from p2pgan.protocol.checkpoints import PeerState, decoded
 from p2pgan.protocol.early_stopping import Patience
 from p2pgan.protocol.frames import Arrival
 from p2pgan.protocol.gossip.gifts import FETCH_TIMER, Gifts
-from p2pgan.protocol.gossip.last_step import SETTLE_TIMER, LastStep
 from p2pgan.protocol.gossip.pairs import Pairs
 from p2pgan.protocol.gossip.push_sum import PushSum
 from p2pgan.protocol.gossip.strategies import Held, ImagePush, OwnPush, Push, Strategy
@@ -65,9 +65,11 @@ class PeerMachine(Machine):
     def __init__(self, settings: PeerSettings) -> None:
         super().__init__(settings, settings)
         self._settings = settings
-        self._last_step: LastStep | None = None
+        self._last_step: optional.last_step_machine.LastStep | None = None
         if settings.last_step is not None:
-            self._last_step = LastStep(self._core, settings, self._neighborhood, self._exchanges)
+            self._last_step = optional.last_step_machine.LastStep(
+                self._core, settings, self._neighborhood, self._exchanges
+            )
         trade = STRATEGIES[settings.exchange] if settings.own is None else OwnPush
         self._trade = trade(self._core, settings, self._neighborhood, self._exchanges)
         is_new = settings.around is not None and settings.around.is_new
@@ -117,7 +119,7 @@ class PeerMachine(Machine):
             self._begin()
         elif name == FETCH_TIMER and self.phase is Phase.GATHERING:
             self._gifts.ask_again()
-        elif name == SETTLE_TIMER and self.phase is Phase.SETTLING:
+        elif name == optional.last_step_machine.SETTLE_TIMER and self.phase is Phase.SETTLING:
             self._begin_if_wait_is_over()
         elif name == ROUND_TIMER and self.phase is Phase.CONCLUDING:
             self._is_due = True
@@ -159,7 +161,7 @@ class PeerMachine(Machine):
         elif self.phase is Phase.PAUSED:
             self._save(Cause.HALTED)
         elif self.phase is Phase.SETTLING:
-            self._core.emit(do.CancelTimer(name=SETTLE_TIMER))
+            self._core.emit(do.CancelTimer(name=optional.last_step_machine.SETTLE_TIMER))
             self._save(Cause.HALTED)
         elif self.phase is Phase.CONCLUDING:
             self._go_on_concluding()
@@ -393,7 +395,7 @@ class PeerMachine(Machine):
 
     # -- the last step -----------------------------------------------------------------------------
 
-    def _settle(self, last: LastStep) -> None:
+    def _settle(self, last: "optional.last_step_machine.LastStep") -> None:
         self._enter(Cause.LAST_STEP)
         last.settle()
         self._begin_if_settled()
@@ -401,7 +403,7 @@ class PeerMachine(Machine):
     def _begin_if_settled(self) -> None:
         last = self._last_step
         if self.phase is Phase.SETTLING and last is not None and last.may_begin():
-            self._core.emit(do.CancelTimer(name=SETTLE_TIMER))
+            self._core.emit(do.CancelTimer(name=optional.last_step_machine.SETTLE_TIMER))
             self._begin_last_step()
 
     def _begin_if_wait_is_over(self) -> None:
@@ -443,7 +445,7 @@ class PeerMachine(Machine):
         last.judged(event.score)
         self._go_on_concluding()
 
-    def _conclude(self, last: LastStep) -> None:
+    def _conclude(self, last: "optional.last_step_machine.LastStep") -> None:
         self._core.emit(do.CancelTimer(name=ROUND_TIMER))
         last.end()
         if last.held is not None:
@@ -457,7 +459,7 @@ class PeerMachine(Machine):
         self._last_step.adopted(self._round + self._last_step.round)
         self._concluded(self._last_step)
 
-    def _concluded(self, last: LastStep) -> None:
+    def _concluded(self, last: "optional.last_step_machine.LastStep") -> None:
         last.record()
         if self._reason:
             self._save(Cause.HALTED)

@@ -16,8 +16,7 @@ import torch
 from scipy.sparse import csr_array
 from torch import Tensor
 
-from p2pgan.compression.copies import Copies
-from p2pgan.mixing.attacks import AIMED, Crowd, forged
+from p2pgan import optional
 from p2pgan.mixing.averaging import Incoming, Rows
 from p2pgan.mixing.mixers import mixer
 from p2pgan.mixing.own import Arrival
@@ -51,18 +50,27 @@ class Attackers:
         """The vectors of the honest nodes."""
         return vectors_NE[self._honest]
 
-    def crowd(self, net: Net, vectors_NE: Tensor) -> Crowd | None:
+    def crowd(self, net: Net, vectors_NE: Tensor) -> "optional.attacks.Crowd | None":
         """Statistics of the honest vectors, if the attack uses them."""
-        is_needed = self._rngs and self._attack.kind in AIMED and net in self._attack.poisoned
-        return Crowd.of(self.without(vectors_NE)) if is_needed else None
+        is_needed = (
+            self._rngs
+            and self._attack.kind in optional.attacks.AIMED
+            and net in self._attack.poisoned
+        )
+        return optional.attacks.Crowd.of(self.without(vectors_NE)) if is_needed else None
 
     def sent(
-        self, net: Net, sender: int, receiver_E: Tensor | None, own_E: Tensor, crowd: Crowd | None
+        self,
+        net: Net,
+        sender: int,
+        receiver_E: Tensor | None,
+        own_E: Tensor,
+        crowd: "optional.attacks.Crowd | None",
     ) -> Tensor:
         """The vector that a node sends: its own if it is honest, else a forgery."""
         if sender not in self._rngs or net not in self._attack.poisoned:
             return own_E
-        return forged(self._attack, own_E, self._rngs[sender], receiver_E, crowd)
+        return optional.attacks.forged(self._attack, own_E, self._rngs[sender], receiver_E, crowd)
 
     def swap(self, net: Net, vectors_NE: Tensor, sources: Sequence[int]) -> None:
         """Forges, in place, the vectors that attackers give away; node `i` gets `sources[i]`."""
@@ -103,7 +111,7 @@ class NodewiseExchange:
         }
         self._memories: dict[tuple[Net, int], dict[str, Tensor]] = {}
         """The state of a user's mixer, by network and node."""
-        self._copies: dict[tuple[Sequence[Net], int], Copies] | None = None
+        self._copies: dict[tuple[Sequence[Net], int], optional.copies.Copies] | None = None
         if experiment.sparse:
             groups, nodes = experiment.algorithm.groups, range(len(experiment.nodes))
             self._copies = {(nets, i): experiment.copies(nets) for nets in groups for i in nodes}

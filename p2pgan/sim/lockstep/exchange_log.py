@@ -7,12 +7,11 @@ from typing import Any
 import numpy as np
 import torch
 
-from p2pgan.gan.judges import Asking, Turns, rule_of
+from p2pgan import optional
 from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Rows, arrival_weight
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
 from p2pgan.record import schema
 from p2pgan.run.experiment import Experiment
-from p2pgan.run.md_gan import WORD_BYTES
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import COORDINATOR, Net
 
@@ -168,12 +167,14 @@ class FeedbackRequests:
         """How often each node has asked and answered others since the last `traffic`."""
 
     @property
-    def asking(self) -> Asking:
+    def asking(self) -> "optional.judges.Asking":
         """The draw and the rule, for the cohort."""
         judges = self._config.judges
-        return Asking(self._next, rule_of(judges), judges.generated_share)
+        return optional.judges.Asking(
+            self._next, optional.judges.rule_of(judges), judges.generated_share
+        )
 
-    def _next(self) -> Turns:
+    def _next(self) -> "optional.judges.Turns":
         own_N = np.arange(len(self._nodes))
         asked_TN = in_turns(self._neighbors, self._config.judges.asked, self._rng)
         is_other_TN = asked_TN != own_N
@@ -181,7 +182,7 @@ class FeedbackRequests:
         self._answered_N += np.bincount(asked_TN[is_other_TN], minlength=len(own_N))
         represented_N = self._degrees_N / np.maximum(1, is_other_TN.sum(0))
         weights_TN = is_other_TN * represented_N * self._sizes_N[asked_TN]
-        return Turns(
+        return optional.judges.Turns(
             torch.from_numpy(np.vstack([own_N, asked_TN])).to(self._device),
             torch.from_numpy(np.vstack([self._sizes_N, weights_TN])).float().to(self._device),
         )
@@ -195,7 +196,9 @@ class FeedbackRequests:
         for node, asked, answered in zip(self._nodes, asked_N, answered_N, strict=True):
             sent, received = (
                 {
-                    kind: schema.Tally(messages=count, payload_bytes=count * size * WORD_BYTES)
+                    kind: schema.Tally(
+                        messages=count, payload_bytes=count * size * optional.md_parties.WORD_BYTES
+                    )
                     for (kind, size), count in zip(sizes.items(), counts, strict=True)
                 }
                 for counts in ((asked, answered), (answered, asked))

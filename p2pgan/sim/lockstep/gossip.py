@@ -15,6 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.errors import ConfigError
 from p2pgan.gan.checkpoint import Checkpoint
 from p2pgan.gan.cohort import Losses
@@ -29,7 +30,6 @@ from p2pgan.mixing.averaging import (
     swapping_rows,
 )
 from p2pgan.mixing.drift import movement
-from p2pgan.mixing.last_step import Schedule, averaging_rounds, judging, spreading_rounds
 from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, Tours
 from p2pgan.mixing.weights import Averaging, SumWeights, weighted_rows
 from p2pgan.node.work.gossip import without_negative_moments
@@ -39,11 +39,8 @@ from p2pgan.run.experiment import Experiment
 from p2pgan.run.results.summary import LastStep
 from p2pgan.run.round import Round
 from p2pgan.seeds import EVERYONE, stream
-from p2pgan.sim.lockstep.changes import AsyncFederation, ChangeFederation
 from p2pgan.sim.lockstep.exchange import Attackers, LossyExchange, NodewiseExchange
 from p2pgan.sim.lockstep.exchange_log import Entry, ExchangeLog, FeedbackRequests
-from p2pgan.sim.lockstep.fl_gan import Federation, Weights
-from p2pgan.sim.lockstep.last_step import Election
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.parallel.workers import WorkerPool, trainees
 from p2pgan.types import NETS, Net
@@ -67,7 +64,7 @@ class Heard(NamedTuple):
     rows: Rows
 
 
-Exchanged = Heard | Weights
+Exchanged = Heard | Mapping[int, float]
 """The result of an exchange between peers, or the weights of a coordinator's mean."""
 
 
@@ -118,13 +115,17 @@ class Lockstep(Simulation):
         """Nodes that send nothing in this round (`exchange.threshold`)."""
         self._round = Round(experiment, self.cohort, range(len(self.rank.own)))
         self._attackers, self._lossy = Attackers(experiment), LossyExchange(experiment, self.rank)
-        self._federation: Federation | None = None
+        self._federation: optional.fl_lockstep.Federation | None = None
         self._one_by_one: NodewiseExchange | None = None
         if experiment.algorithm.is_federated:
-            kind = AsyncFederation if experiment.algorithm.staleness else ChangeFederation
-            self._federation = (kind if experiment.sends_changes else Federation)(
-                experiment, self.rank, self.cohort.exchanged
+            kind = (
+                optional.changes_lockstep.AsyncFederation
+                if experiment.algorithm.staleness
+                else optional.changes_lockstep.ChangeFederation
             )
+            self._federation = (
+                kind if experiment.sends_changes else optional.fl_lockstep.Federation
+            )(experiment, self.rank, self.cohort.exchanged)
         elif self._attackers or not experiment.algorithm.mixes_linearly(experiment.config):
             self._one_by_one = NodewiseExchange(experiment, self.cohort.exchanged)
 
@@ -271,9 +272,13 @@ class Lockstep(Simulation):
         experiment = self.experiment
         self._draw = experiment.algorithm.last_step_draw(experiment.config)
         with self._timed("exchange_s"):
-            schedule = Schedule(self._rehearsed(spreading_rounds))
-        election = Election(experiment, self.rank, self.cohort.vectors["G"], schedule)
-        asked = judging(experiment.overlay.neighbor_indices(), self._rng)
+            schedule = optional.last_step.Schedule(
+                self._rehearsed(optional.last_step.spreading_rounds)
+            )
+        election = optional.last_step_lockstep.Election(
+            experiment, self.rank, self.cohort.vectors["G"], schedule
+        )
+        asked = optional.last_step.judging(experiment.overlay.neighbor_indices(), self._rng)
         for round_ in range(1, schedule.rounds + 1):
             self.last_rounds = round_
             arrivals = asked[round_ - 1] if round_ <= len(asked) else self._arrivals()
@@ -298,7 +303,7 @@ class Lockstep(Simulation):
         """Exchanges without training, until the nodes are nearly equal."""
         groups = self.experiment.algorithm.last_step_groups
         with self._timed("exchange_s"):
-            rounds = self._rehearsed(averaging_rounds)
+            rounds = self._rehearsed(optional.last_step.averaging_rounds)
         for round_ in range(1, rounds + 1):
             self.last_rounds = round_
             with self._timed("exchange_s"):
@@ -378,7 +383,9 @@ class Lockstep(Simulation):
         own = self.rank.own
         return [node - own.start for node in nodes if node in own]
 
-    def _exchange(self, nets: tuple[Net, ...], weights: Weights | None = None) -> Exchanged:
+    def _exchange(
+        self, nets: tuple[Net, ...], weights: "optional.fl_lockstep.Weights | None" = None
+    ) -> Exchanged:
         """Draws and mixes one group of networks; with `weights`, takes the coordinator's mean."""
         if self._federation and weights is not None:
             for net in nets:

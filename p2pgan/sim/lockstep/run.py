@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
@@ -29,7 +30,6 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.sim.interrupt import Interrupt, terminable
 from p2pgan.sim.lockstep import snapshot
 from p2pgan.sim.lockstep.gossip import Lockstep, check_size
-from p2pgan.sim.lockstep.md_gan import MdGanLockstep
 from p2pgan.sim.lockstep.simulation import Simulation
 from p2pgan.sim.output import (
     Finished,
@@ -39,10 +39,10 @@ from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
 from p2pgan.text.wording import count_text
 
-ENGINES: Final[Mapping[SystemName, type[Simulation]]] = {
+ENGINES: Final[Mapping[SystemName, Callable[..., Simulation]]] = {
     "peers": Lockstep,
     "federated": Lockstep,
-    "split": MdGanLockstep,
+    "split": lambda *arguments: optional.md_lockstep.MdGanLockstep(*arguments),
 }
 
 

@@ -1,0 +1,238 @@
+"""Assembles the coordinator and the workers of FL-GAN and MD-GAN."""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+import numpy as np
+
+from p2pgan.mixing.fl_gan import asked, count, select
+from p2pgan.mixing.md_gan import first_places, moved, replacement
+from p2pgan.mixing.secure_sum import least_of, most_bytes
+from p2pgan.node.jobs import NodeWork
+from p2pgan.node.members import (
+    KnownMembers,
+    arrivals_of,
+)
+from p2pgan.node.roles import (
+    MachineInputs,
+    Snapshot,
+    identity_of,
+    neighbors_of,
+    sealed_with,
+    sum_settings,
+)
+from p2pgan.node.saving import NodePlace, set_positions
+from p2pgan.node.vectors import (
+    of_discriminators,
+    of_feedback,
+    of_networks,
+    of_updates,
+)
+from p2pgan.node.work.fl_gan import (
+    AsyncModelWork,
+    MaskedModelWork,
+    MaskedUpdateWork,
+    ModelWork,
+    UpdateWork,
+)
+from p2pgan.node.work.md_gan import CriticWork, GeneratorWork
+from p2pgan.protocol.coordinator.settings import (
+    CoordinatorSettings,
+    FlGan,
+    MdGan,
+    Places,
+    Placing,
+    Selection,
+    WorkerSettings,
+)
+from p2pgan.protocol.settings import (
+    Inspection,
+)
+from p2pgan.protocol.timers import DeadlineSettings
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.md_gan import Parties, Payloads, discriminator_bytes
+from p2pgan.run.updates import most_update_bytes
+from p2pgan.seeds import EVERYONE, stream
+from p2pgan.types import COORDINATOR
+
+
+class _FlGan:
+    """The parts that set FL-GAN's coordinator and workers apart."""
+
+    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
+        self.experiment, self.place = experiment, place
+        self._config = experiment.config.fl
+
+    def sizes(self) -> FlGan:
+        model_bytes = sum(codec.bytes for codec in self.experiment.codecs.values())
+        if self.experiment.sends_changes:
+            return FlGan(
+                model_bytes=model_bytes,
+                update_max=most_update_bytes(self.experiment),
+                is_asynchronous=bool(self.experiment.algorithm.staleness),
+            )
+        if not self._config.secure:
+            return FlGan(model_bytes=model_bytes)
+        workers = self.experiment.round_nodes
+        return FlGan(
+            model_bytes=model_bytes, masks_bytes=most_bytes(workers), least=least_of(workers)
+        )
+
+    def draws(self) -> tuple[Selection, np.random.Generator]:
+        rng = stream(self.experiment.config.seed, EVERYONE, "selection")
+
+        def draw(ready: Sequence[str], round_: int) -> tuple[Sequence[str], int]:
+            workers = max(len(self.experiment.nodes), len(ready))  # newcomers count too
+            needed = count(self._config.fraction, workers)
+            number = asked(needed, self._config.over_selection, len(ready))
+            return select(ready, number, rng), min(needed, len(ready))
+
+        return Selection(select=draw), rng
+
+    def coordinator_gate(self) -> Inspection:
+        return of_updates(self.experiment, self.place)
+
+    def worker_gate(self) -> Inspection:
+        return of_networks(self.experiment, self.place)
+
+    def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
+        """Built at once, because workers get the model before the first job."""
+        plain = AsyncModelWork if self.experiment.algorithm.staleness else ModelWork
+        work = (MaskedModelWork if self._config.secure else plain)(self.experiment, self.place)
+        return work.in_this_thread, work.snapshot()
+
+    def worker_work(self) -> NodeWork:
+        return (MaskedUpdateWork if self._config.secure else UpdateWork)(
+            self.experiment, self.place
+        )
+
+
+class _MdGan:
+    """The parts that set MD-GAN's coordinator and workers apart."""
+
+    def __init__(self, experiment: Experiment, place: NodePlace) -> None:
+        self.experiment, self.place = experiment, place
+        self._parties = Parties(experiment)
+
+    def sizes(self) -> MdGan:
+        parties, config = self._parties, self.experiment.config
+        payloads, kinds = Payloads.of(parties), range(len(parties.kinds))
+        return MdGan(
+            batches_bytes=payloads.batches_bytes,
+            feedback_bytes=payloads.feedback_bytes,
+            move_bytes=tuple(discriminator_bytes(parties, kind) for kind in kinds),
+            discriminators=parties.discriminators,
+            grows=config.md.discriminators is None,
+            replaces_refused=config.revision > 1,
+            is_asynchronous=config.md.asynchronous,
+        )
+
+    def draws(self) -> tuple[Placing, np.random.Generator]:
+        rng, kinds = self._parties.draws(), len(self._parties.kinds)
+
+        def replaced(
+            slot: int, places: Places, workers: Sequence[str]
+        ) -> tuple[int | None, str] | None:
+            return replacement(slot, dict(places), workers, kinds, rng)
+
+        def move(places: Places, workers: Sequence[str]) -> Places:
+            return moved(dict(places), workers, rng)
+
+        placing = Placing(
+            first=first_places(self.experiment.nodes, self._parties.discriminators, rng),
+            replacement=replaced,
+            moved=move if self.experiment.config.md.moves else None,
+        )
+        return placing, rng
+
+    def coordinator_gate(self) -> Inspection:
+        return of_feedback(self._parties)
+
+    def worker_gate(self) -> Inspection:
+        return of_discriminators(self._parties)
+
+    def coordinator_work(self) -> tuple[Callable[[], NodeWork], Snapshot]:
+        return partial(GeneratorWork, self._parties, self.place), {}
+
+    def worker_work(self) -> NodeWork:
+        return CriticWork(self._parties, self.place)
+
+
+_System = _FlGan | _MdGan
+_SYSTEMS: Final[Mapping[str, type[_System]]] = {"federated": _FlGan, "split": _MdGan}
+
+
+def machine_inputs(plan: Experiment, place: NodePlace, known: KnownMembers | None) -> MachineInputs:
+    """Returns the settings of a coordinator's or a worker's machine."""
+    role = _coordinator if place.node == COORDINATOR else _worker
+    return role(_SYSTEMS[plan.algorithm.system](plan, place), known)
+
+
+def work_of(plan: Experiment, place: NodePlace) -> tuple[Callable[[], NodeWork], Snapshot]:
+    """Returns the builder of a node's work, and the networks that it may send before any job."""
+    sides = _SYSTEMS[plan.algorithm.system](plan, place)
+    return sides.coordinator_work() if place.node == COORDINATOR else (sides.worker_work, {})
+
+
+def _worker(system: _System, known: KnownMembers | None) -> MachineInputs:
+    experiment, place = system.experiment, system.place
+    config = experiment.config
+    neighbors = neighbors_of(experiment, experiment.overlay, place.node)
+    since = known.since if known is not None else 0
+    has_bytes = isinstance(system, _MdGan) and config.md.images == "bytes"
+    settings = WorkerSettings(
+        identity=identity_of(experiment, place),
+        neighbors=(COORDINATOR,) if since else neighbors,  # which tells a newcomer of the others
+        address=known.address if known is not None else "",
+        since=since,
+        is_again=known is not None and since > 0 and not known.is_new,
+        coordinator=COORDINATOR,
+        system=system.sizes(),
+        iterations=config.iterations,
+        exchange_every=experiment.exchange_every,
+        wait_s=config.daemon.wait_s,
+        drain_s=config.daemon.drain_s,
+        alone_s=config.coordinator.wait_s,
+        common=sum_settings(experiment, place, ways=1),
+        is_plain=experiment.is_plain and not has_bytes,
+        inspect=system.worker_gate(),
+    )
+    return MachineInputs(settings)
+
+
+def _coordinator(system: _System, known: KnownMembers | None) -> MachineInputs:
+    experiment, place = system.experiment, system.place
+    config = experiment.config
+    rule, rng = system.draws()
+    sealed = place.resumption.sealed if place.resumption is not None else None
+    if sealed is not None:
+        set_positions([rng], sealed.draws)
+    limits = config.coordinator
+    settings = CoordinatorSettings(
+        identity=identity_of(experiment, place),
+        neighbors=experiment.nodes,
+        system=system.sizes(),
+        rule=rule,
+        iterations=config.iterations,
+        exchange_every=experiment.exchange_every,
+        is_scored=experiment.is_scored,
+        patience=config.score.patience,
+        deadline=DeadlineSettings(
+            first_s=limits.deadline_first_s,
+            min_s=limits.deadline_min_s,
+            spread=limits.deadline_spread,
+        ),
+        lost_after_s=limits.lost_after_s,
+        alone_s=limits.wait_s,
+        checkpoint_every=limits.checkpoint_every,
+        arrivals=arrivals_of(experiment, place, known),
+        common=sum_settings(experiment, place, ways=1),
+        state=sealed.machine if sealed is not None else b"",
+        is_again=sealed is not None,
+        wait_s=config.daemon.wait_s,
+        drain_s=config.daemon.drain_s,
+        is_plain=experiment.is_plain,
+        inspect=system.coordinator_gate(),
+    )
+    return MachineInputs(settings, partial(sealed_with, [rng]))

@@ -1,0 +1,130 @@
+# The table of optional features: what the core may load on demand, and under which name.
+# ruff: noqa: I001
+
+# Views
+from p2pgan.inspect.terminal import sentences as sentences
+from p2pgan.daemon import doctor as doctor
+
+# File readers
+from p2pgan.data.benchmarks import catalog as catalog
+from p2pgan.data.benchmarks import read as benchmarks
+from p2pgan.data.images import archive as archives
+from p2pgan.data.images import cache as image_cache
+from p2pgan.data import folder as folders
+from p2pgan.data import memory as memory
+from p2pgan.data import examples as examples
+from p2pgan.data import own as own_images
+from p2pgan.overlay.formats import xml as xml
+from p2pgan.overlay.formats import dot as dot
+from p2pgan.overlay.formats import edgelist as edgelist
+from p2pgan.overlay.formats import cytoscape as cytoscape
+from p2pgan.record import bundles as bundles
+from p2pgan.run.results import saved as saved_runs
+
+# Coordinators
+from p2pgan.mixing import fl_gan as fl_rules
+from p2pgan.mixing import md_gan as md_rules
+from p2pgan.gan import judges as judges
+from p2pgan.run import md_gan as md_parties
+from p2pgan.run import updates as updates
+from p2pgan.node import coordinated as coordinated
+from p2pgan.protocol.coordinator import settings as coordinator_settings
+from p2pgan.protocol.coordinator import machines as coordinator_machines
+from p2pgan.sim.lockstep import fl_gan as fl_lockstep
+from p2pgan.sim.lockstep import changes as changes_lockstep
+from p2pgan.sim.lockstep import md_gan as md_lockstep
+
+# Privacy and shared statistics
+from p2pgan.gan import privacy as privacy
+from p2pgan.gan.scoring import sums as sums
+from p2pgan.mixing import common_sum as common_sum
+from p2pgan.protocol.sharing import machines as sharing
+
+# The last step
+from p2pgan.mixing import last_step as last_step
+from p2pgan.protocol.gossip import last_step as last_step_machine
+from p2pgan.sim.lockstep import last_step as last_step_lockstep
+
+# Robust rules and attacks
+from p2pgan.mixing import robust as robust
+from p2pgan.mixing import attacks as attacks
+
+# Sparse codecs
+from p2pgan.compression import sparse as sparse
+from p2pgan.compression import copies as copies
+from p2pgan.node import differences as differences
+
+# Partial views
+from p2pgan.node import partial_views as partial_views
+from p2pgan.protocol.links import partial as partial_links
+
+# Relays
+from p2pgan.daemon.network.circuits import routing as routing
+from p2pgan.daemon.network.circuits import switch as switch
+from p2pgan.daemon.network.circuits import sealing as sealing
+
+# Users' modules and single networks
+from p2pgan.gan.modules import layer as module_layer
+from p2pgan.gan.modules import network as module_network
+from p2pgan.gan.modules import state as module_state
+from p2pgan.run import single as single
+
+# Tapes and remote logs
+from p2pgan.node import tape as tape
+from p2pgan.daemon import remote_logs as remote_logs
+
+MODULES: dict[str, str]
+
+__all__ = [
+    "MODULES",
+    "archives",
+    "attacks",
+    "benchmarks",
+    "bundles",
+    "catalog",
+    "changes_lockstep",
+    "common_sum",
+    "coordinated",
+    "coordinator_machines",
+    "coordinator_settings",
+    "copies",
+    "cytoscape",
+    "differences",
+    "doctor",
+    "dot",
+    "edgelist",
+    "examples",
+    "fl_lockstep",
+    "fl_rules",
+    "folders",
+    "image_cache",
+    "judges",
+    "last_step",
+    "last_step_lockstep",
+    "last_step_machine",
+    "md_lockstep",
+    "md_parties",
+    "md_rules",
+    "memory",
+    "module_layer",
+    "module_network",
+    "module_state",
+    "own_images",
+    "partial_links",
+    "partial_views",
+    "privacy",
+    "remote_logs",
+    "robust",
+    "routing",
+    "saved_runs",
+    "sealing",
+    "sentences",
+    "sharing",
+    "single",
+    "sparse",
+    "sums",
+    "switch",
+    "tape",
+    "updates",
+    "xml",
+]  # fmt: skip

@@ -1,0 +1,32 @@
+"""Chooses the machine of a coordinator or a worker."""
+
+from p2pgan.protocol.coordinator.asgd import AsgdCoordinator
+from p2pgan.protocol.coordinator.fl_gan import FlGanCoordinator, FlGanWorker
+from p2pgan.protocol.coordinator.fl_gan_masked import MaskedCoordinator, MaskedWorker
+from p2pgan.protocol.coordinator.md_gan import MdGanCoordinator
+from p2pgan.protocol.coordinator.md_gan_worker import MdGanWorker
+from p2pgan.protocol.coordinator.settings import CoordinatorSettings, FlGan, WorkerSettings
+from p2pgan.protocol.machine import Machine
+from p2pgan.protocol.settings import NodeSettings
+
+
+def kind_of(settings: NodeSettings) -> type[Machine]:
+    """Returns the class of the machine that the settings describe."""
+    if isinstance(settings, CoordinatorSettings):
+        return _coordinator(settings)
+    assert isinstance(settings, WorkerSettings), type(settings).__name__
+    return _worker(settings)
+
+
+def _coordinator(settings: CoordinatorSettings) -> type[Machine]:
+    if not isinstance(settings.system, FlGan):
+        return MdGanCoordinator
+    if settings.system.is_asynchronous:
+        return AsgdCoordinator
+    return MaskedCoordinator if settings.system.masks_bytes > 0 else FlGanCoordinator
+
+
+def _worker(settings: WorkerSettings) -> type[Machine]:
+    if not isinstance(settings.system, FlGan):
+        return MdGanWorker
+    return MaskedWorker if settings.system.masks_bytes > 0 else FlGanWorker
