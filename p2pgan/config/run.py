@@ -54,8 +54,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
     model: str | None = None
     """The networks; as an option also your own, `FILE.py:FUNCTION`. `None`: by the data set."""
-    size: Annotated[int | None, between(16, 256), LOCAL, LATER] = None
-    """Side in pixels, 16 to 256, of the model that a new run chooses for your own images. `None`:
+    size: Annotated[int | None, between(8, 256), LOCAL, LATER] = None
+    """Side in pixels, 8 to 256, of the model that a new run chooses for your own images. `None`:
     theirs, up to 128."""
     start_from: Annotated[str | None, LOCAL] = None
     """A checkpoint of the same model that all nodes start from (`--from`), with new optimisers and

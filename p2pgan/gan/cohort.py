@@ -193,7 +193,7 @@ class Cohort:
         self._inputs = inputs
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)
         usual = SingleTask(model.objective, model.image_shape) if model.objective else None
-        self._task = inputs.task or usual or GanTask(self._game)
+        self.task = inputs.task or usual or GanTask(self._game)
         adam = {net: adam_of(config, model, net) for net in NETS}
         ema: dict[Net, float] = {"G": config.ema, "D": 0.0}
 
@@ -355,7 +355,7 @@ class Cohort:
         chosen = [nodes[place] for place in places]
         feed = self._feed(chosen, iterations)
         with block.loaded(places):
-            return self._task.train(block, feed, chosen, iterations)
+            return self.task.train(block, feed, chosen, iterations)
 
     def _feed(self, nodes: Sequence[int], iterations: int) -> Feed:
         inputs, steps = self._inputs, self._game.discriminator_steps

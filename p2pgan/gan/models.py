@@ -400,13 +400,13 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
 PROJECTED, PIXEL = "projected-", "pixel-"
 """How the names of site models begin, with and without a pretrained network."""
 
-_SITE_MODEL: Final = re.compile(rf"({PROJECTED}|{PIXEL})([1-9][0-9]{{1,2}})(-gray)?")
+_SITE_MODEL: Final = re.compile(rf"({PROJECTED}|{PIXEL})([1-9][0-9]{{0,2}})(-gray)?")
 
 
 def is_site_model(name: str | None) -> bool:
-    """Whether a name is that of a site model, whose side may be any from 16 to 256 pixels."""
+    """Whether a name is that of a site model, whose side may be any from 8 to 256 pixels."""
     found = _SITE_MODEL.fullmatch(name or "")
-    return found is not None and 16 <= int(found[2]) <= 256
+    return found is not None and 8 <= int(found[2]) <= 256
 
 
 def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = None) -> str:

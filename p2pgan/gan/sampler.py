@@ -42,6 +42,8 @@ class Sampler:
     truncation: float = 1.0
     """Factor of the latents, not of the class's code in them: below 1, images are more typical and
     less varied. It is the ψ of Karras et al. 2019, on `z` since there is no mapping network."""
+    stream: str = ""
+    """The name of the latents' random stream; empty: each node's own."""
 
     def images(self, count: int, label: int | None = None) -> Floats:
         """`(K, C, H, W)`, node after node; without a `label`, each has a class that is drawn."""
@@ -104,7 +106,8 @@ class Sampler:
                     hint="ask for the other classes with `--class`",
                 )
         for node, share in zip(self.generators, counts, strict=True):
-            name = node if label is None else f"{node}/{label}"  # no node's name has a slash
+            name = self.stream or node
+            name = name if label is None else f"{name}/{label}"  # no node's name has a slash
             rng = stream(self.seed, name, "sample")
             for z_KZ in latent_parts(self.model.latent, share, rng, len(self.class_names), label):
                 asked_KZ = unasked(self.model, z_KZ) if label is None else z_KZ

@@ -49,6 +49,7 @@ _IN_WORDS: Final = {
     "clock=torchrun": "`torchrun`",
     "clock=virtual": "virtual time",
     "clock=daemons": "daemons",
+    "clock=study": "a study",
     "task=single": "a single network",
     "task=sites": "a site model",
 }
@@ -335,6 +336,12 @@ _WRITTEN: Final = (
             f"final=agree & nodes>{VOTERS_MAX} & clock=lockstep|torchrun|virtual",
             f"at most {VOTERS_MAX:,} nodes that vote", "take `--final average`",
             "nodes={config.nodes}"),
+    Refusal(ALL, "algorithm!=gossip|gossip-sites & clock=study",
+            "`gossip-sites` or `gossip`, whose changes the sites of a study add up"),
+    Refusal(ALL, "final or attack.kind or replay.share or train.proximal or codec.feedback or "
+            f"{SPARSE} or exchange.draw or exchange.fanout or exchange.probability or "
+            "exchange.threshold or exchange.moments or exchange.weighting or score.discriminators "
+            "& clock=study", "`{default}`, since a study does not support the setting"),
     Refusal(ALL - COORDINATED, "score.patience & clock=virtual",
             "0 in virtual time, where peers do not see their scores"),
     Refusal(COORDINATED,

@@ -23,7 +23,7 @@ from typing import Final, Literal, NamedTuple, get_args
 from p2pgan.config.robust import AIMED, DATA_KINDS
 from p2pgan.mixing.algorithms import TRAITS, Family
 
-Clock = Literal["lockstep", "torchrun", "virtual", "daemons"]
+Clock = Literal["lockstep", "torchrun", "virtual", "daemons", "study"]
 """What runs the nodes. `torchrun` is lockstep in several processes."""
 
 AlgorithmKind = Family | Literal["apart", "own draw", "own mixer", "asynchronous"]
@@ -121,6 +121,8 @@ COMPONENTS: Final = (
     _C("daemons", "clock=daemons",
        reads="keys daemon.threads daemon.checkpoint_s daemon.stalled_s daemon.http daemon.tape_mb "
        "daemon.readers daemon.relays"),
+    _C("a study", "clock=study", reads="daemon.threads daemon.checkpoint_s",
+       loses="individual_updates averaged_arrivals plain_mean common_clock"),
     _C("simulations", "clock=lockstep|torchrun|virtual", reads="engine.threads engine.block_nodes"),
     _C("lockstep", _LOCKSTEP, reads="engine.checkpoint_every engine.resumable"),
     _C("`torchrun`", "clock=torchrun", loses="one_process", reads="engine.rank_timeout_s"),

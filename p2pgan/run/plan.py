@@ -7,7 +7,7 @@ import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
@@ -160,7 +160,12 @@ class RunPlan(ABC):
     def size_table(self) -> SizeTable | None:
         """Where a site model keeps the sizes of all sites; `None` for other models."""
         shape, is_trusting = self.model.sites, self.config.robust.is_trusting
-        return SizeTable.of(shape, self.nodes, is_trusting=is_trusting) if shape else None
+        if not shape:
+            return None
+        table, named = SizeTable.of(shape, self.nodes, is_trusting=is_trusting), self.overlay.graph
+        # A site of a study knows its slot among members that its overlay does not list.
+        own = {n: slot % shape[1] for n, slot in named.nodes(data="slot") if type(slot) is int}
+        return replace(table, slots={**table.slots, **own})
 
     def for_site(self, generator_P: Tensor, node: str) -> Tensor:
         """A generator that makes only the images of a node's site, if the model has site codes."""

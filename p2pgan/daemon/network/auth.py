@@ -13,12 +13,11 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Protocol
 
 import zmq
 from zmq.utils import z85
 
-from p2pgan.daemon.network.keys import Keyring
 from p2pgan.daemon.network.sockets import DOMAIN, MESSAGES_AT_ONCE, Context, Socket, cut
 from p2pgan.protocol.links.neighborhood import REFUSED_S
 
@@ -42,6 +41,17 @@ CONNECTIONS_MAX: Final = 8
 """Connections per key: a neighbor has one, and its user's commands may add some."""
 
 
+class KnownKeys(Protocol):
+    """Who may call: a `Keyring`, or the members of a study."""
+
+    @property
+    def folder(self) -> object:
+        """Where a key belongs."""
+
+    def node_of(self, key: str) -> str | None:
+        """The node with this public key, if it is authorized."""
+
+
 class Authenticator:
     """Answers ZAP requests and maps messages to their senders."""
 
@@ -49,7 +59,7 @@ class Authenticator:
         self,
         context: Context,
         poller: zmq.Poller,
-        keys: Keyring,
+        keys: KnownKeys,
         say: Callable[[str], None],
         check_keys: Callable[[], None] = lambda: None,
     ) -> None:

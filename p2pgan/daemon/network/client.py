@@ -48,7 +48,7 @@ def conversation(
         RemoteProtocolError: if an answer is malformed.
     """
     with zmq.Context() as context:
-        welcome, connection = _knock(context, address, timeout_s, _pairs(keys, node))
+        welcome, connection = knock(context, address, timeout_s, _pairs(keys, node))
         if connection is None:
             raise _shut(welcome, address, timeout_s, keys)
 
@@ -71,7 +71,7 @@ def welcome_of(address: str, timeout_s: float, keys: CurveKeys | None) -> Handsh
         TransportError: if the address is malformed.
     """
     with zmq.Context() as context:
-        welcome, connection = _knock(context, address, timeout_s, [keys])
+        welcome, connection = knock(context, address, timeout_s, [keys])
         if connection is not None:
             connection.close(linger_ms=0)
     return welcome
@@ -105,7 +105,7 @@ def _pairs(keys: Keyring | None, node: str | None) -> Sequence[CurveKeys | None]
     return [CurveKeys(keys.own, key) for key in known if key not in (None, keys.own.public)]
 
 
-def _knock(
+def knock(
     context: Context, address: str, timeout_s: float, tried: Sequence[CurveKeys | None]
 ) -> tuple[HandshakeResult, Connection | None]:
     """Connects with one key after the other."""

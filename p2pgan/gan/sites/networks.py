@@ -43,6 +43,11 @@ class SiteGenerator(nn.Module):
     def forward(self, latents: Tensor) -> Tensor:
         """Images of normal latents `(B, Z)`. With classes, their last K values are the one-hot
         code of a class, or zeros for any class."""
+        noise = latents[:, self.CHOOSERS : self.CHOOSERS + self.NOISE]
+        return self.decode(noise, self.code(self.groups(latents)))
+
+    def groups(self, latents: Tensor) -> Tensor:
+        """The group of each latent, by its flat index in `sizes`."""
         # An angle is uniform, and stays the same when latents are scaled.
         turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
         sizes = self.sizes.flatten(1).clamp(min=0)
@@ -50,9 +55,7 @@ class SiteGenerator(nn.Module):
         if self.classes:
             asked = latents[:, -self.classes :]
             labels = torch.where(asked.sum(1) > 0, asked.argmax(1), labels)
-        groups = labels * sizes.shape[1] + self.pick(sizes[labels], turns[:, 1])
-        noise = latents[:, self.CHOOSERS : self.CHOOSERS + self.NOISE]
-        return self.decode(noise, self.code(groups))
+        return labels * sizes.shape[1] + self.pick(sizes[labels], turns[:, 1])
 
     def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
         """For each number in [0, 1], an index that is as likely as its weight."""

@@ -8,13 +8,13 @@ Shape letters: B batch, C H W image, A axes of a cluster.
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from typing import Final
 
 import numpy as np
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan import optional
@@ -32,7 +32,7 @@ _WARM_UP: Final = 128
 _PLACE_SHARE: Final = 0.95
 """Correlation of a latent with an image's place in its cluster, during the warm-up."""
 
-_PIXEL_WEIGHT, _ENERGY_WEIGHT = 20.0, 15.0
+_PIXEL_WEIGHT, _ENERGY_WEIGHT, _LESSON_WEIGHT = 20.0, 15.0, 60.0
 _ZOOM, _SHIFT = 0.4, 6
 _FEATURE_SCALES: Final = (0.29, 0.39, 0.4)
 """They bring the three stages of the pretrained network to a mean square of about 1."""
@@ -76,6 +76,26 @@ class SiteTask:
     loss: Loss
     backbone: resnet.ResNetFeatures | None
     """The frozen network that the discriminator looks through; `None`: it looks at pixels."""
+    lessons: list[tuple[Tensor, Tensor, Tensor, float]] = field(default_factory=list)
+    """For each coming iteration: noise, codes, the images that they should give, and a weight."""
+
+    @torch.no_grad()
+    def rehearse(
+        self, teachers: Sequence[nn.Module], iterations: int, batch: int, rng: np.random.Generator
+    ) -> None:
+        """Makes the next iterations also imitate generators of sites that do not train now.
+
+        The same latent must give the same image, so those sites are kept without their data.
+        """
+        self.lessons.clear()
+        for step in range(iterations if teachers else 0):
+            teacher = teachers[step % len(teachers)]
+            assert isinstance(teacher, SiteGenerator)
+            normal = rng.standard_normal((batch, teacher.CHOOSERS + teacher.NOISE), np.float32)
+            latents = functional.pad(torch.from_numpy(normal), (0, teacher.classes))
+            noise = torch.from_numpy(normal[:, teacher.CHOOSERS :])
+            code = teacher.code(teacher.groups(latents))
+            self.lessons.append((noise, code, teacher.decode(noise, code), len(teachers)))
 
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
@@ -112,7 +132,15 @@ class SiteTask:
             with _arithmetic(real):
                 fake = generator.decode(noise, code)
             loss_d, loss_g = self._play(block, feed, judged_by, (real, fake), code)
-        made_by.descend(loss_g)
+        kept = torch.zeros(())
+        if self.lessons:
+            *lesson, weight = self.lessons.pop()
+            noise, code, wanted = (part.clone().to(real) for part in lesson)
+            with _arithmetic(real):
+                kept = (
+                    _LESSON_WEIGHT * weight * (generator.decode(noise, code) - wanted).abs().mean()
+                )
+        made_by.descend(loss_g + kept)
         with torch.inference_mode():
             block.generator.correct()
             block.critics.player.correct()

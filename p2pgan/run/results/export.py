@@ -136,6 +136,14 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "usage": usage(generator, Path(out.name), note=note).splitlines(),
         "p2pgan": __version__,
     }
+    if run.study is not None:
+        is_result = run.kept == "last" and run.directory.summary.is_file()
+        shown = ("name", "iterations", "share", "fid", "confirmed", "is_removed")
+        about["study"] = {
+            "fingerprint": run.study["fingerprint"],
+            "digest": run.study["digest"] if is_result else None,
+            "members": [{key: one[key] for key in shown} for one in run.study["members"]],
+        }
     if run.is_single:
         about = {key: about[key] for key in about if key not in ("latent", "range", "copies")}
         about |= {"input_shape": about.pop("image_shape"), "classes": config.classes}

@@ -4,6 +4,7 @@ Only the directory is read, so runs of simulators and of daemons are treated ali
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, cached_property, lru_cache
 from pathlib import Path
@@ -181,6 +182,15 @@ class Run:
         """Whether nodes have trained a single network, and no GAN."""
         return self.config.scorer in OF_SINGLE
 
+    @cached_property
+    def study(self) -> dict[str, Any] | None:
+        """What a site last knew of its study: digest, members and shares; `None` for other runs."""
+        with suppress(OSError, msgspec.DecodeError):
+            return msgspec.json.decode(
+                (self.directory.path / "study/status.json").read_bytes(), type=dict
+            )
+        return None
+
     def check_generates(self) -> None:
         """Raises a `ConfigError` for a run of a single network."""
         if self.is_single:
@@ -285,7 +295,14 @@ class Run:
         is_factor = type(truncation) in (int, float) and 0 <= truncation <= 1
         check(is_factor, "--truncation", "a number from 0 to 1", truncation)
         generators = {node: self.checkpoint(node).generator for node in nodes}
-        return Sampler(self.model, generators, self.class_names, seed, truncation)
+        return Sampler(
+            self.model,
+            generators,
+            self.class_names,
+            seed,
+            truncation,
+            "study" if self.study else "",
+        )
 
     def scores(
         self, data_dir: Path, samples: int | None = None, data: str | None = None

@@ -1,0 +1,405 @@
+"""Founding and joining a study, and changing its member list."""
+
+import math
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+import tomli_w
+import torch
+
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import (
+    CODE_KEYS,
+    RUN_TABLE,
+    flat,
+    merge,
+    nested,
+    tables_of,
+    to_tables,
+    to_toml,
+)
+from p2pgan.config.values import check
+from p2pgan.daemon.directory import node_lock
+from p2pgan.daemon.network import keys
+from p2pgan.daemon.network.calls import MESSAGE_BYTES_MAX, Line, RebuffError, pair_of, raw
+from p2pgan.data.images.cache import remember
+from p2pgan.data.images.sources import survey
+from p2pgan.errors import (
+    ConfigError,
+    RecordError,
+    RemoteProtocolError,
+    TransportError,
+    unknown_name,
+)
+from p2pgan.files import write_atomic
+from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.inspect.progress import left_text
+from p2pgan.library.briefing import Forecast
+from p2pgan.library.defaults import open_settings
+from p2pgan.library.paths import absolute, data_dir, temporary
+from p2pgan.library.sources import Sources
+from p2pgan.overlay import files as overlay_files
+from p2pgan.overlay.addresses import address_at
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.experiment import Experiment
+from p2pgan.run.images import Say
+from p2pgan.run.prepare import prepare
+from p2pgan.run.start import versions
+from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
+from p2pgan.study.links import WORDS_BYTES, Application, Welcome
+from p2pgan.study.members import SITES_MAX, Members, Terms
+from p2pgan.study.replica import Replica
+from p2pgan.study.report import listed_report
+from p2pgan.study.signing import Name, Signer, Ticket, decoded, digest_of
+from p2pgan.study.training import codec_of
+from p2pgan.text.wording import bytes_text, names_text
+from p2pgan.user_code import identity
+
+_OF_MACHINES: Final = ("data", "device", "daemon", "engine", "log", "site", "start_from")
+"""Keys and tables that every site decides for itself."""
+
+_NOT_CARRIED: Final = (*_OF_MACHINES, "keys", "overlay", "nodes", "gate", "membership", "virtual")
+
+_MINUTES: Final = 10.0
+_WAIT_MIN_S: Final = 120.0
+
+
+def found(
+    path: Path, sources: Sources, site: SiteFile, wanted: Mapping[str, Any], say: Say
+) -> list[str]:
+    """Creates a study, and returns its terms in words.
+
+    Args:
+        wanted: `sites`, and `minutes` and `wait_minutes` or `None` for the defaults.
+    Raises:
+        P2PGanError: for settings that a study cannot run, and images that cannot be read.
+    """
+    _check_free(path)
+    sites, minutes, wait = (wanted[key] for key in ("sites", "minutes", "wait_minutes"))
+    check(2 <= sites <= SITES_MAX, "--sites", f"2 to {SITES_MAX} sites", sites)
+    for option, value in (("--minutes", minutes), ("--wait", wait)):
+        check(value is None or 0 < value < 1e6, option, "a number of minutes above 0", value)
+    given = flat(sources.given())
+    check(
+        not (minutes and "iterations" in given), "--minutes", "no time beside `iterations`", minutes
+    )
+    site = _checked(site, {key: value for key, value in given.items() if _is_local(key)})
+    config = _with_defaults(sources, site, say)
+    plan = _prepared(config, site, [site.name], say)
+    iteration_s, every = Forecast.of(plan, is_one_node=True).iteration_s, plan.exchange_every
+    iterations = config.iterations
+    if "iterations" not in given:
+        iterations = every * max(2, round(60 * (minutes or _MINUTES) / iteration_s / every))
+    resolved = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
+    resolved |= {
+        "iterations": iterations,
+        "exchange_every": every,
+        "score.scorer": plan.config.scorer,
+    }
+    tables = to_tables(with_settings(config, resolved | {"exchange_epochs": None}))
+    pair = keys.create(StudyFolder(path).directory.keys, site.name)
+    terms = Terms(
+        founder=site.name,
+        curve=raw(pair.public),
+        settings=tomli_w.dumps({key: tables[key] for key in tables if key not in _NOT_CARRIED}),
+        sites=sites,
+        wait_s=60 * wait if wait else max(_WAIT_MIN_S, iterations * iteration_s / 5),
+        training_s=iterations * iteration_s,
+    )
+    signer, folder = Signer(raw(pair.secret)), StudyFolder(path)
+    members = Members(signer.sign(terms, ""))
+    replica: Replica = Replica(
+        members, signer, codec_of(plan), lambda: folder.save_own(replica), say
+    )
+    first = torch.cat([plan.first_vectors[net] for net in plan.algorithm.mixed])
+    replica.contribute(first, 0, is_exact=True)
+    plan = replace(plan, config=with_settings(plan.config, {"iterations": iterations}))
+    settings = {key: value for key, value in site.settings.items() if key != "start_from"}
+    _create(folder, members, msgspec.structs.replace(site, settings=settings), plan)
+    return described(members, plan, site)
+
+
+def _with_defaults(sources: Sources, site: SiteFile, say: Say) -> RunConfig:
+    """Returns the founder's settings with the best defaults for its images, and a site model."""
+    config, given = with_settings(sources.config(), {"data": site.data}), flat(sources.given())
+    seen = survey(Path(site.data))
+    if seen and not given.keys() & {"model", "size", "start_from"} and min(seen.shape[1:]) <= 16:
+        config = with_settings(config, {"size": max(8, *seen.shape[1:])})
+    best = open_settings(config, sources, "all nodes", say)
+    # The founder does not know the other sites' classes, and a study draws no partners.
+    unfit = ("exchange.", "final", *(() if config.classes else ("train.conditional", "classes")))
+    best = {key: value for key, value in best.items() if not key.startswith(unfit)}
+    best |= (
+        {"train.conditional": True} if config.classes and "train.conditional" not in given else {}
+    )
+    config = with_settings(config, best | {"score.shared": False})
+    if line := sources.unread(config, "study"):
+        say(line)
+    return config
+
+
+def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
+    """Returns a new ticket for a site of this name.
+
+    Raises:
+        P2PGanError: if this site is no steward or cannot be called, or the name is taken.
+    """
+    folder, secret = StudyFolder.open(path), secrets.token_bytes(32)
+    check(0 < days <= 365, "--days", "more than 0 and at most 365 days", days)
+    members, site, name = folder.members(), folder.site, _name(name, "NAME")
+    members.check(folder.signer, name, is_steward=is_steward, admits=True)
+    if site.address in ("", "none"):
+        hint = "give it one with `p2pgan study run DIR --address HOST:PORT`"
+        raise ConfigError(message="a site that invites needs an address", at=str(path), hint=hint)
+    curve, expires_s = raw(pair_of(secret).public), time.time() + 86_400 * days
+    invitation = Invitation(name=name, curve=curve, expires_s=expires_s, is_steward=is_steward)
+    folder.write(f"tickets/{digest_of(curve)}.json", invitation)
+    return Ticket(bytes.fromhex(members.study), raw(folder.pair.public), site.address, name, secret)
+
+
+def remove(path: Path, name: str) -> None:
+    """Removes a member, or withdraws an invitation. Running sites pass the new list on."""
+    folder = StudyFolder.open(path)
+    members = folder.members()
+    known = [*members.admitted, *(one.name for one in folder.invitations().values())]
+    if name not in known:
+        raise unknown_name(ConfigError, "a site of the study", name, dict.fromkeys(known), "NAME")
+    members.change(folder.signer, name, None)
+    folder.level(members)
+
+
+def join(
+    path: Path,
+    ticket: Ticket,
+    sources: Sources,
+    site: SiteFile,
+    agrees: Callable[[list[str]], bool],
+    say: Say,
+) -> bool:
+    """Shows the terms to `agrees`, and joins if it does. Nothing is written or used up before.
+
+    Raises:
+        P2PGanError: if the ticket is refused, or the site's images do not fit the study.
+    """
+    folder = StudyFolder(path)
+    if folder.exists and (folder.members().study, folder.site.name) == (
+        ticket.study.hex(),
+        ticket.name,
+    ):
+        return True
+    pair = None
+    with suppress(ConfigError):  # an earlier try may have got as far as making keys
+        pair = None if folder.exists else keys.own_pair(folder.directory.keys, ticket.name)
+    site = _checked(
+        site, {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
+    )
+    if pair is None:
+        _check_free(path)
+        members, _ = _apply(ticket, None, say)
+        plan = _prepared(_config(members, site, sources), site, [site.name], say)
+        if not agrees(described(members, plan, site)):
+            return False
+        pair = keys.create(folder.directory.keys, site.name)
+    members, host = _apply(ticket, (Signer(raw(pair.secret)).key, raw(pair.public)), say)
+    contacts = {members.name_of(ticket.inviter) or "": ticket.address}
+    site = msgspec.structs.replace(site, host=host, contacts=contacts)
+    _create(
+        folder, members, site, _prepared(_config(members, site, sources), site, members.admitted)
+    )
+    return True
+
+
+def _apply(ticket: Ticket, own: tuple[bytes, bytes] | None, say: Say) -> tuple[Members, str]:
+    """Asks the inviter, for as long as it does not answer; returns the list and our host."""
+    request, never, is_told = msgspec.msgpack.encode(Application(own)), threading.Event(), False
+    reasons = {
+        "unknown_key": "the inviter does not know this ticket",
+        "other_key": "another study than the ticket's answers at this address",
+        "unlike": "no study answers at this address",
+    }
+    while True:
+        try:
+            with closing(
+                Line(ticket.address, pair_of(ticket.secret), ticket.inviter, never)
+            ) as line:
+                welcome = decoded(line.ask(request, WORDS_BYTES), Welcome, ticket.address)
+            break
+        except TransportError as error:
+            if isinstance(error, RebuffError) and error.result in reasons:
+                raise error.changed(
+                    message=reasons[error.result], hint="ask for a new ticket"
+                ) from None
+            if not is_told:
+                say(f"waiting for the inviter, whose `p2pgan study run` must be running: {error}")
+            is_told = True
+            time.sleep(2)
+    if welcome.refusal or welcome.founding is None or welcome.founding.id != ticket.study.hex():
+        message = welcome.refusal or "the inviter has other terms than the ticket names"
+        raise RemoteProtocolError(message=message, at=ticket.address, hint="ask for a new ticket")
+    members = Members(welcome.founding)
+    members.merge(welcome.entries, ticket.address)
+    if own is not None and members.name_of(own[0]) != ticket.name:
+        raise RemoteProtocolError(message="the member list lacks this site", at=ticket.address)
+    return members, welcome.host
+
+
+def resumed(
+    path: Path, sources: Sources, changes: Mapping[str, Any], say: Say
+) -> tuple[StudyFolder, Experiment]:
+    """Returns a site's folder and its prepared run, after `changes` to what the site decides."""
+    folder = StudyFolder.open(path)
+    local = {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
+    site = _checked(
+        msgspec.structs.replace(folder.site, **changes), flat(folder.site.settings) | local
+    )
+    members = folder.members()
+    plan = _prepared(_config(members, site, sources), site, members.admitted, say)
+    if site != folder.site:
+        with node_lock(folder.directory, site.name):
+            _create(folder, members, site, plan)
+    return StudyFolder(path), plan
+
+
+def status(path: Path) -> dict[str, Any]:
+    """Returns what a site last knew of its study, whether it runs or not."""
+    folder = StudyFolder.open(path)
+    members, is_running = folder.members(), True
+    with suppress(RecordError), node_lock(folder.directory, folder.site.name):
+        is_running = False
+    last = folder.read("status.json", dict[str, Any], {"state": "not started", "digest": None})
+    online = {} if is_running else {"is_online": False}
+    report = listed_report(
+        members, last, {row["name"]: row | online for row in last.get("members", ())}
+    )
+    waiting = {one.name for one in folder.invitations().values() if time.time() < one.expires_s}
+    invited = sorted(waiting - members.admitted.keys() - members.removed)
+    return {**report, "site": folder.site.name, "is_running": is_running, "invited": invited}
+
+
+def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
+    """Returns the terms in words."""
+    terms, config = members.terms, plan.config
+    others = max(terms.sites, len({*members.current, site.name})) - 1
+    size = bytes_text(codec_of(plan).bytes * plan.rounds * others)
+    channels, height, width = plan.model.image_shape
+    images = f"{width} x {height} {'grey' if channels == 1 else 'colour'} images"
+    spent = plan.epsilon(config.iterations, site.name)
+    privacy = "none, so weights may reveal images" if spent is None else f"ε {spent:.3g}"
+    nets = "generator" if len(plan.algorithm.mixed) == 1 else "generator and discriminator"
+    sent = [f"changes to the {nets}", "this site's name, network address and progress"]
+    sent += ["the rounded sizes of groups of similar images"] * bool(plan.model.sites)
+    sent += ["the generator's FID for this site's images"] * site.tells_scores(config)
+    names, time_ = names_text(members.current, SITES_MAX), left_text(terms.training_s)
+    return [
+        f"study {members.fingerprint} (compare this fingerprint with the other sites)",
+        f"founder: `{terms.founder}`; members: {names}; it begins with {terms.sites} sites",
+        f"model: {config.model}, for {images}; {config.iterations:,} iterations at each site",
+        f"time: about {time_} on the founder's machine; the slowest site decides",
+        f"leaves this machine, encrypted and to members only: {'; '.join(sent)}",
+        f"traffic: about {size} out and as much in; more where it passes on others' changes",
+        "stays here: images, file names and paths",
+        f"differential privacy: {privacy}",
+        "a site can leave at any time, but what was learned from its images cannot be undone",
+    ]
+
+
+def usual_name() -> str:
+    """Returns the founder's name where it gives none: that of its machine."""
+    with suppress(ConfigError):
+        return _name(socket.gethostname().partition(".")[0], "--name")
+    return "founder"
+
+
+def _name(name: str, at: str) -> str:
+    with suppress(msgspec.ValidationError):
+        if name != "coordinator":
+            return str(msgspec.convert(name, Name))
+    expected = "a name of up to 32 letters, digits, dots and dashes"
+    raise ConfigError(expected=expected, got=f"`{name}`", at=at)
+
+
+def _is_local(key: str) -> bool:
+    return key.partition(".")[0] in (*_OF_MACHINES, "privacy") and key != "data"
+
+
+def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
+    """Returns a site with absolute images, a full address and these own settings."""
+    address = (
+        site.address if site.address in ("", "none") else address_at(site.address, "--address")
+    )
+    check(not address.startswith("ipc"), "--address", "`HOST:PORT`", site.address)
+    settings = merge(*(nested(key, value) for key, value in local.items()))
+    changes = {"data": str(absolute(site.data)), "address": address, "settings": settings}
+    return msgspec.structs.replace(site, name=_name(site.name, "--name"), **changes)
+
+
+def _check_free(path: Path) -> None:
+    if path.exists() and (not path.is_dir() or any(path.iterdir())):
+        hint = "`p2pgan study run` continues a study; a new one needs a new or empty folder"
+        raise RecordError(message="there is something here already", at=str(path), hint=hint)
+
+
+def _config(members: Members, site: SiteFile, sources: Sources) -> RunConfig:
+    """Returns the study's settings with the site's own. Code must be a copy of the study's."""
+    at = f"study {members.fingerprint}"
+    common = {
+        k: v for k, v in tables_of(members.terms.settings, at).items() if k not in _NOT_CARRIED
+    }
+    fixed = flat(common)
+    for key, value in flat(sources.given()).items():
+        is_code = key in CODE_KEYS and identity(str(value)) == identity(str(fixed.get(key)))
+        if not (_is_local(key) or is_code or value == fixed.get(key)):
+            own = names_text([*_OF_MACHINES[1:-1], "privacy"], 9)
+            hint = f"a site decides only {own}"
+            raise ConfigError(message=f"the study has fixed `{key}`", at=key, hint=hint)
+    return sources.config((common, at), (site.settings, "this site's settings"))
+
+
+def _prepared(
+    config: RunConfig, site: SiteFile, admitted: Iterable[str], say: Say = lambda line: None
+) -> Experiment:
+    """Reads the site's images. Its overlay is the site alone, with its slot among all members."""
+    file, slot = (
+        temporary("overlay.json"),
+        SizeTable.of((), admitted, is_trusting=True).slot(site.name),
+    )
+    tables = {"graph": {"name": "study"}, "nodes": [{"id": site.name, "slot": slot}], "edges": []}
+    overlay_files.write(overlay_files.from_node_link(tables, "study"), file)
+    own: dict[str, Any] = {"data": site.data, "overlay": str(file), "nodes": None}
+    if "daemon.threads" not in flat(site.settings):
+        own |= {"daemon.threads": torch.get_num_threads()}
+    plan = prepare(with_settings(config, own), data_dir(), say, clock="study")
+    networks = [plan.model.networks[net] for net in plan.algorithm.mixed]
+    has_statistics = not plan.model.sites and any(one.size > one.parameters for one in networks)
+    check(
+        not has_statistics,
+        "model",
+        "one without batch norm, whose statistics do not add up",
+        config.model,
+    )
+    most = math.floor((MESSAGE_BYTES_MAX - WORDS_BYTES) / 12)
+    check(codec_of(plan).values <= most, "model", f"at most {most:,} shared weights", config.model)
+    return plan
+
+
+def _create(folder: StudyFolder, members: Members, site: SiteFile, plan: Experiment) -> None:
+    """Writes the run directory; `site.json` comes last, and marks it as complete."""
+    directory = folder.directory
+    config = with_settings(
+        plan.config, {"overlay": directory.overlay_json.name, "start_from": None}
+    )
+    about = {"name": directory.path.resolve().name, "study": members.study, "versions": versions()}
+    overlay_files.write(plan.overlay, directory.overlay_json)
+    write_atomic(directory.run_toml, to_toml(config, **{RUN_TABLE: about}).encode(), RecordError)
+    remember(directory.path, site.name, site.data)
+    folder.write("terms.msgpack", members.founding)
+    folder.level(members)
+    folder.write("site.json", site)

@@ -1,0 +1,65 @@
+"""How the sites of a study agree on one result: single-decree Paxos (Lamport 2001).
+
+There are no messages of its own. Each site's vote is part of its signed status, which is saved
+before it is shown and which all members pass on. A result needs a majority, so two groups that
+cannot reach each other never end with different generators.
+"""
+
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from p2pgan.study.signing import Count, Digest
+
+Ballot = tuple[Count, str]
+"""A number, and the site that has proposed it."""
+
+
+class Vote(msgspec.Struct, frozen=True):
+    """A site's part in the agreement. Results are named by their digests."""
+
+    promised: Ballot = (0, "")
+    accepted: Ballot = (0, "")
+    value: Digest = ""
+    confirmed: Digest = ""
+
+
+def is_quorum(names: Collection[str], members: Sequence[str], founding: int) -> bool:
+    """Returns whether these are a majority of the members, and of the members before each site
+    that joined after the `founding` ones. Newcomers then cannot outvote an earlier result."""
+    sizes = range(max(1, min(founding, len(members))), len(members) + 1)
+    return all(2 * sum(name in names for name in members[:size]) > size for size in sizes)
+
+
+def next_vote(
+    name: str,
+    votes: Mapping[str, Vote],
+    held: Container[str],
+    has_quorum: Callable[[Collection[str]], bool],
+    propose: Callable[[], str] | None,
+    present: Container[str],
+) -> Vote:
+    """Returns a site's vote after it has seen the latest `votes` of all members.
+
+    Args:
+        held: the results that the site has. It votes for no other, so a chosen one is never lost.
+        propose: makes a result; `None` unless the site leads and the training is over.
+        present: the sites that are online, from which an earlier result can be fetched.
+    """
+    own = votes[name]
+    if known := next((one.confirmed for one in (own, *votes.values()) if one.confirmed), ""):
+        return replace(own, value=known, confirmed=known) if known in held else own
+    top = max(one.promised for one in votes.values())
+    if propose and top[1] != name:
+        top = (top[0] + 1, name)
+    own = replace(own, promised=top)
+    promised = {site: one for site, one in {**votes, name: own}.items() if one.promised == top}
+    value = next((one.value for one in promised.values() if one.accepted == top), "")
+    promised = {site: one for site, one in promised.items() if site in present}
+    if propose and not value and has_quorum(promised):
+        value = max(promised.values(), key=lambda one: one.accepted).value or propose()
+    if value and value in held:
+        own = replace(own, accepted=top, value=value)
+    agreeing = {name, *(site for site, one in votes.items() if one.accepted == own.accepted)}
+    return replace(own, confirmed=own.value) if own.value and has_quorum(agreeing) else own

@@ -1,0 +1,169 @@
+"""The files of a study inside its run directory.
+
+    DIR/keys/NAME.key_secret      the site's key pair
+    DIR/study/site.json           this site's name, images, address and own settings
+    DIR/study/terms.msgpack       the signed terms
+    DIR/study/members/ID.msgpack  a signed entry of the member list
+    DIR/study/tickets/ID.json     an invitation by this site, without its secret
+    DIR/study/own.msgpack         this site's status, contribution and accepted result
+    DIR/study/others.msgpack      what it last held of the others
+    DIR/study/status.json         what `p2pgan study status` shows
+
+Entries and invitations are files of their own that are written once, so a command can add one while
+the site runs.
+"""
+
+from functools import cached_property
+from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+
+from p2pgan.config.run import RunConfig
+from p2pgan.daemon.network.calls import raw
+from p2pgan.daemon.network.keys import KeyPair, own_pair
+from p2pgan.errors import RecordError
+from p2pgan.files import write_atomic
+from p2pgan.record.rundir import RunDirectory
+from p2pgan.study.contributions import Parcel
+from p2pgan.study.members import Members
+from p2pgan.study.replica import Replica, Status
+from p2pgan.study.signing import Signed, Signer
+
+Content = TypeVar("Content")
+
+
+class SiteFile(msgspec.Struct, frozen=True, kw_only=True):
+    """What only this site decides."""
+
+    name: str
+    data: str
+    address: str = ""
+    """Where others reach it; `none`: nowhere; empty: wherever its inviter has seen it."""
+    port: int = 0
+    """Its port, if it has no `address`."""
+    host: str = ""
+    """The host at which its inviter has seen it."""
+    shares_scores: bool | None = None
+    """`None`: unless it trains with differential privacy, which does not cover scores."""
+    settings: dict[str, Any] = {}
+    contacts: dict[str, str] = {}
+    """The inviter's address, by its name."""
+
+    def tells_scores(self, config: RunConfig) -> bool:
+        """Returns whether the other sites hear this site's FID."""
+        return not config.privacy.is_on if self.shares_scores is None else self.shares_scores
+
+
+class Invitation(msgspec.Struct, frozen=True, kw_only=True):
+    """A ticket as its inviter keeps it."""
+
+    name: str
+    curve: bytes
+    expires_s: float
+    is_steward: bool = False
+
+
+class _Own(msgspec.Struct):
+    status: Status
+    parcel: Parcel | None
+    result: bytes
+
+
+class Others(msgspec.Struct):
+    """What a site can fetch again, and its running means."""
+
+    statuses: list[Signed] = []
+    parcels: list[Parcel] = []
+    means: dict[str, tuple[int, bytes]] = {}
+
+
+class StudyFolder:
+    """Reads and writes the files; every method may raise a `RecordError`."""
+
+    def __init__(self, path: Path) -> None:
+        self.directory, self._path = RunDirectory(path), path / "study"
+
+    @classmethod
+    def open(cls, path: Path) -> "StudyFolder":
+        """Returns the folder of a study that this site has founded or joined."""
+        folder = cls(path)
+        if not folder.exists:
+            hint = "`p2pgan study new` founds one, and `p2pgan study join` joins one"
+            raise RecordError(message="there is no study here", at=str(path), hint=hint)
+        return folder
+
+    @property
+    def exists(self) -> bool:
+        return (self._path / "site.json").is_file()
+
+    def read(self, name: str, kind: type[Content], default: Content | None = None) -> Content:
+        """Returns the content of a file, or the default if there is one and the file is missing."""
+        path, form = self._path / name, msgspec.json if name.endswith(".json") else msgspec.msgpack
+        try:
+            return (
+                default
+                if default is not None and not path.exists()
+                else form.decode(path.read_bytes(), type=kind)
+            )
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            raise RecordError(
+                message=f"a study's file cannot be read: {error}", at=str(path)
+            ) from None
+
+    def write(self, name: str, content: object) -> None:
+        """Replaces a file atomically."""
+        form = msgspec.json if name.endswith(".json") else msgspec.msgpack
+        write_atomic(self._path / name, form.encode(content), RecordError)
+
+    @cached_property
+    def site(self) -> SiteFile:
+        return self.read("site.json", SiteFile)
+
+    @cached_property
+    def pair(self) -> KeyPair:
+        return own_pair(self.directory.keys, self.site.name)
+
+    @cached_property
+    def signer(self) -> Signer:
+        return Signer(raw(self.pair.secret))
+
+    def members(self) -> Members:
+        """Returns the member list on the disk."""
+        members = Members(self.read("terms.msgpack", Signed))
+        self.level(members)
+        return members
+
+    def level(self, members: Members) -> None:
+        """Adds the entries on the disk to a member list, and writes those that are only in it."""
+        there = {path.stem for path in self._path.glob("members/[!.]*.msgpack")}
+        if new := there - members.entries.keys():
+            entries = [self.read(f"members/{name}.msgpack", Signed) for name in new]
+            members.merge(entries, str(self._path))
+        for name in members.entries.keys() - there:
+            self.write(f"members/{name}.msgpack", members.entries[name])
+
+    def invitations(self) -> dict[str, Invitation]:
+        """Returns this site's invitations by their ids, used and expired ones too."""
+        paths = self._path.glob("tickets/[!.]*.json")
+        return {path.stem: self.read(f"tickets/{path.name}", Invitation) for path in paths}
+
+    def save_own(self, replica: Replica) -> None:
+        """Writes what the site must never take back."""
+        own, result = replica.contributions.get(replica.name), replica.status.vote.value
+        self.write(
+            "own.msgpack",
+            _Own(replica.status, own.parcel() if own else None, replica.results.get(result, b"")),
+        )
+
+    def restore(self, replica: Replica) -> Others:
+        """Puts back what was saved, and returns the part about the other sites."""
+        own = self.read("own.msgpack", _Own, _Own(Status(), None, b""))
+        others = self.read("others.msgpack", Others, Others())
+        replica.statuses[replica.name] = own.status
+        replica.results |= {own.status.vote.value: own.result} if own.result else {}
+        for parcel in filter(None, (own.parcel, *others.parcels)):
+            replica.take_parcel(parcel)
+        for signed in others.statuses:
+            replica.take_status(signed, None)
+        return others

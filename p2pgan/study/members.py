@@ -1,0 +1,160 @@
+"""The terms of a study and its member list, which only stewards can change.
+
+The list is a set of signed entries, and its number is their count. Sites merge lists by union, so
+two stewards may change it at once, and an older list takes nothing back. The founder is a steward,
+names the others, and cannot be removed.
+"""
+
+from collections.abc import Iterable
+from typing import Annotated, Final, NamedTuple
+
+import msgspec
+
+from p2pgan.errors import ConfigError, RemoteProtocolError
+from p2pgan.study.signing import Count, Digest, Key, Name, Signed, Signer, digest_of
+
+SITES_MAX: Final = 64
+"""Sites of a study, removed ones included. Every site holds a vector of each."""
+
+Amount = Annotated[float, msgspec.Meta(ge=0, le=1e15)]
+
+
+class Terms(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """What the founder has fixed. Its digest is the study's identity."""
+
+    founder: Name
+    curve: Key
+    settings: str
+    """All resolved settings that sites have in common, as TOML."""
+    sites: Annotated[int, msgspec.Meta(ge=2, le=SITES_MAX)]
+    """How many sites the study waits for before it begins."""
+    wait_s: Amount
+    """How long the study waits for a silent site before it ends without it."""
+    training_s: Amount
+    """How long the founder's machine needs for its iterations."""
+
+
+class Entry(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """A steward's admission or removal of a site."""
+
+    number: Count
+    name: Name
+    key: Key | None = None
+    """The site's signing key; `None` for a removal."""
+    curve: Key | None = None
+    is_steward: bool = False
+    ticket: Digest = ""
+    after: tuple[Digest, ...] = ()
+    """The entries known at a removal. A removed steward's other entries are void."""
+
+
+class Member(NamedTuple):
+    """A site that was admitted."""
+
+    key: bytes
+    curve: bytes
+    is_steward: bool
+    ticket: str = ""
+
+
+class Members:
+    """The member list of one study."""
+
+    def __init__(self, founding: Signed, entries: Iterable[Signed] = ()) -> None:
+        self.founding, self.study = founding, founding.id
+        self.terms = founding.opened(Terms, "")
+        self.entries: dict[str, Signed] = {}
+        self.admitted: dict[str, Member] = {}
+        """Every site that was ever admitted, in that order."""
+        self.removed: set[str] = set()
+        self._settle({one.id: one for one in entries})
+
+    @property
+    def current(self) -> list[str]:
+        """The members that were not removed, oldest first."""
+        return [name for name in self.admitted if name not in self.removed]
+
+    @property
+    def number(self) -> int:
+        return 1 + len(self.entries)
+
+    @property
+    def digest(self) -> str:
+        return digest_of("".join(sorted(self.entries)).encode())
+
+    @property
+    def fingerprint(self) -> str:
+        """A short form of the study's identity, to compare by telephone."""
+        return "-".join(self.study[start : start + 4] for start in range(0, 20, 4))
+
+    def name_of(self, key: bytes) -> str | None:
+        """Returns the site with this signing or CURVE key, even if it was removed."""
+        return next((name for name, one in self.admitted.items() if key in one[:2]), None)
+
+    def merge(self, entries: Iterable[Signed], at: str) -> None:
+        """Adds the entries of another site's list.
+
+        Raises:
+            RemoteProtocolError: if one is not a steward's; the list is then unchanged.
+        """
+        before = self.entries
+        self._settle(before | {one.id: one for one in entries})
+        stewards = {one.key for one in self.admitted.values() if one.is_steward}
+        forged = [one for one in self.entries.values() if one.key not in stewards]
+        if forged or len(self.entries) > 4 * SITES_MAX:
+            self._settle(before)
+            signer = self.name_of(forged[0].key) if forged else None
+            who = f"`{signer}`, who is no steward" if signer else "nobody who is a steward"
+            raise RemoteProtocolError(message=f"the member list is signed by {who}", at=at)
+
+    def change(self, signer: Signer, name: str, member: Member | None) -> None:
+        """Admits a site, or removes it if `member` is `None`; raises as `check`."""
+        self.check(signer, name, is_steward=bool(member and member.is_steward), admits=bool(member))
+        if member is None:
+            entry = Entry(number=self.number + 1, name=name, after=tuple(self.entries))
+        else:
+            entry = Entry(number=self.number + 1, name=name, **member._asdict())
+        self.merge([signer.sign(entry, self.study)], name)
+
+    def check(self, signer: Signer, name: str, *, is_steward: bool, admits: bool) -> None:
+        """Raises a `ConfigError` unless this signer may admit or remove a site of this name."""
+        own, founder = self.name_of(signer.key), self.terms.founder
+        known = {one.casefold() for one in (*self.admitted, *self.removed)}
+        is_steward |= not admits and name in self.admitted and self.admitted[name].is_steward
+        reasons = {
+            "only a steward can change the member list": own not in self.current
+            or not self.admitted[own or ""].is_steward,
+            f"only the founder, `{founder}`, can name or remove a steward": is_steward
+            and own != founder,
+            "the founder cannot be removed": not admits and name == founder,
+            f"`{name}` was removed already": not admits and name in self.removed,
+            f"the study has or had a site `{name}` already": admits and name.casefold() in known,
+            f"a study has at most {SITES_MAX} sites": admits and len(known) >= SITES_MAX,
+        }
+        if reason := next((text for text, holds in reasons.items() if holds), None):
+            raise ConfigError(message=reason, at=f"study {self.fingerprint}")
+
+    def _settle(self, entries: dict[str, Signed]) -> None:
+        """Works out the members from a set of entries, the same way at every site."""
+        opened = {place: one.opened(Entry, self.study) for place, one in entries.items()}
+        founder, terms = self.founding.key, self.terms
+        admitted, removed = {terms.founder: Member(founder, terms.curve, True)}, set[str]()
+        dismissed = {
+            entry.name: entry.after
+            for place, entry in sorted(opened.items())
+            if entry.key is None and entries[place].key == founder
+        }
+        for place, entry in sorted(opened.items(), key=lambda pair: (pair[1].number, pair[0])):
+            key, target = entries[place].key, admitted.get(entry.name)
+            signer = next(
+                (n for n, one in admitted.items() if one.key == key and one.is_steward), ""
+            )
+            if not signer or place not in dismissed.get(signer, (place,)):
+                continue
+            if entry.key is None or entry.curve is None:
+                may_remove = key == founder or not (target and target.is_steward)
+                removed |= {entry.name} - {terms.founder} if may_remove else set()
+            elif target is None and len(admitted) < SITES_MAX:
+                is_steward = entry.is_steward and key == founder
+                admitted[entry.name] = Member(entry.key, entry.curve, is_steward, entry.ticket)
+        self.entries, self.admitted, self.removed = entries, admitted, removed

@@ -1,0 +1,364 @@
+"""One site's copy of a study's state, and the letters by which two sites level their copies.
+
+It does no I/O and reads no clock, so tests run it in virtual time. All that it takes from others is
+signed by its author, and any member may pass it on. A site behind a closed port therefore needs to
+reach only one member.
+"""
+
+from collections.abc import Callable, Collection
+from typing import Annotated, Final
+
+import msgspec
+import torch
+from msgspec.structs import replace
+from torch import Tensor
+
+from p2pgan.compression.codec import Codec
+from p2pgan.compression.formats import words
+from p2pgan.errors import ConfigError, RemoteProtocolError
+from p2pgan.study.agreement import Vote, is_quorum, next_vote
+from p2pgan.study.contributions import Contribution, Parcel, Share, added, is_sound, unpacked
+from p2pgan.study.members import SITES_MAX, Amount, Members
+from p2pgan.study.signing import Address, Count, Digest, Name, Signed, Signer, decoded, digest_of
+from p2pgan.text.wording import count_text, names_text
+
+PRESENT_S: Final = 20.0
+"""A site counts as online for so long after its last sign of life."""
+
+_BEAT_S: Final = 3.0
+_CLAIM_S: Final = 60.0
+"""How long a contribution is expected from one member before another is asked for it."""
+
+_BEHIND_MAX: Final = 2
+"""Rounds of another site that a site may lack and still train."""
+
+Some = Annotated[list[Signed], msgspec.Meta(max_length=4 * SITES_MAX)]
+Rounds = Annotated[
+    dict[Name, Annotated[int, msgspec.Meta(ge=-1)]], msgspec.Meta(max_length=SITES_MAX)
+]
+
+
+class Status(msgspec.Struct, frozen=True, kw_only=True, tag=True):
+    """What a site says of itself."""
+
+    version: tuple[Count, Count] = (0, 0)
+    """Its starts, and its statuses since the last start."""
+    address: Address = ""
+    round: Count = 0
+    is_done: bool = False
+    shares_scores: bool = False
+    score: tuple[Count, Amount] | None = None
+    """The number of its latest scoring, and the FID for its own images."""
+    vote: Vote = Vote()
+
+
+class Result(msgspec.Struct, frozen=True):
+    """The generator that a study ends with."""
+
+    generator: bytes
+    iterations: dict[Name, Count]
+    """How many each site has contributed."""
+
+
+class Letter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What one member tells another, as a request and as its answer."""
+
+    listed: Digest = ""
+    """The digest of the sender's member list. The entries follow if the receiver's differed."""
+    number: Count = 0
+    entries: Some = []
+    statuses: Some = []
+    rounds: Rounds = {}
+    """The round of each contribution that the sender holds."""
+    results: Annotated[list[Digest], msgspec.Meta(max_length=4 * SITES_MAX)] = []
+    wants: Rounds = {}
+    """A contribution that the sender asks for, with the round up to which it has it."""
+    wants_result: Digest = ""
+    parcel: Parcel | None = None
+    result: bytes = b""
+    refusal: Annotated[str, msgspec.Meta(max_length=500)] = ""
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether the conversation goes on at once."""
+        return bool(self.wants or self.wants_result or self.parcel or self.result)
+
+
+class Replica:
+    """The state of a study as one site knows it.
+
+    Args:
+        codec: of the changes to the shared networks.
+        save: makes `status` and the site's own contribution durable. It is called before either is
+            shown to others, since neither may be taken back after a crash.
+        say: takes news for the site's owner.
+    """
+
+    def __init__(
+        self,
+        members: Members,
+        signer: Signer,
+        codec: Codec,
+        save: Callable[[], None],
+        say: Callable[[str], None],
+    ) -> None:
+        self.members, self._signer, self.codec = members, signer, codec
+        self._save, self._say = save, say
+        self.name = members.name_of(signer.key) or ""
+        self.statuses: dict[str, Status] = {self.name: Status()}
+        self.signed: dict[str, Signed] = {}
+        self.contributions: dict[str, Contribution] = {}
+        self.results: dict[str, bytes] = {}
+        self._heard_s: dict[str, float] = {}
+        self._letters: dict[str, tuple[float, Letter]] = {}
+        """The latest letter of each member, without its cargo."""
+        self._claims: dict[str, tuple[str, float]] = {}
+        """Who was asked for each contribution, and when."""
+        self._spoiled: set[str] = set()
+        """Contributions whose changes did not add up, and that are asked for whole."""
+        self._began_s = self._beat_s = 0.0
+
+    @property
+    def status(self) -> Status:
+        return self.statuses[self.name]
+
+    @property
+    def result(self) -> Result | None:
+        """The generator that the study has ended with, once this site has confirmed it."""
+        digest = self.status.vote.confirmed
+        return decoded(self.results[digest], Result, "result") if digest else None
+
+    def start(self, now_s: float) -> None:
+        """Begins a start of the site, after what it had saved was put back."""
+        self._began_s = now_s
+        self.declare(
+            version=(self.status.version[0] + 1, 0), round=max(0, self.round_of(self.name))
+        )
+
+    def declare(self, **changes: object) -> None:
+        """Changes this site's status."""
+        before, (starts, count) = self.status, self.status.version
+        status = self.statuses[self.name] = replace(
+            before, **{"version": (starts, count + 1), **changes}
+        )
+        try:
+            if changes:
+                self._save()
+        except BaseException:
+            self.statuses[self.name] = before
+            raise
+        self.signed[self.name] = self._signer.sign(status, self.members.study)
+
+    def round_of(self, site: str) -> int:
+        """Returns the round up to which a site's contribution is here; -1 if it is not."""
+        return self.contributions[site].share.round if site in self.contributions else -1
+
+    def iterations(self) -> dict[str, int]:
+        """Returns how many iterations each site has contributed."""
+        return {site: one.share.iterations for site, one in sorted(self.contributions.items())}
+
+    def networks(self) -> Tensor:
+        """Returns the sum of all contributions."""
+        return torch.stack([one.sum_P for _, one in sorted(self.contributions.items())]).sum(0)
+
+    def contribute(self, change_P: Tensor, iterations: int, *, is_exact: bool = False) -> None:
+        """Adds a change to this site's contribution, after so many more iterations."""
+        held, made = self.contributions.get(self.name), self.iterations().get(self.name, 0)
+        changes = [] if is_exact else [self.codec.to_bytes(change_P)]
+        sum_P = change_P if is_exact else torch.zeros_like(change_P) if held is None else held.sum_P
+        sum_P = added(sum_P, changes, self.codec)
+        if not is_sound(sum_P):
+            hint = "nothing of it was sent; `p2pgan study run` goes on from the last checkpoint"
+            raise ConfigError(
+                message="the training has diverged", at=f"site `{self.name}`", hint=hint
+            )
+        round_ = self.round_of(self.name) + 1
+        share = Share(round=round_, iterations=made + iterations, digest=digest_of(words(sum_P)))
+        signed, earlier = self._signer.sign(share, self.members.study), held.changes if held else ()
+        self.contributions[self.name] = Contribution(signed, share, sum_P, [*earlier, *changes])
+        try:
+            self.declare(round=round_)
+        except BaseException:
+            del self.contributions[self.name]
+            self.contributions |= {self.name: held} if held else {}
+            raise
+
+    # -- letters -----------------------------------------------------------------------------------
+
+    def letter(self, peer: str, now_s: float) -> Letter:
+        """Returns what to tell a member, given its latest letter."""
+        theirs = self._letters.get(peer, (0, Letter()))[1]
+        rounds = {site: one.share.round for site, one in self.contributions.items()}
+        free = [
+            site
+            for site, round_ in theirs.rounds.items()
+            if round_ > rounds.get(site, -1) and site in self.members.admitted
+            if now_s >= self._claims.get(site, ("", -_CLAIM_S))[1] + _CLAIM_S
+        ]
+        site = max(free, key=lambda one: theirs.rounds[one] - rounds.get(one, -1), default="")
+        self._claims |= {site: (peer, now_s)} if site else {}
+        asked = next((one for one in theirs.wants if one in self.contributions), "")
+        return Letter(
+            listed=self.members.digest,
+            number=self.members.number,
+            entries=[*self.members.entries.values()] * (theirs.listed != self.members.digest),
+            statuses=[*self.signed.values()],
+            rounds=rounds,
+            results=[*self.results],
+            wants={site: -1 if site in self._spoiled else rounds.get(site, -1)} if site else {},
+            wants_result=min(self._voted() & {*theirs.results} - {*self.results}, default=""),
+            parcel=self.contributions[asked].parcel(theirs.wants[asked]) if asked else None,
+            result=self.results.get(theirs.wants_result, b""),
+            refusal=theirs.refusal,
+        )
+
+    def answer(self, peer: str, letter: Letter, now_s: float) -> Letter:
+        """Reads a caller's letter and returns the answer. A removed site learns only of that."""
+        refusal = self.read(peer, letter, now_s)
+        if peer in self.members.removed:
+            return Letter(entries=[*self.members.entries.values()], refusal=refusal)
+        return self.letter(peer, now_s)
+
+    def read(self, peer: str, letter: Letter, now_s: float) -> str:
+        """Takes what is new in a member's letter, and returns why a part of it was refused."""
+        self.hang_up(peer)
+        if letter.refusal:
+            self._say(f"warning: `{peer}` says: {letter.refusal}")
+        try:
+            refusal = self._take(peer, letter, now_s)
+        except RemoteProtocolError as error:
+            refusal = f"refused what `{peer}` sent: {error.message}"
+        if refusal:
+            self._say(f"warning: {refusal}")
+        if peer not in self.members.removed:
+            kept = replace(
+                letter, entries=[], statuses=[], parcel=None, result=b"", refusal=refusal
+            )
+            self._letters[peer] = now_s, kept
+        return refusal
+
+    def hang_up(self, peer: str) -> None:
+        """Stops expecting what a member was asked for."""
+        self._claims = {site: one for site, one in self._claims.items() if one[0] != peer}
+
+    def _take(self, peer: str, letter: Letter, now_s: float) -> str:
+        members, before = self.members, self._letters.get(peer, (0, Letter()))[1].number
+        if peer not in members.removed and letter.entries:
+            members.merge(letter.entries, peer)
+        if peer in members.removed:
+            return f"`{peer}` was removed from the study, and is not let in"
+        for signed in letter.statuses:
+            self.take_status(signed, now_s)
+        if letter.parcel is not None:
+            self.take_parcel(letter.parcel)
+        if letter.result and (digest := digest_of(letter.result)) in self._voted():
+            decoded(letter.result, Result, "result")
+            self.results[digest] = letter.result
+        if 0 < letter.number < before:
+            return (
+                f"ignored an older member list of `{peer}`: number {letter.number} after {before}"
+            )
+        return ""
+
+    def take_status(self, signed: Signed, now_s: float | None) -> None:
+        """Takes a member's status if it is newer; without a time, it is one from the disk."""
+        site = self.members.name_of(signed.key)
+        if site is None or site in self.members.removed or signed == self.signed.get(site):
+            return
+        known = self.statuses.get(site)
+        if known is not None and decoded(signed.body, Status, site).version <= known.version:
+            return
+        status = signed.opened(Status, self.members.study)
+        if site == self.name:  # its folder was put back from a backup
+            self.declare(
+                version=(status.version[0] + 1, 0), vote=replace(status.vote, confirmed="")
+            )
+            return
+        self.statuses[site], self.signed[site] = status, signed
+        self._heard_s |= {} if now_s is None else {site: now_s}
+
+    def take_parcel(self, parcel: Parcel) -> None:
+        """Takes a contribution if it is newer. That of a removed site stays a part of the sum."""
+        site = self.members.name_of(parcel.share.key)
+        share = parcel.share.opened(Share, self.members.study)
+        if site is not None and share.round > self.round_of(site):
+            self._spoiled.add(site)
+            self.contributions[site] = unpacked(
+                parcel, share, self.contributions.get(site), self.codec
+            )
+            self._spoiled.discard(site)
+
+    def _voted(self) -> set[str]:
+        return {status.vote.value for status in self.statuses.values()} - {""}
+
+    # -- decisions ---------------------------------------------------------------------------------
+
+    def present(self, now_s: float, within_s: float = PRESENT_S) -> list[str]:
+        """Returns the members that have given a sign of life lately, this site among them."""
+        heard = {site for site, at_s in self._heard_s.items() if now_s < at_s + within_s}
+        return [site for site in self.members.current if site in heard or site == self.name]
+
+    def is_behind(self, now_s: float) -> bool:
+        """Returns whether this site has yet to fetch the current networks."""
+        offers = (one.rounds for at_s, one in self._letters.values() if now_s < at_s + PRESENT_S)
+        return self.members.terms.founder not in self.contributions or any(
+            round_
+            > self.round_of(site) + _BEHIND_MAX * (site in self.contributions and site != self.name)
+            for rounds in offers
+            for site, round_ in rounds.items()
+            if site in self.members.admitted
+        )
+
+    def obstacle(self, now_s: float) -> str:
+        """Returns why this site may not train now; empty if it may."""
+        members, present = self.members, self.present(now_s)
+        absent = [site for site in members.current if site not in present]
+        if not any(self.iterations().values()):
+            missing = members.terms.sites - len(members.removed | members.admitted.keys())
+            parts = [names_text(absent), count_text(missing, "more site") * (missing > 0)]
+            if any(parts):
+                return f"waiting for {' and '.join(filter(None, parts))} before the study begins"
+        if absent and len(present) == 1:
+            return f"paused, since no other site can be reached: waiting for {names_text(absent)}"
+        return "fetching the current generator" if self.is_behind(now_s) else ""
+
+    def unfinished(self, now_s: float) -> list[str]:
+        """Returns the sites that the end waits for; a silent one only for the time in the terms."""
+        wait_s = max(self.members.terms.wait_s, PRESENT_S)
+        awaited = (
+            self.members.current if now_s < self._began_s + wait_s else self.present(now_s, wait_s)
+        )
+        return [
+            site
+            for site in awaited
+            if not (status := self.statuses.get(site, Status())).is_done
+            or status.round > self.round_of(site)
+        ]
+
+    def has_quorum(self, names: Collection[str]) -> bool:
+        """Returns whether these sites are enough to end the study."""
+        members = self.members
+        founding = [*members.admitted][: members.terms.sites]
+        return is_quorum(names, members.current, len({*founding} - members.removed))
+
+    def tick(self, now_s: float, generator: Callable[[], Tensor]) -> None:
+        """Gives a sign of life, and takes the next step towards a result."""
+        if self.name in self.members.removed:
+            return
+
+        def propose() -> str:
+            data = msgspec.msgpack.encode(Result(words(generator()), self.iterations()))
+            self.results[digest_of(data)] = data
+            return digest_of(data)
+
+        present = self.present(now_s)
+        leads = present[0] == self.name and not (self.unfinished(now_s) or self.is_behind(now_s))
+        votes = {s: self.statuses[s].vote for s in self.members.current if s in self.statuses}
+        vote = next_vote(
+            self.name, votes, self.results, self.has_quorum, propose if leads else None, present
+        )
+        if vote != self.status.vote:
+            self.declare(vote=vote)
+        elif now_s >= self._beat_s + _BEAT_S:
+            self._beat_s = now_s
+            self.declare()

@@ -1,0 +1,108 @@
+"""Signed statements (Ed25519, RFC 8032), and the ticket that invites a site."""
+
+import base64
+import hashlib
+from functools import lru_cache
+from typing import Annotated, Final, TypeVar
+
+import msgspec
+from Crypto.Signature import eddsa
+
+from p2pgan.errors import ConfigError, RemoteProtocolError
+
+Body = TypeVar("Body")
+
+Key = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
+Digest = Annotated[str, msgspec.Meta(pattern=r"\A([0-9a-f]{64})?\Z")]
+Count = Annotated[int, msgspec.Meta(ge=0, le=2**40)]
+Name = Annotated[str, msgspec.Meta(pattern=r"\A[^\W_][\w.-]{0,31}\Z")]
+Address = Annotated[str, msgspec.Meta(pattern=r"\A(tcp://[\w.:\[\]-]{3,300})?\Z")]
+
+_PREFIX: Final = "p2pgan1"
+
+
+def digest_of(data: bytes) -> str:
+    """Returns the SHA-256 of some bytes."""
+    return hashlib.sha256(data).hexdigest()
+
+
+def decoded(data: bytes, kind: type[Body], at: str) -> Body:
+    """Decodes what another site has sent, or raises a `RemoteProtocolError`."""
+    try:
+        return msgspec.msgpack.decode(data, type=kind)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise RemoteProtocolError(message=f"a message is malformed: {error}", at=at) from None
+
+
+class Signed(msgspec.Struct, frozen=True):
+    """A statement with its author's public key and signature, so that any member can pass it on."""
+
+    body: Annotated[bytes, msgspec.Meta(max_length=65_536)]
+    key: Key
+    signature: Annotated[bytes, msgspec.Meta(max_length=64)]
+
+    @property
+    def id(self) -> str:
+        return digest_of(self.key + self.body)
+
+    def opened(self, kind: type[Body], study: str) -> Body:
+        """Returns the statement, or raises a `RemoteProtocolError` if it is not of this study."""
+        if not _is_genuine(self, study):
+            raise RemoteProtocolError(message="a signature is wrong", at=kind.__name__.lower())
+        return decoded(self.body, kind, kind.__name__.lower())
+
+
+@lru_cache(maxsize=4096)
+def _is_genuine(signed: Signed, study: str) -> bool:
+    try:
+        checker = eddsa.new(eddsa.import_public_key(signed.key), "rfc8032")
+        checker.verify(study.encode() + signed.body, signed.signature)
+    except ValueError:
+        return False
+    return True
+
+
+class Signer:
+    """A site's signing key. It is derived from its secret CURVE key, so there is one key file."""
+
+    def __init__(self, secret: bytes) -> None:
+        self._pair = eddsa.import_private_key(hashlib.sha256(b"p2pgan study" + secret).digest())
+        self.key = self._pair.public_key().export_key(format="raw")
+
+    def sign(self, statement: msgspec.Struct, study: str) -> Signed:
+        """Signs a statement for one study."""
+        body = msgspec.msgpack.encode(statement)
+        return Signed(body, self.key, eddsa.new(self._pair, "rfc8032").sign(study.encode() + body))
+
+
+class Ticket(msgspec.Struct, frozen=True, array_like=True):
+    """What a site needs to join. Its inviter keeps the expiry, and admits one site with it."""
+
+    study: Key
+    """The digest of the study's terms, which hold its settings."""
+    inviter: Key
+    """The inviter's public CURVE key."""
+    address: Address
+    name: Name
+    secret: Key
+    """The secret CURVE key with which the site calls until it has its own."""
+
+    def __str__(self) -> str:
+        data = msgspec.msgpack.encode(self)
+        text = base64.b32encode(data + hashlib.sha256(data).digest()[:5]).decode()
+        return _PREFIX + text.lower().rstrip("=")
+
+    @classmethod
+    def of(cls, text: str) -> "Ticket":
+        """Reads a ticket, also one that a mail program has broken into lines or put in quotes."""
+        word = "".join(text.split()).strip("\"'<>.").lower()
+        letters = word.removeprefix(_PREFIX).upper()
+        try:
+            data = base64.b32decode(letters + "=" * (-len(letters) % 8))
+            ticket = msgspec.msgpack.decode(data[:-5], type=cls)
+        except (ValueError, msgspec.DecodeError):
+            ticket = None
+        if ticket is None or str(ticket) != word:
+            hint = "copy the whole line that `p2pgan study invite` printed"
+            raise ConfigError(message="the ticket is incomplete or altered", at="TICKET", hint=hint)
+        return ticket

@@ -1,0 +1,119 @@
+"""What a site does with the shared networks: it trains them, and keeps their running mean."""
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+import torch
+from torch import Tensor
+
+from p2pgan.compression.codec import Codec
+from p2pgan.compression.formats import numbers, words
+from p2pgan.gan.exports import plain_generator
+from p2pgan.gan.sites.groups import SizeTable
+from p2pgan.gan.sites.task import SiteTask
+from p2pgan.node.saving import NodePlace
+from p2pgan.node.work.gossip import CohortWork, own_cohort
+from p2pgan.run.experiment import Experiment
+from p2pgan.seeds import stream
+from p2pgan.study.replica import Replica
+
+_QUIET_ROUNDS: Final = 6
+"""After so many own rounds without a change from a site, its images are kept by distillation."""
+
+
+def codec_of(plan: Experiment) -> Codec:
+    """Returns the codec of the shared networks, one after the other."""
+    return Codec(tuple(part for net in plan.algorithm.mixed for part in plan.codecs[net].parts))
+
+
+class Means:
+    """The running mean of the shared generator, and its value at each site's last contribution.
+
+    Every site computes its own. They differ slightly, and one of them becomes the result.
+    """
+
+    def __init__(self, plan: Experiment, saved: Mapping[str, tuple[int, bytes]]) -> None:
+        self._plan = plan
+        self.at_last = {site: (made, numbers(data)) for site, (made, data) in saved.items()}
+        """By site, its iterations and the mean after them. The empty name has the latest mean."""
+
+    def saved(self) -> dict[str, tuple[int, bytes]]:
+        """Returns what `__init__` takes."""
+        return {site: (made, words(mean_P)) for site, (made, mean_P) in self.at_last.items()}
+
+    def follow(self, replica: Replica) -> None:
+        """Moves the mean by the iterations that sites have contributed since the last call."""
+        made, generator = replica.iterations(), self._plan.model.generator
+        steps = {site: made[site] - self.at_last.get(site, (0,))[0] for site in made}
+        steps = {site: count for site, count in steps.items() if count > 0}
+        if "" in self.at_last and not steps:
+            return
+        mean_P = replica.networks()[: generator.size]
+        if "" in self.at_last:
+            # As in `Player.follow`, a site's first iterations are soon forgotten.
+            sites, kept = max(1, sum(not one.is_done for one in replica.statuses.values())), 1.0
+            for site, count in steps.items():
+                kept *= min(self._plan.config.train.ema, made[site] / (made[site] + 9)) ** (
+                    count / sites
+                )
+            trained = generator.parameters
+            mean_P[:trained].lerp_(self.at_last[""][1][:trained], kept)
+        self.at_last |= {"": (0, mean_P)} | {site: (made[site], mean_P) for site in steps}
+
+    def generator(self, replica: Replica) -> Tensor:
+        """Returns the mean. A site model then makes no images of the sites that were removed."""
+        mean_P, table = self.at_last[""][1].clone(), self.table(replica)
+        for site in replica.members.removed & replica.members.admitted.keys() if table else ():
+            assert table is not None
+            table.view(mean_P)[:, table.slot(site)] = 0
+        return mean_P
+
+    def table(self, replica: Replica) -> SizeTable | None:
+        """Returns where a site model keeps the sizes of all sites."""
+        shape = self._plan.model.sites
+        return SizeTable.of(shape, replica.members.admitted, is_trusting=True) if shape else None
+
+
+class SiteTrainer:
+    """Trains a round from the shared networks. It belongs to the thread that has made it."""
+
+    def __init__(self, plan: Experiment, place: NodePlace) -> None:
+        self._plan, self._node = plan, place.node
+        self.work = CohortWork(plan, place, own_cohort(plan, place.node))
+        self._news: dict[str, tuple[int, int]] = {}
+        """The round of each site's contribution, and this site's round when that arrived."""
+
+    def active(self, replica: Replica, present: Collection[str]) -> set[str]:
+        """Returns the sites that train now, this one included."""
+        own = replica.round_of(self._node)
+        for site in present:
+            if self._news.get(site, (None,))[0] != replica.round_of(site):
+                self._news[site] = replica.round_of(site), own
+        busy = {site for site in present if not replica.statuses[site].is_done}
+        return {self._node, *(site for site in busy if own - self._news[site][1] <= _QUIET_ROUNDS)}
+
+    def train(
+        self, networks_P: Tensor, iterations: int, teachers: list[Tensor], sites: int, round_: int
+    ) -> tuple[Tensor, tuple[float, float]]:
+        """Returns this site's share of the mean change of so many `sites`, and the two losses.
+
+        Each of the `teachers` makes the images of one site that does not train now.
+        """
+        plan, cohort = self._plan, self.work.row.cohort
+        rows = [cohort.vectors[net][0].detach() for net in plan.algorithm.mixed]
+        for row_P, part_P in zip(rows, torch.split(networks_P, [*map(len, rows)]), strict=True):
+            row_P.copy_(part_P)
+        if isinstance(task := getattr(cohort, "task", None), SiteTask):
+            conditional, rng = plan.config.train.conditional, stream(round_, self._node, "store")
+            modules = [
+                plain_generator(plan.model, one, conditional=conditional).native for one in teachers
+            ]
+            task.rehearse(modules, iterations, plan.config.batch_size or 1, rng)
+        losses = self.work.train(iterations)
+        change_P = torch.cat(rows).cpu() - networks_P
+        weighted_P, generator = change_P / sites, plan.model.generator
+        # Each site writes its own part of the table of sizes, which is therefore not averaged.
+        weighted_P[generator.parameters : generator.size] = change_P[
+            generator.parameters : generator.size
+        ]
+        return weighted_P, losses
