@@ -3,56 +3,41 @@
     with Machines(("a", "b", "c"), folder) as machines:
         machines.run("a", "p2pgan keys new 0 --out keys")
 
-Each machine has an address from 10.0.0.3 on, a folder that is its home, `p2pgan`, and an `scp` that
-copies between the folders. Root and iproute2 are needed.
+Each machine has an address from 10.0.0.3 on, a folder that is its home, and `p2pgan`. Root and
+iproute2 are needed.
 
-    python -m tools.reliability.hospitals --images 6000 --iterations 3000 --seeds 3
+    python -m tools.reliability.hospitals SITES OUT --case disturbed --iterations 336
 
-makes three hospitals of MNIST, with the digits 0 to 3, 4 to 6 and 7 to 9, runs a daemon on each as
-`docs/guides/three-hospitals.md` has it, one that has all images, and a simulation of the three,
-and prints their scores.
+runs a study of the first three subfolders of `SITES`, with the third site behind a closed port, and
+prints its time and each site's digest. The run directories `OUT/a/study` and so on are kept.
 """
 
 import argparse
+import fcntl
+import json
 import os
-import re
+import queue
 import shutil
+import signal
 import stat
+import struct
 import subprocess
 import sys
-import tempfile
+import threading
+import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
-from statistics import median
-from typing import Final, Self
+from typing import Any, Final, Self
 
-import numpy as np
-import torch
-from PIL import Image
+CASES: Final = {
+    "calm": "nothing happens",
+    "disturbed": "`c` starts late, `a` is killed at 40 % and restarted, `b` is five times slower",
+    "leaver": "`c` is killed at 60 % and stays away",
+    "slow-link": "all links have 10 Mbit/s and a round trip of 100 ms",
+}
 
-from p2pgan.cli.options import data_dir
-from p2pgan.data.datasets import load, to_float
-from p2pgan.gan.scoring.scorer import load_scorer
-from p2pgan.gan.scoring.scores import activations, reference, score
-from p2pgan.run.results.saved import Run
-
-GUIDE: Final = Path(__file__).parents[2] / "docs" / "guides" / "three-hospitals.md"
-
-DIGITS: Final = {"a": (0, 1, 2, 3), "b": (4, 5, 6), "c": (7, 8, 9)}
-
-COPY: Final = """\
-#!/bin/bash
-# As between machines: HOST:PATH is a path in the home of that host.
-words=()
-for word in "$@"; do
-  case "$word" in
-    -*) ;;
-    ?:*) words+=({root}/${word%%:*}/${word#*:}) ;;  # that host expands its patterns
-    *) words+=("$word") ;;
-  esac
-done
-exec cp -r "${words[@]}"
-"""
+_TUNSETIFF, _PLAIN_TUN = 0x400454CA, 0x1001
 
 
 def can_have_machines() -> bool:
@@ -82,7 +67,6 @@ class Machines:
         tools = self.root / "tools"
         tools.mkdir(parents=True)
         _script(tools / "p2pgan", f'#!/bin/bash\nexec {sys.executable} -m p2pgan "$@"\n')
-        _script(tools / "scp", COPY.replace("{root}", str(self.root)))
         switch = f"{self._prefix}-switch"
         _ip("netns", "add", switch)
         _ip("-n", switch, "link", "add", "br0", "type", "bridge")
@@ -109,6 +93,33 @@ class Machines:
         for name in (*self.names, "switch"):
             _ip("netns", "del", f"{self._prefix}-{name}")
 
+    def slow_down(self, rate: str, delay_s: float) -> None:
+        """Limits what each machine sends, and delays its packets. Not every kernel has `netem`."""
+        devices, packets = {}, queue.SimpleQueue()
+
+        def take(device: int) -> None:
+            with suppress(OSError):  # the namespace is gone
+                while packet := os.read(device, 2048):
+                    packets.put((time.monotonic() + delay_s, packet))
+
+        def deliver() -> None:
+            while True:
+                due_s, packet = packets.get()
+                time.sleep(max(0, due_s - time.monotonic()))
+                with suppress(OSError, KeyError):
+                    os.write(devices[packet[19]], packet)  # the last byte of the destination
+
+        for number, name in enumerate(self.names, 3):
+            device = devices[number] = os.open("/dev/net/tun", os.O_RDWR)
+            tunnel = f"slow{name}{os.getpid()}"
+            fcntl.ioctl(device, _TUNSETIFF, struct.pack("16sH", tunnel.encode(), _PLAIN_TUN))
+            _ip("link", "set", tunnel, "netns", f"{self._prefix}-{name}")
+            self.run(name, f"ip link set {tunnel} up")
+            self.run(name, f"ip route add 10.0.0.0/25 dev {tunnel} src 10.0.0.{number}")
+            self.run(name, f"tc qdisc add dev {tunnel} root tbf rate {rate} burst 16k latency 0.1s")
+            threading.Thread(target=take, args=(device,), daemon=True).start()
+        threading.Thread(target=deliver, daemon=True).start()
+
     def start(self, machine: str, command: str) -> subprocess.Popen[str]:
         """Types a command into a terminal of a machine."""
         home = self.root / machine
@@ -118,6 +129,7 @@ class Machines:
             "PYTHONPATH": str(Path(__file__).parents[2]),
             "OMP_NUM_THREADS": "1",
             "COLUMNS": "120",
+            "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache")),
         }
         process = subprocess.Popen(
             ["ip", "netns", "exec", f"{self._prefix}-{machine}", "bash", "-c", f"exec {command}"],
@@ -143,13 +155,6 @@ class Machines:
         return told
 
 
-def settings(page: str) -> str:
-    """The TOML file of a page."""
-    found = re.search(r"^```toml\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    assert found is not None
-    return found[1]
-
-
 def _script(path: Path, text: str) -> None:
     path.write_text(text)
     path.chmod(path.stat().st_mode | stat.S_IXUSR)
@@ -160,88 +165,73 @@ def _ip(*words: str) -> None:
 
 
 # --------------------------------------------------------------------------------------------------
-# MNIST in three hospitals, measured.
+# A study, measured.
 
 
-def write_digits(folder: Path, digits: Sequence[int], images: int, data_dir: Path) -> None:
-    """Writes the first images of these digits as PNG files, a subfolder for each."""
-    data = load("mnist", data_dir)
-    chosen = np.flatnonzero(np.isin(data.labels, digits))[:images]
-    for digit in digits:
-        (folder / str(digit)).mkdir(parents=True, exist_ok=True)
-    for index in chosen.tolist():
-        place = folder / str(data.labels[index]) / f"{index}.png"
-        Image.fromarray(data.images[index][0]).save(place)
+def _status(home: Path) -> dict[str, Any]:
+    file = home / "study/study/status.json"
+    return json.loads(file.read_text("utf-8")) if file.exists() else {"members": []}
 
 
-def worth(run: Path, tests: np.ndarray, samples: int) -> tuple[float, float]:
-    """FID of the first generator in a run directory against test images, and the smallest share of
-    a digit among its samples, both by the classifier of MNIST."""
-    saved, scorer = Run.open(run), load_scorer("mnist")
-    node = saved.saved_nodes[0]
-    images = torch.from_numpy(saved.images(node, samples, seed=0))
-    real = reference(scorer, torch.from_numpy(to_float(tests[:samples])))
-    probabilities, _ = activations(scorer, images)
-    counts = np.bincount(probabilities.argmax(1).numpy(), minlength=10)
-    return score(scorer, real, images).fid, counts.min() / len(images)
+def _made(home: Path) -> int:
+    rows = _status(home)["members"]
+    return next((row["iterations"] for row in rows if row["name"] == home.name), 0)
 
 
-def hospitals(folder: Path, options: argparse.Namespace, seed: int) -> dict[str, Path]:
-    """Runs a daemon in each hospital, one that has all images, and a simulation of the hospitals;
-    their run directories."""
-    more = f"--set seed={seed} --iterations {options.iterations}"
-    with Machines((*DIGITS, "z"), folder) as machines:
-        hosts = ",".join(f"10.0.0.{number}" for number in range(3, 3 + len(DIGITS)))
-        machines.run("a", f"p2pgan overlay new complete --hosts {hosts} --out three.json")
-        machines.run("z", "p2pgan overlay new complete --hosts 10.0.0.6 --out three.json")
-        for number, name in enumerate(DIGITS):
-            machines.run(name, f"p2pgan keys new {number} --out keys")
-        for name in (*DIGITS, "z"):
-            home = folder / name
-            if name in DIGITS:
-                write_digits(home / "scans", DIGITS[name], options.images, options.data_dir)
-                shutil.copytree(home / "scans", folder / "z/scans", dirs_exist_ok=True)
-            (home / "hospitals.toml").write_text(settings(GUIDE.read_text("utf-8")))
-            if name in DIGITS:
-                for other in {*DIGITS} - {name}:
-                    for key in (folder / other / "keys/authorized_keys").iterdir():
-                        shutil.copy(key, home / "keys/authorized_keys")
-                if name != "a":
-                    shutil.copy(folder / "a/three.json", home)
-        start = f"p2pgan node start --config hospitals.toml --out run {more}"
-        nodes = [machines.start(name, start) for name in DIGITS]
-        told = [node.communicate()[0] for node in nodes]
-        if any(node.returncode for node in nodes):
-            raise RuntimeError("\n".join(told))
-        alone = "--algorithm standalone --id 0 --keys none --insecure"
-        machines.run("z", f"{start} {alone}")
-        for number, name in enumerate(DIGITS):
-            shutil.copytree(folder / name / "scans", folder / f"a/sites/{number}")
-        sites = "--config hospitals.toml --dataset sites:sites --out simulated --no-pictures"
-        machines.run("a", f"p2pgan simulate {sites} {more}")
-        runs = {name: folder / name / "run" for name in DIGITS}
-        return runs | {"all images": folder / "z/run", "a, simulated": folder / "a/simulated"}
+def study(machines: Machines, options: argparse.Namespace) -> float:
+    """Runs a study, and returns the seconds from its first round to its first digest."""
+    root, case, total = machines.root, options.case, options.iterations
+    for name, images in zip("abc", sorted(options.sites.resolve().iterdir()), strict=False):
+        (root / name / "scans").symlink_to(images)
+        machines.run(name, "ip rule add to 10.0.0.5 ipproto tcp dport 5550 blackhole")
+    if case == "slow-link":
+        machines.slow_down("10mbit", 0.05)
+    terms = f"--name a --address 10.0.0.3:5550 --sites 3 -i {total} --seed {options.seed}"
+    machines.run("a", f"p2pgan study new study --data scans {terms} {options.more}")
+    resume = "p2pgan study run study >> log 2>&1"
+    sites, joins = {"a": machines.start("a", resume)}, {}
+    for name in "bc":
+        ticket = machines.run("a", f"p2pgan study invite study {name}").split("p2pgan1")[1].split()
+        joins[name] = f"p2pgan study join study p2pgan1{ticket[0]} --data scans --yes >> log 2>&1"
+    sites["b"] = machines.start("b", joins["b"])
+    time.sleep(options.late_s if case == "disturbed" else 0)
+    sites["c"] = machines.start("c", joins["c"])
+    times: dict[str, float] = {}
+    while any(site.poll() is None for site in sites.values()):
+        time.sleep(0.2)
+        if any(_made(root / name) for name in sites):
+            times.setdefault("begun", time.monotonic())
+        if any(_status(root / name).get("digest") for name in sites):
+            times.setdefault("ended", time.monotonic())
+        if case == "leaver" and _made(root / "c") >= 0.6 * total:
+            sites["c"].kill()
+        if case == "disturbed" and "killed" not in times and _made(root / "a") >= 0.4 * total:
+            sites["a"].kill()
+            sites["a"].communicate()
+            times["killed"], sites["a"] = time.monotonic(), machines.start("a", resume)
+        if case == "disturbed" and "begun" in times and _made(root / "b") < total:
+            sites["b"].send_signal(signal.SIGSTOP)
+            time.sleep(0.8)
+            sites["b"].send_signal(signal.SIGCONT)
+    for name, site in sites.items():
+        digest = _status(root / name).get("digest")
+        print(f"{name}: status {site.returncode}, {_made(root / name)} iterations, digest {digest}")
+    return times["ended"] - times["begun"]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--images", type=int, default=6000, help="of each hospital")
-    parser.add_argument("--iterations", type=int, default=3000)
-    parser.add_argument("--seeds", type=int, default=3)
-    parser.add_argument("--samples", type=int, default=5000)
+    parser.add_argument("sites", type=Path)
+    parser.add_argument("out", type=Path)
+    cases = "; ".join(f"{name}: {text}" for name, text in CASES.items()).replace("%", "%%")
+    parser.add_argument("--case", choices=CASES, default="calm", help=cases)
+    parser.add_argument("--iterations", type=int, default=336)
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--late-s", type=float, default=200, help="how late `c` starts")
+    parser.add_argument("--more", default="", help="further options of `study new`")
     options = parser.parse_args()
-    options.data_dir = data_dir()
-    tests = load("mnist", options.data_dir).test_images
-    ratios = []
-    print("| seed | machine | FID | smallest share of a digit |\n| --- | --- | --- | --- |")
-    for seed in range(options.seeds):
-        with tempfile.TemporaryDirectory() as folder:
-            runs = hospitals(Path(folder) / "machines", options, seed)
-            found = {name: worth(run, tests, options.samples) for name, run in runs.items()}
-        for name, (fid, least) in found.items():
-            print(f"| {seed} | {name} | {fid:.0f} | {least:.1%} |")
-        ratios.append(median(found[name][0] for name in DIGITS) / found["all images"][0])
-    print(f"\nFID over that of all images in one place, median of seeds: {median(ratios):.2f}")
+    with Machines("abc", options.out.resolve()) as machines:
+        print(f"{options.case}: {study(machines, options):.0f} s")
 
 
 if __name__ == "__main__":
