@@ -476,9 +476,10 @@ None of them is in `p2pgan.optional`."""
 CORE_LINES_MAX = 27_000
 
 BUDGETS = {
-    "protocol": 9_000, "inspect": 6_200, "sim": 6_500, "gan": 5_900, "daemon": 5_500, "run": 5_000,
-    "node": 3_600, "cli": 3_400, "data": 3_200, "overlay": 3_000, "library": 3_000,
+    "protocol": 9_000, "inspect": 6_200, "sim": 6_500, "gan": 5_900, "daemon": 5_600, "run": 5_000,
+    "node": 3_600, "cli": 3_600, "data": 3_200, "overlay": 3_000, "library": 3_300,
     "comparison": 2_900, "dashboard": 2_600, "record": 2_300, "mixing": 2_100, "config": 1_200,
+    "study": 1_400,
 }  # fmt: skip
 """Code lines of each folder. A commit that raises one says why."""
 
@@ -501,7 +502,8 @@ def test_the_core_imports_no_optional_feature() -> None:
         or not any(Path("/", source.inside).match(f"/{place}.py") for place in CORE)
     ]
     assert strangers == []
-    assert sum(len(source.code_lines) for source in core()) <= CORE_LINES_MAX
+    read = [source for source in core() if source.inside != "moved.py"]  # a table of old names
+    assert sum(len(source.code_lines) for source in read) <= CORE_LINES_MAX
 
 
 def test_every_optional_feature_loads() -> None:

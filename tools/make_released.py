@@ -209,8 +209,8 @@ def options(command: Any, path: tuple[str, ...] = ("p2pgan",)) -> Iterator[str]:
 
 def keys(kind: Any, before: str = "") -> Iterator[str]:
     for field in msgspec.structs.fields(kind):
-        if inspect.isclass(field.type) and issubclass(field.type, msgspec.Struct):
-            yield from keys(field.type, f"{before}{field.name}.")
+        if isinstance(field.default, msgspec.Struct):
+            yield from keys(type(field.default), f"{before}{field.name}.")
         else:
             yield before + field.name
 

@@ -284,6 +284,7 @@ def app(*runs: MadeUp) -> ASGIApp:
             Route(f"{below}/events", events),
             Route(f"{below}/glance", lambda request: Json(run_of(request).glance())),
             Route(f"{below}/mix", lambda request: Json(run_of(request).mix())),
+            Route(f"{below}/real.png", lambda request: Response(status_code=204)),
             Route(f"{below}/matrix", matrix),
             Route(f"{below}/nodes/{{id}}", node),
             Route(f"{below}/nodes/{{id}}/film", film),

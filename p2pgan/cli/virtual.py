@@ -12,6 +12,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
 from p2pgan.library import starting
 from p2pgan.library.progress import STOPPING_ALL
+from p2pgan.library.progress import virtual_progress as progress  # noqa: F401 - a released name
 from p2pgan.library.tracking import Tracking
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.sim.virtual import replay

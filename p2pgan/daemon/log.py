@@ -1,11 +1,13 @@
 """A daemon's log: writes its records, and prints the news and advice among them."""
 
 import os
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
 
 from p2pgan import optional
+from p2pgan.daemon.absences import Absences
 from p2pgan.daemon.startup import NodePlan, Say, earlier_records, restores_checkpoint
 from p2pgan.errors import RecordError
 from p2pgan.node.saving import Resumption
@@ -35,14 +37,18 @@ class Log:
     def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
         self._writer, self._directory, self._say = writer, directory, say
         self._teller = optional.sentences.Teller()
-        self._saved = ""
+        self._saved, self._has_own = "", False
         self._slow: SlowLinks | None = None
         self.has_met = False
         """Whether any peer has been there."""
+        self.absences = Absences(())
 
     def __call__(self, record: Record) -> None:
         body = record.body
         self.has_met |= isinstance(body, MEETINGS)
+        self.absences.add(body)
+        if isinstance(body, schema.NodeStopped) and body.reason == "finished" and self._has_own:
+            body = msgspec.structs.replace(body, warnings=self.absences.warnings() or None)
         if isinstance(body, schema.CheckpointSaved | schema.SamplesSaved | CheckpointRestored):
             body = msgspec.structs.replace(
                 body, path=os.path.relpath(body.path, self._directory.path)
@@ -76,6 +82,12 @@ class Log:
             iterations=resumption.checkpoint.iterations,
         )
         self._write(restored, clock=0)
+
+    def expect(self, neighbors: Iterable[str], plan: NodePlan) -> None:
+        """Follows the absences of these neighbors, which have images that this node lacks."""
+        self.absences, self._has_own = Absences(neighbors), True
+        for record in earlier_records(plan):
+            self.absences.add(record.body)
 
     def _write(self, body: Body, clock: int) -> None:
         try:

@@ -48,7 +48,7 @@ EXIT_INTERRUPTED: Final = 130
 """Status of an aborted node; a graceful stop is `EXIT_DONE`."""
 
 EXIT_ALONE: Final = 3
-"""Status of a node that finished without ever meeting a neighbor."""
+"""Status of a node that finished without a neighbor whose images it needs, or without any."""
 
 ABORTED: Final = "aborted"
 """The stop reason after a second interrupt."""
@@ -116,6 +116,11 @@ def _run_locked(
     trainer = Trainer(parts.make_work, transport.wake, plan.config.daemon.stalled_s)
     start_s = time.monotonic()
     ended: Ended | None = None
+    is_site = (
+        bool(experiment.images_told and parts.neighbors)
+        and experiment.system.is_owner(plan.node)
+        and plan.node != COORDINATOR
+    )
     try:
         with (
             watchers(plan.config.daemon.http, plan.environment, say) as told,
@@ -132,6 +137,8 @@ def _run_locked(
         ):
             writer.part_at(plan.config.log.part_bytes)
             log = Log(writer, directory, say)
+            if is_site:
+                log.expect(parts.neighbors, plan)
             log.begin(plan, experiment, place.resumption)
             chunk_bytes = plan.config.daemon.chunk_bytes
             loop = NodeLoop(parts.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
@@ -155,6 +162,13 @@ def _run_locked(
     if parts.neighbors and ended.reason == "finished" and not (log.has_met or had_met(plan)):
         say("warning: no neighbor was ever there: the generator knows this node's images alone")
         return EXIT_ALONE
+    if is_site and ended.reason == "finished":
+        if plan.config.final != "agree":
+            say("each site's generator differs a little; `--final agree` or a study ends with one")
+        for line in log.absences.warnings():
+            say(f"warning: {line}")
+        if log.absences.spoil_result:
+            return EXIT_ALONE
     return _status(ended, plan, say)
 
 

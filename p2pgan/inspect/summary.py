@@ -118,6 +118,15 @@ class PeerEvent(msgspec.Struct, frozen=True, kw_only=True):
     reason: str
 
 
+class StudySite(msgspec.Struct, frozen=True):
+    """What a site last knew of its study."""
+
+    site: str
+    fingerprint: str
+    digest: str | None
+    members: list[dict[str, Any]]
+
+
 class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     """Totals, scores and warnings of a run."""
 
@@ -177,6 +186,7 @@ class RunSummary(msgspec.Struct, frozen=True, kw_only=True):
     hostile: list[str] = []
     """Attackers, whose scores count in no mean."""
     verdict: RunVerdict = RunVerdict()
+    study: StudySite | None = None
 
     @property
     def has_ms(self) -> bool:
@@ -231,6 +241,10 @@ def read_summary(
     lines = result.get("warnings") if result.get("iterations") == found.iterations else None
     lines = [printable(str(line)) for line in lines] if isinstance(lines, list) else []
     found.warnings.extend(line for line in lines if line not in found.warnings)
+    with suppress(OSError, ValueError):
+        if isinstance(log, RunDirectory):
+            site = msgspec.json.decode(log.study_status.read_bytes(), type=StudySite)
+            found = msgspec.structs.replace(found, study=site)
     return found, collected.history
 
 

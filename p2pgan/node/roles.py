@@ -264,6 +264,7 @@ def peer_settings(
         checkpoint_s=config.daemon.checkpoint_s,
         state=resumption.sealed.machine if resumption is not None else b"",
         is_again=resumption is not None,
+        is_site=bool(design.images_told and design.algorithm.groups) and config.revision > 2,
         last_step=_last_step(design, overlay, seat.node, draws.judges),
         common=sum_settings(design, seat, ways=2),
         wait_s=config.daemon.wait_s,

@@ -377,6 +377,9 @@ class PeerSettings(NodeSettings):
     """What one peer gets of our networks to mix; empty: all get them whole."""
     encoded_max: int = 0
     """The most bytes that `encode` makes."""
+    is_site: bool = False
+    """Whether its neighbors have images that it lacks. If it is late, it then fetches their
+    networks, and it does not resume without them."""
 
     def __post_init__(self) -> None:
         NodeSettings.__post_init__(self)
@@ -404,7 +407,8 @@ class PeerSettings(NodeSettings):
         if purpose == "sums":
             return ((),) if self.common is not None else ()
         if purpose == "gift":
-            return (self.gift_nets,) if self.around is not None and self.around.is_new else ()
+            is_new = self.around is not None and self.around.is_new
+            return (self.gift_nets,) if is_new or self.is_site else ()
         if purpose == "swap":
             return (self.swap.nets,) if self.swap is not None else ()
         step = self.last_step

@@ -160,7 +160,8 @@ class RunHistory:
         sound = [node for node in last if node not in self.diverged and self._series.get(node)]
         fids, has_diverged = self._mean_course(sound, last), bool(self.diverged - self.hostile)
         course = [*fids, math.nan] if has_diverged else fids
-        trend, tone = verdict.judged(course, real_fid, is_over=standing != "running")
+        floor = real_fid and real_fid * verdict.LEEWAY.get(scorer_of(self.settings), 1)
+        trend, tone = verdict.judged(course, floor, is_over=standing != "running")
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))

@@ -109,6 +109,11 @@ class RunDirectory:
         return self.path / "events.jsonl"
 
     @property
+    def study_status(self) -> Path:
+        """What a site of a study last knew of it."""
+        return self.path / "study" / "status.json"
+
+    @property
     def summary(self) -> Path:
         """The result."""
         return self.path / "summary.json"

@@ -102,6 +102,8 @@ class NodeStopped(Body, frozen=True, kw_only=True):
     """Iterations that it trained."""
     rounds: int
     """Rounds that it finished."""
+    warnings: list[str] | None = None
+    """What its result lacks, such as the images of a site that was absent."""
 
 
 class NodeDegraded(Body, frozen=True, kw_only=True):

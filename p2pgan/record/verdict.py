@@ -50,6 +50,9 @@ VERDICTS: Final[Mapping[Trend, tuple[str, str]]] = {
 _FAILED: Final = 10
 """A run that ends beyond this factor of the FID of real images has failed, whatever its trend."""
 
+LEEWAY: Final = {"dinov2": 3, "resnet18": 3}
+"""Pretrained features tell fine faults from none, so the same images are so many times further."""
+
 _TONES: Final = {
     "learning": "good",
     "plateau": "good",

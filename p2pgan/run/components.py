@@ -97,10 +97,16 @@ class Component(NamedTuple):
     hint: str = ""
 
 
+_NEAREST: Final = {
+    "feedback": "`p2pgan simulate` runs it in lockstep; `md-gan` with `judges.rule=odds` is alike"
+}
+
+
 def _of_family(family: Family) -> Component:
     traits = TRAITS[family]
     lost = " ".join(name for name in _OF_EXCHANGES if name not in traits.keeps.split())
-    return Component("this algorithm", ALWAYS, {family}, traits.needs, lost)
+    hint = _NEAREST.get(family, "")
+    return Component("this algorithm", ALWAYS, {family}, traits.needs, lost, hint=hint)
 
 
 _C: Final = Component

@@ -212,8 +212,8 @@ def _tell_of_sharing(experiment: Experiment, say: Say, *, is_alone: bool) -> Non
             who = "this node" if is_alone else f"`{node}`"
             say(
                 f"{who} has {len(experiment.tests[node])} test images, too few to share statistics "
-                f"of them ({optional.sums.images_min(features)} at least); it is still scored "
-                "against those of others"
+                f"of them ({optional.sums.images_min(features)} at least); there is an `FID (all)` "
+                "only if three other sites have as many"
             )
 
 

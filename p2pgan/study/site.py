@@ -132,7 +132,10 @@ class _Site:
                 self._save()
             elif not was_over:
                 self._finish(start_s)
+            wall_s = time.monotonic() - start_s
             self._stay(stop)
+            if reason == "finished" and not was_over:  # the best may have changed meanwhile
+                self._sum_up(wall_s)
             self._save_others()
         finally:
             links.close()
@@ -151,10 +154,12 @@ class _Site:
         self._record(schema.NodeStarted(address=address or None))
         self._say(f"site `{self._name}` " + (f"listens at {address}" if address else "only calls"))
 
-    def _stopped(self, reason: str) -> None:
-        made, rounds = self._made, max(0, self._replica.round_of(self._name))
+    def _stopped(self, reason: str, warnings: list[str] | None = None) -> None:
+        made, rounds = self._made, -(-self._made // self._plan.exchange_every)
         self._record_traffic()
-        self._record(schema.NodeStopped(reason=reason, iterations=made, rounds=rounds))
+        self._record(
+            schema.NodeStopped(reason=reason, iterations=made, rounds=rounds, warnings=warnings)
+        )
 
     @property
     def _made(self) -> int:
@@ -353,7 +358,7 @@ class _Site:
                 self._patience.note(fid)
 
     def _finish(self, start_s: float) -> None:
-        result, plan, directory = self._replica.result, self._plan, self._folder.directory
+        result, plan = self._replica.result, self._plan
         assert result is not None
         is_whole = len(result.generator) == 4 * plan.model.generator.size
         if not is_whole or not is_sound(generator_P := numbers(result.generator)):
@@ -361,9 +366,21 @@ class _Site:
         self._enter("scoring the result")
         self._candidate = self._times + 1, *self._score(self._times + 1, generator_P)
         self._save(generator_P)
-        self._stopped("finished")
-        summary = sum_up(plan, directory, wall_s=time.monotonic() - start_s, interrupted=False)
-        directory.write_summary(summary)
+        total, early = plan.config.iterations, plan.config.score.patience
+        made = {site: result.iterations.get(site, 0) for site in self._replica.members.current}
+        lacks = [
+            f"`{site}` has contributed only {count:,} of {total:,} iterations"
+            for site, count in made.items()
+            if count < (1 if early else total)
+        ]
+        for line in lacks:
+            self._say(f"warning: {line}")
+        self._stopped("finished", lacks or None)
+        self._sum_up(time.monotonic() - start_s)
+
+    def _sum_up(self, wall_s: float) -> None:
+        directory = self._folder.directory
+        directory.write_summary(sum_up(self._plan, directory, wall_s=wall_s, interrupted=False))
 
     def _stay(self, stop: threading.Event) -> None:
         """Offers the result until all members have it, or none has asked for a while."""

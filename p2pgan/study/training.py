@@ -1,7 +1,6 @@
 """What a site does with the shared networks: it trains them, and keeps their running mean."""
 
 from collections.abc import Collection, Mapping
-from typing import Final
 
 import torch
 from torch import Tensor
@@ -16,9 +15,6 @@ from p2pgan.node.work.gossip import CohortWork, own_cohort
 from p2pgan.run.experiment import Experiment
 from p2pgan.seeds import stream
 from p2pgan.study.replica import Replica
-
-_QUIET_ROUNDS: Final = 6
-"""After so many own rounds without a change from a site, its images are kept by distillation."""
 
 
 def codec_of(plan: Experiment) -> Codec:
@@ -80,17 +76,17 @@ class SiteTrainer:
     def __init__(self, plan: Experiment, place: NodePlace) -> None:
         self._plan, self._node = plan, place.node
         self.work = CohortWork(plan, place, own_cohort(plan, place.node))
-        self._news: dict[str, tuple[int, int]] = {}
-        """The round of each site's contribution, and this site's round when that arrived."""
+        self._news: dict[str, tuple[int, float]] = {}
+        """The round of each site's contribution, and this site's round by which the next is due."""
 
     def active(self, replica: Replica, present: Collection[str]) -> set[str]:
-        """Returns the sites that train now, this one included."""
+        """Returns the sites that train now: this one, and those that keep their usual pace."""
         own = replica.round_of(self._node)
         for site in present:
-            if self._news.get(site, (None,))[0] != replica.round_of(site):
-                self._news[site] = replica.round_of(site), own
+            if self._news.get(site, (None,))[0] != (theirs := replica.round_of(site)):
+                self._news[site] = theirs, own + 1.5 * max(1, own / max(1, theirs))
         busy = {site for site in present if not replica.statuses[site].is_done}
-        return {self._node, *(site for site in busy if own - self._news[site][1] <= _QUIET_ROUNDS)}
+        return {self._node, *(site for site in busy if own <= self._news[site][1])}
 
     def train(
         self, networks_P: Tensor, iterations: int, teachers: list[Tensor], sites: int, round_: int

@@ -143,7 +143,7 @@ def test_recipes_are_listed_and_nothing_is_run(app: typer.Typer, tmp_path: Path)
     [
         (["quickstrat"], "did you mean `quickstart`?"),
         (["--train", "none"], "expected `--clock virtual`, got `--clock lockstep` - at --train"),
-        (["--clock", "virtual", "--train", "none", "--algorithm", "md-gan"], "`gossip`"),
+        (["--clock", "virtual", "--train", "none", "--algorithm", "md-gan"], "`--train networks`"),
         (["--clock", "virtual", "--final", "agree", "--algorithm", "fl-gan"], "at --final"),
         (["--clock", "virtual", "--set", "virtual.loss=-0.1"], "a share in [0, 1], got `-0.1`"),
         (["--clock", "virtual", "--set", "virtual.los=0.1"], "did you mean `virtual.loss`"),

@@ -127,7 +127,7 @@ def test_nodes_do_not_outlive_a_supervisor_that_was_killed(tmp_path: Path) -> No
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        (["--algorithm", "centralised"], "simulate --algorithm centralised"),
+        (["--algorithm", "centralised"], "`p2pgan simulate` runs it"),
         (["--algorithm", "gosip"], "did you mean `gossip`"),
         (["-n", "0"], "at least 1"),
         (["--restart", "on-failure", "--restart-max", "0"], "--restart-max"),

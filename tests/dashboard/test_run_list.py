@@ -23,7 +23,7 @@ def test_runs_that_are_over_are_told_newest_first_without_their_logs(folder, mon
     folder.add("b", 40.0)
     folder.add("c", None)
     folder.add("a").directory.write_summary({"interrupted": True})
-    monkeypatch.delattr("p2pgan.dashboard.run_list.WatchedRun")
+    monkeypatch.setattr("p2pgan.dashboard.run_list._Entry.read", lambda *_: None)
     told = lines(Overview(Catalog([folder.path])))
     assert told == [("a", "stopped", None), ("c", "diverged", None), ("b", "finished", 40.0)]
 

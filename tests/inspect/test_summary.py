@@ -35,6 +35,7 @@ from p2pgan.record.schema import (
     VectorReceived,
     VectorSent,
 )
+from p2pgan.record.traffic import measure
 
 
 def test_totals(run: RunDirectory) -> None:
@@ -372,3 +373,13 @@ def test_a_last_step_of_all_is_nothing_to_warn_of(tmp_path: Path, write: Any) ->
     path = tmp_path / "events.jsonl"
     write(path, _after_a_last_step(("a", "b", 9), ("b", "b", 8)))
     assert summarise(path).warnings == []
+
+
+def test_a_log_without_configuration_takes_that_of_its_directory(run: RunDirectory) -> None:
+    log = run.events.read_text(encoding="utf-8").splitlines(keepends=True)
+    run.events.write_text("".join(line for line in log if '"run_started"' not in line))
+    assert measure(run).config == {"algorithm": "fl-gan"}
+
+
+def test_a_run_of_gossip_is_what_its_vectors_are(run: RunDirectory) -> None:
+    assert measure(run).kinds == {"mix": Tally(messages=5, payload_bytes=440)}

@@ -184,14 +184,14 @@ def test_a_coordinator_draws_on_where_it_was_saved(tmp_path: Path) -> None:
 
 
 def test_an_algorithm_for_the_simulator_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="simulate --algorithm centralised"):
+    with pytest.raises(ConfigError, match="`p2pgan simulate` runs it"):
         check_algorithm(experiment_of(tmp_path, "centralised"))
 
 
 def test_no_daemon_is_lost_on_schedule(tmp_path: Path) -> None:
     coordinator = CoordinatorConfig(lose_every=20)
     experiment = experiment_of(tmp_path, "md-gan", iterations=40, coordinator=coordinator)
-    with pytest.raises(ConfigError, match="no process ends itself"):
+    with pytest.raises(ConfigError, match=r"at coordinator\.lose_every"):
         check_algorithm(experiment)
 
 
@@ -199,14 +199,14 @@ def test_no_daemon_is_lost_on_schedule(tmp_path: Path) -> None:
 def test_a_coordinator_has_no_discriminator_to_try(tmp_path: Path, algorithm: str) -> None:
     score = ScoreConfig(discriminators=True)
     check_algorithm(experiment_of(tmp_path, "gossip", score=score))
-    with pytest.raises(ConfigError, match=f"simulate --algorithm {algorithm}` tries"):
+    with pytest.raises(ConfigError, match=r"at score\.discriminators"):
         check_algorithm(experiment_of(tmp_path, algorithm, score=score))
 
 
 @pytest.mark.parametrize("algorithm", ["fl-gan", "md-gan"])
 def test_with_a_coordinator_there_is_no_last_step(tmp_path: Path, algorithm: str) -> None:
     check_algorithm(experiment_of(tmp_path, algorithm))
-    with pytest.raises(ConfigError, match=r"one model for all|one generator"):
+    with pytest.raises(ConfigError, match="at --final"):
         check_algorithm(experiment_of(tmp_path, algorithm, final="agree"))
 
 

@@ -82,5 +82,5 @@ def test_saving_disturbs_nothing(tmp_path: Path) -> None:
 
 
 def test_too_many_images_are_refused() -> None:
-    with pytest.raises(ConfigError, match=r"0 to 1000, got `1001` - at samples\.images"):
+    with pytest.raises(ConfigError, match=r"0 to 1,000, got `1001` - at samples\.images"):
         SamplesConfig(images=1001)

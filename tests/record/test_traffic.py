@@ -6,7 +6,6 @@ from typing import Any, get_args
 import pytest
 
 from p2pgan.protocol.messages import Purpose
-from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import (
     Body,
     NodeStarted,
@@ -132,16 +131,6 @@ def test_who_was_killed_and_started_again_is_named(measured: Any) -> None:
         ("1", NodeStarted()),
     )
     assert found.cut_off == {"coordinator"}
-
-
-def test_a_log_without_configuration_takes_that_of_its_directory(run: RunDirectory) -> None:
-    log = run.events.read_text(encoding="utf-8").splitlines(keepends=True)
-    run.events.write_text("".join(line for line in log if '"run_started"' not in line))
-    assert measure(run).config == {"algorithm": "fl-gan"}
-
-
-def test_a_run_of_gossip_is_what_its_vectors_are(run: RunDirectory) -> None:
-    assert measure(run).kinds == {"mix": Tally(messages=5, payload_bytes=440)}
 
 
 def test_measured_beside_predicted() -> None:

@@ -255,7 +255,12 @@ def test_views_of_a_stored_run_keep_their_values(
 ) -> None:
     shutil.copytree(later / "lockstep", tmp_path / "lockstep")
     monkeypatch.chdir(tmp_path)
-    assert list(changes(expected(later)["views"], make_released.views("lockstep"), "views")) == []
+    changed = changes(expected(later)["views"], make_released.views("lockstep"), "views")
+    # This run ends far from real images, which the released verdict did not judge.
+    verdict = tuple(
+        f"views/dashboard glance/{name} " for name in ("trend", "verdict", "tone", "warnings")
+    )
+    assert [line for line in changed if not line.startswith(verdict)] == []
 
 
 def test_a_view_may_gain_fields_and_words_but_lose_none() -> None:

@@ -58,8 +58,8 @@ def test_batches_are_counted_on_the_discriminators() -> None:
 
 
 def test_feedback_on_the_same_images_is_made_one_by_the_rule() -> None:
-    """Slots 0, 2 and 4 judge the second of two batches, 1 and 3 the first."""
-    given = parties(nodes=5, md=SplitConfig(batches=2), robust=RobustConfig(generator="median"))
+    """Slots 0, 2 and 4 judge the second of two batches, 1 and 3 the first; 5 is silent."""
+    given = parties(nodes=6, md=SplitConfig(batches=2), robust=RobustConfig(generator="median"))
     values = [1.0, 5.0, 2.0, 5.0, 1e30]
     feedback = {
         slot: Opinion(torch.full(given.batch_shape, value)) for slot, value in enumerate(values)

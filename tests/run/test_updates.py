@@ -72,4 +72,4 @@ def test_the_gate_refuses_what_is_no_honest_update(algorithm):
 def test_what_changes_cannot_do_is_refused(settings, key):
     with pytest.raises(ConfigError) as caught:
         plan_of(f"nodes=4 {settings}")
-    assert caught.value.at == key
+    assert key in caught.value.at.split(", ")

@@ -151,18 +151,18 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
 @pytest.mark.parametrize(
     ("name", "settings", "expected"),
     [
-        ("gosgd", {"robust": BOTH}, r"expected `mean` with `gosgd`"),
-        ("gossip-swap", {"robust": CLIPPED}, r"discriminators are taken as they come"),
+        ("gosgd", {"robust": BOTH}, r"cannot be combined with `gosgd`"),
+        ("gossip-swap", {"robust": CLIPPED}, r"cannot be combined with `gossip-swap`"),
         (
             "gossip",
             {"robust": CLIPPED, "exchange": ExchangeConfig(moments="travel")},
-            r"where Adam's moments travel",
+            r"cannot be combined with `exchange.moments=travel`",
         ),
         ("gossip-ind", {"robust": RobustConfig(generator="centred-clipping")}, r"its own centre"),
         ("fl-gan", {"robust": CLIPPED}, r"makes one vector of many"),
         ("fl-gan", {"robust": BOTH, "nodes": 8}, r"at least 9 workers in a round, got `8`"),
         ("fl-gan", {"robust": BOTH, "fl": FederatedConfig(fraction=0.5)}, r"got `5`"),
-        ("fl-gan", {"robust": BOTH, "final": "average"}, r"`mean` with `final=average`"),
+        ("fl-gan", {"robust": BOTH, "final": "average"}, r"`final=average`"),
         (
             "fl-gan",
             {
@@ -180,7 +180,7 @@ CLIPPED = RobustConfig(generator="clipped-gossip")
         (
             "md-gan",
             {"robust": FEEDBACK, "md": SplitConfig(asynchronous=True)},
-            r"each feedback is applied on its own",
+            r"`md.asynchronous=true`",
         ),
         ("md-gan", {"robust": FEEDBACK, "md": SplitConfig(share=0.1)}, r"whole vectors"),
     ],
@@ -265,15 +265,15 @@ def test_members_that_cannot_be(
 @pytest.mark.parametrize(
     ("settings", "workers", "at"),
     [
-        ({"algorithm": "gossip"}, 10, "--algorithm, with `fl.secure=true`"),
-        ({"algorithm": "md-gan"}, 10, "--algorithm, with `fl.secure=true`"),
+        ({"algorithm": "gossip"}, 10, "--algorithm"),
+        ({"algorithm": "md-gan"}, 10, "--algorithm"),
         ({}, 2, "fl.secure"),
         ({"fl": FederatedConfig(secure=True, fraction=0.2)}, 10, "fl.secure"),
         ({"robust": CLIPPED}, 10, "robust.generator"),
         (
             {"exchange": ExchangeConfig(moments="travel")},
             10,
-            "exchange.moments, with `fl.secure=true`",
+            "exchange.moments",
         ),
     ],
 )
@@ -282,7 +282,7 @@ def test_what_cannot_be_masked_is_refused(settings: dict[str, Any], workers: int
     config = RunConfig(**{**usual, **settings})
     with pytest.raises(ConfigError) as caught:
         check_secure(config, algorithm(config.algorithm), workers)
-    assert caught.value.at == at
+    assert at in caught.value.at.split(", ")
     assert "\n" not in str(caught.value)
     in_the_open = RunConfig(algorithm=config.algorithm, exchange=config.exchange)
     check_secure(in_the_open, algorithm(config.algorithm), workers)
@@ -305,7 +305,7 @@ def test_what_has_to_stay_exact_is_not_rounded(settings: dict[str, Any]) -> None
     config = RunConfig(codec=CodecConfig(format="int8"), **settings)
     with pytest.raises(ConfigError) as told:
         check_codec(config, algorithm(config.algorithm))
-    assert told.value.at == "codec.format"
+    assert "codec.format" in told.value.at.split(", ")
     exact = msgspec.structs.replace(config, codec=CodecConfig())
     check_codec(exact, algorithm(config.algorithm))
     check_codec(RunConfig(codec=CodecConfig(format="int8")), algorithm("gossip"))
@@ -375,19 +375,19 @@ def test_whoever_learns_from_poison_may_send_images() -> None:
 @pytest.mark.parametrize(
     ("name", "settings", "expected"),
     [
-        ("mlp-mnist", {"train": TrainConfig(conditional=True)}, "say nothing of classes"),
+        ("mlp-mnist", {"train": TrainConfig(conditional=True)}, "train.conditional"),
         ("cnn-mnist", {}, "looks at each image alone"),
         ("mlp-digits", {"train": TrainConfig(loss="wgan-gp")}, "others have no odds"),
-        ("mlp-digits", {"attack": AttackConfig(kind="noise")}, "attacks on logits"),
-        ("mlp-digits", {"md": SplitConfig(asynchronous=True)}, "applied on its own"),
-        ("mlp-digits", {"robust": RobustConfig(generator="median")}, "`mean` with `judges.rule"),
+        ("mlp-digits", {"attack": AttackConfig(kind="noise")}, "attack.kind"),
+        ("mlp-digits", {"md": SplitConfig(asynchronous=True)}, "md.asynchronous"),
+        ("mlp-digits", {"robust": RobustConfig(generator="median")}, "robust.generator"),
     ],
 )
 def test_what_cannot_be_judged_together(name: str, settings: Any, expected: str) -> None:
     config = RunConfig(algorithm="md-gan", judges=JudgesConfig(rule="odds"), **settings)
     with pytest.raises(ConfigError) as caught:
         check_together(config, algorithm("md-gan"), model(name))
-    assert expected in caught.value.expected
+    assert expected in str(caught.value)
     assert caught.value.hint
     alone = msgspec.structs.replace(config, judges=JudgesConfig())
     check_together(alone, algorithm("md-gan"), model(name))
@@ -423,7 +423,7 @@ def test_corrections_that_would_wander_off_are_refused(name: str, settings: dict
     config = RunConfig(**settings, train=TrainConfig(tracking=True))
     with pytest.raises(ConfigError) as caught:
         check_tracking(config, algorithm(name))
-    assert caught.value.at == "train.tracking"
+    assert "train.tracking" in caught.value.at.split(", ")
     assert "\n" not in str(caught.value)
     check_tracking(RunConfig(**settings), algorithm(name))
 

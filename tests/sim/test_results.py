@@ -9,7 +9,7 @@ import p2pgan
 from p2pgan.dashboard.state.frames import Frame
 from p2pgan.dashboard.state.timeline import Timeline
 from p2pgan.inspect.summary import summarise
-from p2pgan.node import roles
+from p2pgan.node import coordinated
 from p2pgan.record.rundir import RunDirectory, records_of
 from p2pgan.record.schema import VectorSent
 from p2pgan.run.prepare import prepare
@@ -62,7 +62,7 @@ def test_final_scores_after_crashes_are_those_of_the_saved_generators(play, algo
 def test_a_worker_that_refuses_a_discriminator_gets_another(play, monkeypatch, refusals):
     verdicts = iter(["norm"] * refusals)
     gates = iter([lambda came, _: next(verdicts, "") if came.purpose == "move" else ""])
-    monkeypatch.setattr(roles, "of_discriminators", lambda _: next(gates, lambda *_: ""))
+    monkeypatch.setattr(coordinated, "of_discriminators", lambda _: next(gates, lambda *_: ""))
     with pytest.warns(UserWarning, match="refused as too large"):
         logged = summarise(play(algorithm="md-gan", nodes=3, iterations=100, every=10))
     assert min(node.iterations for node in logged.nodes) >= (95 if refusals == 1 else 50)

@@ -380,3 +380,17 @@ def test_slurm_s_signal_reaches_the_node() -> None:
     assert "\n#SBATCH --signal=B:TERM@" in text
     assert "\nexec " in text
     assert "\nexec p2pgan " in (DEPLOY / STARTS).read_text()
+
+
+@pytest.mark.parametrize("has_joined", [False, True])
+def test_a_site_of_a_study_joins_once_and_then_continues(tmp_path, shims, has_joined):
+    (tmp_path / "ticket").write_text("p2pgan1abc\n")
+    (tmp_path / "study").mkdir()
+    (tmp_path / "study" / ("site.json" if has_joined else "other")).touch()
+    wanted = {"STUDY_TICKET": str(tmp_path / "ticket"), "STUDY_DATA": "scans"}
+    command = [DEPLOY / "start-study.sh", tmp_path]
+    told = subprocess.check_output(command, env=shims('printf "%s\\n" "$@"') | wanted, text=True)
+    parse(tuple(told.splitlines()))
+    assert told.splitlines()[1] == ("run" if has_joined else "join")
+    for name in ("p2pgan-study@.service", "study.compose.yaml"):
+        assert all(word in (DEPLOY / name).read_text() for word in ("start-study.sh", *wanted))

@@ -334,7 +334,7 @@ class NodeProcesses:
         asked = self._kill_at_s is not None
         expected = {0, 130, -signal.SIGTERM, -signal.SIGINT} if asked else {0}
         if code == EXIT_ALONE:  # it is done: another start would change nothing
-            self.failed[child.node] = "it never met a neighbor"
+            self.failed[child.node] = "it never met a neighbor, or lost one early"
             say(f"{node_name(child.node)} failed: {self.failed[child.node]}")
         elif code not in expected:
             view.narrator.explain(child.node)

@@ -47,7 +47,7 @@ from p2pgan.record.schema import (
 )
 from p2pgan.record.scores import KINDS as OF_SCORES
 from p2pgan.record.traffic import COUNTED, counted_in
-from p2pgan.record.verdict import RunVerdict
+from p2pgan.record.verdict import VERDICTS, RunVerdict
 from p2pgan.types import COORDINATOR
 
 STEPS: Final = ("sent", "received", "mixed", "judged", "dropped", "discarded", "found")
@@ -157,7 +157,9 @@ class Timeline:
         self._standing = Liveness()
         self._shown: dict[str, str] = {}
         self._accounts = Accounts()
-        self._verdicts: list[tuple[int, RunVerdict]] = [(0, RunVerdict())]
+        self._verdicts: list[tuple[int, RunVerdict]] = [
+            (0, RunVerdict(title=VERDICTS["unknown"][0]))
+        ]
         """The verdict of a live run after so many records, at the moments when it may change."""
         self._unjudged = self._judged_in_all = 0
         self._first_rounds: dict[str, tuple[int, int, float]] = {}

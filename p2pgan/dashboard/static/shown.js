@@ -59,7 +59,7 @@ const READERS = {
     rows: all(list, "li:has(.moment)").map((line) => all(line, ".moment, .text").map(text)),
   }),
   p: (line) => line.matches(".warnings:not(:empty)") && { kind: "table", name: "Values", rows: [["Warning", text(line)]] },
-  img: (image) => image.src && {
+  img: (image) => image.src && !image.closest(".real") && {
     kind: "samples",
     sheets: [{ image, ...image.about, label: text(image.closest("figure")?.querySelector("figcaption")) }],
   },

@@ -77,8 +77,11 @@ def _head(summary: RunSummary) -> Iterator[str]:
     if summary.virtual_s:
         took = f"{duration_text(summary.virtual_s)} of virtual time"
     yield printable(f"{run}{_settings(summary.settings) or 'nothing on record'}")
+    who, study = f"{count_text(len(nodes), 'node')}{part}", summary.study
+    if study is not None:
+        who = printable(f"site `{study.site}` of {len(study.members)} in study {study.fingerprint}")
     yield (
-        f"{count_text(len(nodes), 'node')}{part}, {count_text(summary.rounds, 'round')}, "
+        f"{who}, {count_text(summary.rounds, 'round')}, "
         f"{count_text(summary.iterations, 'iteration')} in {took}: "
         f"{_standing(nodes)}"
     )
@@ -202,6 +205,8 @@ def _reasons(counts: Mapping[str, int], reasons: Mapping[str, str]) -> Iterator[
 
 def _others(summary: RunSummary) -> Iterator[str]:
     """Counted messages, suspicions, broken connections and injected faults."""
+    if summary.study is not None:
+        yield f"{'digest':<10}{printable(summary.study.digest or 'no result yet')}"
     for kind, tally in summary.unrecorded.items():
         yield f"{kind:<10}{tally.messages} sent ({bytes_text(tally.payload_bytes)})"
     suspected = [one for one in summary.troubled if one.suspected_by]
@@ -227,6 +232,7 @@ def _nodes(summary: RunSummary, *, every_node: bool) -> str:
         for column in COLUMNS
         if any(column.of(node) is not None for node in nodes)
         and (summary.has_ms or column.field != "ms")
+        and not (summary.study and column.of_traffic)
     ]
     if len(nodes) > NODES_MAX and not every_node:
         return _spreads(nodes, columns)

@@ -116,7 +116,7 @@ class PeerMachine(Machine):
 
     def _timer(self, name: str) -> None:
         if name == GATHER_TIMER and self.phase is Phase.GATHERING:
-            self._begin()
+            self._begin_unless_alone()
         elif name == FETCH_TIMER and self.phase is Phase.GATHERING:
             self._gifts.ask_again()
         elif name == optional.last_step_machine.SETTLE_TIMER and self.phase is Phase.SETTLING:
@@ -137,6 +137,16 @@ class PeerMachine(Machine):
         waits = self.phase is Phase.GATHERING and not self._gifts.is_wanted
         if waits and self._neighborhood.is_settled():
             self._core.emit(do.CancelTimer(name=GATHER_TIMER))
+            self._begin()
+
+    def _begin_unless_alone(self) -> None:
+        """A site that resumes alone would overwrite the shared generator with its own images."""
+        was_shared = self._settings.is_site and bool(self._exchanges.met) and self._iterations > 0
+        if was_shared and not (self._neighborhood.ready() or self._is_finished()):
+            self._failure = "no neighbor to resume with, so the shared generator is left as it was"
+            self._hint = "resume when another site runs; `--set daemon.wait_s=0` trains alone"
+            self._stop("alone")
+        else:
             self._begin()
 
     def _begin(self) -> None:
@@ -533,6 +543,8 @@ class PeerMachine(Machine):
         if self._gifts.owes(link):
             self._give(link)
         if self.phase is Phase.GATHERING:
+            is_late = self._settings.is_site and link.round > 0 and not self._iterations
+            self._gifts.is_wanted |= is_late
             self._gifts.welcomed()
         if self._last_step is not None:
             self._last_step.greeted(link)

@@ -186,9 +186,7 @@ class Run:
     def study(self) -> dict[str, Any] | None:
         """What a site last knew of its study: digest, members and shares; `None` for other runs."""
         with suppress(OSError, msgspec.DecodeError):
-            return msgspec.json.decode(
-                (self.directory.path / "study/status.json").read_bytes(), type=dict
-            )
+            return msgspec.json.decode(self.directory.study_status.read_bytes(), type=dict)
         return None
 
     def check_generates(self) -> None:

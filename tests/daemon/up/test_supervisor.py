@@ -305,7 +305,7 @@ def test_a_directory_in_use_is_refused_before_anything_starts(tmp_path: Path) ->
 
 def test_pooled_algorithms_are_refused_before_anything_starts(tmp_path: Path) -> None:
     config = RunConfig(algorithm="centralised", nodes=3)
-    with pytest.raises(ConfigError, match="simulate --algorithm centralised"):
+    with pytest.raises(ConfigError, match="`p2pgan simulate` runs it"):
         run(config, tmp_path / "run", lambda progress: None)
     assert not (tmp_path / "run").exists()
 

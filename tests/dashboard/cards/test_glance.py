@@ -132,6 +132,7 @@ def test_daemons_resumed_after_a_kill_are_not_stuck_and_the_pause_is_not_spent(d
 
 def test_the_curve_leaves_out_hostile_nodes_as_the_strip_does(daemons):
     daemons.write("b", schema.FaultInjected(fault="attack"), 7)
+    daemons.write("b", schema.Scores(round=3, iterations=30, fid=900.0, samples=5), 8)
     watched = WatchedRun("r", daemons.directory)
     list(watched.look())
     assert watched.state(None)["curves"]["fid"][-1][1] == look(daemons).fid == 100

@@ -32,7 +32,7 @@ def test_the_first_view_follows_a_run(show, run):
         expect(strip).to_contain_text("Too early to say")
         play(2, 50)
         expect(strip).to_contain_text("It is learningFID 400 → 100 · real images score 9")
-        expect(page.get_by_test_id("film").locator("figcaption")).to_have_text(["10", "20"])
+        expect(page.get_by_test_id("film").locator(".frames figcaption")).to_have_text(["10", "20"])
 
         chart = curves.locator(".chart").first
         last_x = "(chart) => Math.round(chart.saved().series[0].points.at(-1)[0])"
@@ -52,10 +52,10 @@ def test_the_first_view_follows_a_run(show, run):
 def test_a_plateau_far_from_real_images_is_amber(show, run):
     for round_, fid in enumerate([687, 599, 545, 562, 580, 590, 595], 1):
         train(run, "a", round_, round_, fid)
-    run.directory.write_summary({"real": {"fid": 9.4}})
+    run.directory.write_summary({"real": {"fid": 94}})
     with dashboard(run.directory.path) as url:
         cell = show(url).get_by_test_id("strip").locator("[data-tone=warn]").first
-        expect(cell).to_contain_text("Stalled, far from real images")
+        expect(cell).to_contain_text("Far from real images")
 
 
 def test_each_divergence_has_its_line_its_time_and_its_mark(show, run):

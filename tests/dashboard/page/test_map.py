@@ -40,7 +40,7 @@ def test_nothing_overlaps_and_no_edge_is_hidden(page, served):
 
 
 def test_colors_symbols_and_samples_of_many_nodes(page, served):
-    """The node with the highest FID has the lowest MS here, and the same color by both."""
+    """The node with the highest FID has the lowest MS here, and the worst color by both."""
     url, _, run = served
     next(visits(page, url, run))
     nodes = page.evaluate(NODES)
@@ -50,7 +50,7 @@ def test_colors_symbols_and_samples_of_many_nodes(page, served):
     page.wait_for_load_state("networkidle")
     by_ms = page.evaluate(NODES)[worst["index"]]
     assert by_ms["value"] != worst["value"]
-    assert (by_ms["share"], by_ms["fill"]) == (1, worst["fill"])
+    assert by_ms["share"] == max(node["share"] or 0 for node in page.evaluate(NODES)) > 0.5
     page.locator("#map").hover(position={"x": by_ms["x"], "y": by_ms["y"]})
     expect(page.locator(".tip b")).to_have_text(f"Node {worst['id']}")
     expect(page.locator(".tip span")).to_have_text("finished")

@@ -57,7 +57,7 @@ def test_the_film_is_saved_with_iteration_node_and_fid(show, folder, site):
     for iterations in 10, 15, 20:
         run.write("a", SamplesSaved(path="s.png", iterations=iterations, count=8, columns=8), 20)
     page = show(f"{site}#one/a")
-    expect(page.get_by_test_id("film").locator("img")).to_have_count(3)
+    expect(page.get_by_test_id("film").locator(".frames img")).to_have_count(3)
     page.get_by_test_id("film").locator("button.save").press("Enter")
     rows = ["iteration,node,FID", "10,a,300.0", "15,a,", "20,a,50.0"]
     assert saved(page, "CSV").splitlines() == rows

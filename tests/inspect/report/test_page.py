@@ -199,7 +199,7 @@ def test_the_fid_against_all_test_images_has_a_tile(run: RunDirectory, write) ->
 @pytest.mark.parametrize(
     ("fids", "told"),
     [
-        ([300, 200, 100], ["It kept learning. FID 300"]),
+        ([300, 100, 30], ["It is learning. FID 300"]),
         ([687, 599, 545, 562, 580, 590, 595], ["Stalled, far from real images."]),
         ([300, None], ["It has diverged.", "all 2 nodes have diverged"]),
     ],

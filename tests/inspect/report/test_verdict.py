@@ -9,6 +9,7 @@ import pytest
 from p2pgan.inspect.report.collected import ReportData
 from p2pgan.inspect.report.verdict import SILENT_AFTER_S, RunStatus, state_of, verdict
 from p2pgan.inspect.summary import summarise
+from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import Body, FaultInjected, NodeStarted, NodeStopped, RoundFinished
 
 Lines = list[tuple[str, Body]]
@@ -49,9 +50,13 @@ def test_how_a_run_stands(
     tmp_path: Path,
     write: Callable[[Path, Lines], None],
 ) -> None:
-    write(tmp_path / "log", lines)
+    run = RunDirectory.create(tmp_path / "run", name="trial")
+    run.run_toml.touch()
+    write(run.events, lines)
+    if is_over:
+        run.write_summary({"interrupted": False})
     collected = ReportData()
-    summary = summarise(tmp_path / "log", collected)
+    summary = summarise(run, collected)
     last = collected.last
     now = last + timedelta(seconds=later_s) if last else _some_time()
     found = verdict(summary, last, now, is_over=is_over)

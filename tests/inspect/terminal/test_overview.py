@@ -35,7 +35,8 @@ def test_the_summary_on_a_page(run: RunDirectory) -> None:
         "3 nodes, 2 rounds, 40 iterations in 33.0 s: 1 finished, 1 no end on record, 1 died",
     ]
     assert warnings.splitlines()[0] == "warning: died and did not come back: `c`"
-    assert facts.splitlines() == [
+    assert facts.splitlines()[0] == "verdict   Partly diverged"
+    assert facts.splitlines()[3:] == [
         "FID       not finite (lower is better, 50 samples)",
         "MS        2.00 of each node (higher is better, 50 samples)",
         "scorer    digits",

@@ -97,7 +97,7 @@ def test_a_node_that_has_one_neighbor_asks_it_for_all() -> None:
 
 def test_daemons_refuse_it_with_a_hint() -> None:
     experiment = prepare(RunConfig(algorithm="gossip-feedback", device="cpu"), Path())
-    with pytest.raises(ConfigError, match="cannot ask each other") as caught:
+    with pytest.raises(ConfigError, match="nodes that step together") as caught:
         check_algorithm(experiment)
     assert "judges.rule=odds" in caught.value.hint
 

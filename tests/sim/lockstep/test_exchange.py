@@ -111,5 +111,5 @@ def test_several_processes_are_refused(simulated: Simulate, room: Any) -> None:
     def run(ranks: Any) -> None:
         simulated("ranks", ranks=ranks, robust=CLIPPED)
 
-    with pytest.raises(ConfigError, match="one process, where members attack"):
+    with pytest.raises(ConfigError, match="all nodes in one process"):
         raise room(2).run(run)[0]

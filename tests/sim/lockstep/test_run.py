@@ -430,9 +430,9 @@ def test_one_generator_is_not_shared_out_nor_are_images(
     """All ranks are told, before anything is written."""
     first, second = room(2).run(lambda ranks: simulated(algorithm=algorithm, ranks=ranks))
     assert isinstance(first, ConfigError)
-    assert (first.got, first.at) == ("`2`", "the processes of the run")
+    assert (first.got, first.at) == (f"`{algorithm}`", "--algorithm")
     assert "without `torchrun`" in first.hint
-    assert first.expected in str(second)
+    assert first.message in str(second)
     assert files(tmp_path) == set()
 
 

@@ -91,7 +91,7 @@ def test_what_depends_on_the_rest_is_resolved() -> None:
         ({"algorithm": "md-gan"}, "--algorithm"),
         ({"algorithm": "centralised"}, "--algorithm"),
         ({"algorithm": "gossip-feedback"}, "--algorithm"),
-        ({"exchange_epochs": 1.0}, "--train"),
+        ({"exchange_epochs": 1.0}, "virtual.train"),
         ({"exchange": ExchangeConfig(moments="travel")}, "exchange.moments"),
         ({"exchange": ExchangeConfig(draw="permutation")}, "exchange.draw"),
         ({"train": TrainConfig(ema=0.9)}, "train.ema"),

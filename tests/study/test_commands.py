@@ -1,0 +1,102 @@
+"""Tickets and removals among real processes, on loopback."""
+
+import json
+import socket
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from p2pgan.errors import P2PGanError
+from p2pgan.study.signing import Ticket
+from tests.daemon.forked import Forked
+from tests.docs.terminal import done, p2pgan, wait_until
+from tests.sites import write_sites
+
+SMALL = "--set model=mlp-digits --set exchange_every=5 --set score.scorer=random"
+
+
+@pytest.fixture
+def found(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_sites(Path("images"), count=40)
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    return lambda folder, more: done(
+        f"study new {folder} --data images/a --name a --address {address} {SMALL} {more}"
+    )
+
+
+def start(command):
+    return Forked("-m", "p2pgan", "study", *command.split())
+
+
+def joining(name, ticket):
+    return f"join {name} {ticket} --data images/{name} --address none --yes"
+
+
+def invited(name, more="", folder="a"):
+    return done(f"study invite {folder} {name} {more}").strip()
+
+
+def refusal(command):
+    error = p2pgan(f"study {command}").exception
+    assert isinstance(error, P2PGanError), error
+    return str(error)
+
+
+def status(folder):
+    return json.loads(done(f"study status {folder} --json"))
+
+
+@pytest.mark.parametrize(
+    ("more", "at"),
+    [("--sites 1", "--sites"), ("--minutes 0", "--minutes"), ("--set algorithm=md-gan", "--algorithm")],
+)
+def test_a_study_that_cannot_run_is_not_founded(found, more, at):
+    assert at in refusal(f"new a --data images/a --address 127.0.0.1:1 {SMALL} {more}")
+    assert not Path("a").exists()
+
+
+@pytest.mark.slow
+def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
+    found("a", "-i 1000000")
+    found("other", "-i 10")
+    ticket, expired = invited("b"), invited("c", "--days 1e-9")
+    unknown = msgspec.structs.replace(Ticket.of(ticket), secret=bytes(32))
+    with start("run a") as a:
+        assert "fixed `seed`" in refusal(f"{joining('b', ticket)} --set seed=77")
+        with start(joining("b", ticket)) as b:
+            wait_until(lambda: "iterations of" in b.output, a, b)
+            for wrong, told, logged in [
+                (ticket, "was used already", "was used already"),
+                (expired, "has expired", "has expired"),
+                (unknown, "does not know this ticket", "nor a ticket of this site"),
+                (invited("c", folder="other"), "another study", "another study's key"),
+            ]:
+                assert told in refusal(joining("c", wrong))
+                wait_until(lambda: logged in a.output, a)  # noqa: B023
+                assert not Path("c").exists()
+            assert "only a steward" in refusal("invite b c")
+            done("study remove a b")
+            assert b.wait() == 1
+            assert "this site was removed" in b.output
+        wait_until(lambda: "`b` was removed" in a.output, a)
+    assert (status("b")["state"], status("a")["list_number"]) == ("removed", 3)
+
+
+@pytest.mark.slow
+def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_result(found):
+    found("a", "-i 3000")
+    with start("run a") as a:
+        with start(joining("b", invited("b"))) as b:
+            wait_until(lambda: "iterations of" in b.output, a, b)
+        with start("run b") as b:
+            assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
+    with start("run a") as a, start(joining("c", invited("c"))) as c:
+        assert c.wait() == 0, c.output
+    assert len({status(name)["digest"] for name in "abc"} - {None}) == 1
+    assert [one["iterations"] for one in status("c")["members"]] == [3000, 3000, 0]
+    for name in "ac":
+        done(f"sample {name} --out {name}.npy")
+    assert Path("a.npy").read_bytes() == Path("c.npy").read_bytes()

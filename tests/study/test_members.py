@@ -1,0 +1,113 @@
+"""Tickets, and who can change the member list."""
+
+import itertools
+
+import msgspec
+import pytest
+
+from p2pgan.errors import ConfigError, RemoteProtocolError
+from p2pgan.study.members import Entry
+from p2pgan.study.signing import Ticket
+from tests.study.world import Site, call, copy_of, founded, member, signer
+
+TICKET = Ticket(bytes(32), bytes(range(32)), "tcp://a.example.org:5550", "north", b"s" * 32)
+
+
+def admission(by, name, members):
+    entry = Entry(number=members.number + 1, name=name, **member(name)._asdict())
+    return signer(by).sign(entry, members.study)
+
+
+def test_a_ticket_survives_a_mail_program():
+    text = str(TICKET)
+    assert Ticket.of(f' "{text[:70]}\r\n{text[70:].upper()}".\n') == TICKET
+
+
+def test_no_letter_of_a_ticket_can_be_changed_or_lost():
+    text = str(TICKET)
+    for place, letter in enumerate(text):
+        for other in ("", "b" if letter == "a" else "a"):
+            with pytest.raises(ConfigError, match="incomplete or altered"):
+                Ticket.of(text[:place] + other + text[place + 1 :])
+
+
+def test_an_ordinary_member_admits_nobody_and_both_sides_hear_why():
+    members = founded()
+    with pytest.raises(ConfigError, match="only a steward"):
+        members.change(signer("b"), "d", member("d"))
+    b, c = Site("b", members), Site("c", members)
+    forged = admission("b", "d", members)
+    b.members.entries[forged.id] = forged
+    call(b, c)
+    assert c.members.current == ["a", "b", "c"]
+    for site in (b, c):
+        assert "signed by `b`, who is no steward" in site.said[-1]
+
+
+def test_an_entry_that_is_altered_or_of_another_study_is_refused():
+    members = founded()
+    entry = admission("a", "d", members)
+    altered = msgspec.structs.replace(entry, body=entry.body.replace(b"\xa1d", b"\xa1e"))
+    for wrong in (altered, admission("a", "d", founded(settings="seed = 1"))):
+        with pytest.raises(RemoteProtocolError, match="signature is wrong"):
+            members.merge([wrong], "b")
+    assert members.current == ["a", "b", "c"]
+
+
+def test_a_removal_travels_through_members_and_an_older_list_takes_nothing_back():
+    a, b, c, d = (Site(name, founded("abcd")) for name in "abcd")
+    a.members.change(signer("a"), "d", None)
+    call(b, a)
+    call(b, c)
+    assert c.members.current == ["a", "b", "c"]
+    call(Site("b", founded("abcd")), c)
+    assert c.members.current == ["a", "b", "c"]
+    assert "older member list of `b`: number 4 after 5" in c.said[-1]
+    call(d, c)
+    assert "d" in d.members.removed
+    assert "d" not in c.replica.statuses
+    for site in (c, d):
+        assert "`d` was removed" in site.said[-1]
+
+
+def test_stewards_change_the_list_at_once_and_all_orders_give_the_same():
+    members = founded("ab")
+    members.change(signer("a"), "s", member("s", is_steward=True))
+    ours, theirs = copy_of(members), copy_of(members)
+    ours.change(signer("a"), "d", member("d"))
+    theirs.change(signer("s"), "e", member("e"))
+    theirs.change(signer("s"), "b", None)
+    lists = set()
+    for order in itertools.permutations([ours, theirs]):
+        merged = copy_of(members)
+        for one in order:
+            merged.merge(one.entries.values(), "test")
+        lists.add((*merged.current, merged.number))
+    (only,) = lists
+    assert set(only) == {"a", "s", "d", "e", 6}
+
+
+def test_a_removed_steward_keeps_its_earlier_admissions_and_makes_no_more():
+    members = founded("a")
+    members.change(signer("a"), "s", member("s", is_steward=True))
+    members.change(signer("s"), "early", member("early"))
+    unaware = copy_of(members)
+    members.change(signer("a"), "s", None)
+    unaware.change(signer("s"), "late", member("late"))
+    members.merge(unaware.entries.values(), "early")
+    assert members.current == ["a", "early"]
+
+
+@pytest.mark.parametrize(
+    ("by", "name", "new", "reason"),
+    [
+        ("s", "t", member("t", is_steward=True), "only the founder"),
+        ("a", "a", None, "founder cannot be removed"),
+        ("a", "B", member("B"), "has or had a site"),
+    ],
+)
+def test_changes_that_are_refused(by, name, new, reason):
+    members = founded("ab")
+    members.change(signer("a"), "s", member("s", is_steward=True))
+    with pytest.raises(ConfigError, match=reason):
+        members.change(signer(by), name, new)

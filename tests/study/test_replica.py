@@ -1,0 +1,89 @@
+"""Two or three sites level their copies of a study."""
+
+import random
+
+import msgspec
+import pytest
+import torch
+
+from p2pgan.errors import ConfigError, RemoteProtocolError
+from p2pgan.study.replica import PRESENT_S, Letter
+from p2pgan.study.signing import decoded
+from tests.study.world import CODEC, VALUES, Site, call, founded
+
+
+@pytest.fixture
+def sites():
+    return [Site(name, founded()) for name in "abc"]
+
+
+def test_a_study_says_for_whom_it_waits(sites):
+    a, b, c = sites
+    assert a.replica.obstacle(0) == "waiting for `b` and `c` before the study begins"
+    assert "`b` and 1 more site" in Site("a", founded("ab", sites=3)).replica.obstacle(0)
+    call(b, a)
+    call(c, a)
+    assert a.replica.obstacle(0) == ""
+    assert c.replica.obstacle(0) == "fetching the current generator"
+    call(c, a)
+    assert c.replica.obstacle(0) == ""
+
+
+def test_a_site_without_partners_pauses(sites):
+    a, b, _ = sites
+    call(b, a, times=2)
+    b.replica.contribute(torch.ones(VALUES), 1)
+    assert b.replica.obstacle(1) == ""
+    assert b.replica.obstacle(PRESENT_S + 1).startswith("paused")
+
+
+@pytest.mark.parametrize("rounds", [1, 3, 9])
+def test_changes_that_are_passed_on_add_up_to_the_same_bits(sites, rounds):
+    a, b, c = sites
+    total, rng = torch.ones(VALUES, dtype=torch.float64), torch.Generator().manual_seed(rounds)
+    for _ in range(2):
+        for site in [b, c] * rounds:
+            change = torch.randn(VALUES, generator=rng)
+            total += CODEC.from_bytes(CODEC.to_bytes(change))
+            site.replica.contribute(change, 2)
+        for caller in (b, c, b):
+            call(caller, a, times=4)
+    assert b.replica.iterations() == {"a": 0, "b": 4 * rounds, "c": 4 * rounds}
+    assert len({site.replica.networks().numpy().tobytes() for site in sites}) == 1
+    torch.testing.assert_close(a.replica.networks(), total.float())
+
+
+def test_a_member_cannot_alter_what_it_passes_on(sites):
+    a, b, c = sites
+    call(b, a, times=2)
+    b.replica.contributions["a"].sum_P[0] += 1
+    call(c, b, times=2)
+    assert "a" not in c.replica.contributions
+    assert "damaged" in c.said[-1]
+    call(c, a, times=2)
+    assert c.replica.networks().tolist() == [1] * VALUES
+
+
+def test_a_diverged_site_sends_nothing(sites):
+    a = sites[0]
+    with pytest.raises(ConfigError, match="diverged"):
+        a.replica.contribute(torch.full((VALUES,), torch.inf), 1)
+    assert a.replica.networks().tolist() == [1] * VALUES
+
+
+def test_damaged_letters_change_no_contribution(sites):
+    a, b, c = sites
+    call(b, a, times=2)
+    b.replica.contribute(torch.ones(VALUES), 1)
+    call(b, a)
+    data, rng = msgspec.msgpack.encode(b.replica.letter("a", 0)), random.Random(0)
+    for _ in range(300):
+        damaged = bytearray(data)
+        damaged[rng.randrange(len(data))] = rng.randrange(256)
+        try:
+            letter = decoded(bytes(damaged), Letter, "b")
+        except RemoteProtocolError:
+            continue
+        c.replica.answer("b", letter, 0)
+    assert torch.equal(c.replica.contributions["b"].sum_P, b.replica.contributions["b"].sum_P)
+    assert c.members.current == ["a", "b", "c"]
