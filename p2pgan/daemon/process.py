@@ -267,7 +267,6 @@ def _status(ended: Ended, plan: NodePlan, say: Say) -> int:
             expected="work without a fault", got=f"`{ended.failure}`", at=at, hint="see above"
         )
     if ended.failure:  # nothing broke here; the others are gone
-        raise TransportError(
-            expected="a run that goes on", got=ended.failure, at=at, hint=ended.hint
-        )
+        error = TransportError(expected="a run that goes on", got=ended.failure, at=at)
+        raise error.changed(message=ended.failure, hint=ended.hint)
     return EXIT_INTERRUPTED if ended.reason == ABORTED else EXIT_DONE

@@ -1,9 +1,16 @@
 """What a node says of neighbors that it has trained without."""
 
+import json
+from pathlib import Path
+
 import pytest
 
 from p2pgan.daemon.absences import Absences
+from p2pgan.daemon.up.supervisor import reserve_ports
 from p2pgan.record.schema import PeerJoined, PeerLost, RoundFinished, VectorReceived
+from tests.daemon.forked import node_start
+from tests.docs.terminal import done, wait_until
+from tests.sites import write_sites
 
 
 def absences(*, lost_at=None, heard=0, is_back=False):
@@ -41,3 +48,37 @@ def test_a_neighbor_that_never_came_spoils_the_result():
 def test_a_neighbor_that_left(story, is_warned, is_spoiled):
     found = absences(**story)
     assert (bool(found.warnings()), found.spoil_result) == (is_warned, is_spoiled)
+
+
+@pytest.mark.slow
+def test_a_late_site_fetches_networks_and_does_not_resume_alone(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_sites(tmp_path, count=40)
+    held, ports = reserve_ports(2)
+    hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
+    done(f"overlay new complete --hosts {hosts} --out two.json")
+    for reserved in held:
+        reserved.close()
+
+    def start(node, more):
+        common = f"--id {node} --data {'ab'[node]} --out run{node} --set daemon.wait_s=2"
+        return node_start(*f"{common} {more}".split())
+
+    def rounds(node):
+        log = Path(f"run{node}/nodes/{node}/events.jsonl")
+        lines = log.read_text().split("\n")[:-1] if log.exists() else []
+        return [json.loads(line)["iterations"] for line in lines if '"round_finished"' in line]
+
+    settings = "--overlay two.json --model mlp-digits -i 1000000 --exchange-every 10"
+    with start(0, settings) as early:
+        wait_until(lambda: len(rounds(0)) > 10, early)
+        with start(1, settings) as late:
+            wait_until(lambda: len(rounds(1)) > 10, early, late)
+            late.terminate()
+            assert late.wait() == 0, late.output
+    made = rounds(1)
+    assert made[0] > 100
+    with start(1, "--resume") as alone:
+        assert alone.wait() == 1
+    assert "no neighbor to resume with" in alone.output
+    assert rounds(1) == made

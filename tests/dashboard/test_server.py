@@ -63,6 +63,12 @@ def events(answer: httpx.Response) -> list[tuple[str, int, Any]]:
     return found
 
 
+@pytest.mark.parametrize(("headers", "status"), [({}, 200), ({"x-forwarded-for": "10.1.1.1"}, 204)])
+def test_a_users_real_images_pass_no_proxy(ask, monkeypatch, headers, status):
+    monkeypatch.setattr("p2pgan.dashboard.cards.samples._real_sheet", lambda *_: b"\x89PNG")
+    assert ask(f"{RUN}/real.png", **headers).status_code == status
+
+
 def test_runs_and_their_state(ask: Asked) -> None:
     assert ask("/api/runs").json() == [{"name": "demo", "nodes": 2, "is_live": False}]
     state = ask(f"{RUN}/state").json()

@@ -51,7 +51,11 @@ def status(folder):
 
 @pytest.mark.parametrize(
     ("more", "at"),
-    [("--sites 1", "--sites"), ("--minutes 0", "--minutes"), ("--set algorithm=md-gan", "--algorithm")],
+    [
+        ("--sites 1", "--sites"),
+        ("--minutes 0", "--minutes"),
+        ("--set algorithm=md-gan", "--algorithm"),
+    ],
 )
 def test_a_study_that_cannot_run_is_not_founded(found, more, at):
     assert at in refusal(f"new a --data images/a --address 127.0.0.1:1 {SMALL} {more}")

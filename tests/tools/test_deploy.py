@@ -153,11 +153,11 @@ def test_what_the_headers_tell_people_to_type_is_understood(line: str) -> None:
 
 def test_every_file_says_what_is_tested_and_what_is_not() -> None:
     paths = [path for path in DEPLOY.iterdir() if path.suffix != ".json"]
-    assert len(paths) == 6
+    assert len(paths) == 9
     for path in paths:
         text = path.read_text()
         assert "# Tested (tests/tools/test_deploy.py)" in text, path
-        assert "UNTESTED: " in text or path.name == STARTS, path
+        assert "UNTESTED: " in text or path.name.startswith("start-"), path
 
 
 # -- systemd ---------------------------------------------------------------------------------------
