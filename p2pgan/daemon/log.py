@@ -18,6 +18,7 @@ from p2pgan.record.schema import Body, CheckpointRestored
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.start import attacks, first_record
+from p2pgan.types import COORDINATOR
 
 MEETINGS: Final = (schema.PeerJoined, schema.VectorReceived)
 """Records that prove contact with a neighbor."""
@@ -37,7 +38,7 @@ class Log:
     def __init__(self, writer: RecordWriter, directory: RunDirectory, say: Say) -> None:
         self._writer, self._directory, self._say = writer, directory, say
         self._teller = optional.sentences.Teller()
-        self._saved, self._has_own = "", False
+        self._saved, self.is_site = "", False
         self._slow: SlowLinks | None = None
         self.has_met = False
         """Whether any peer has been there."""
@@ -47,7 +48,7 @@ class Log:
         body = record.body
         self.has_met |= isinstance(body, MEETINGS)
         self.absences.add(body)
-        if isinstance(body, schema.NodeStopped) and body.reason == "finished" and self._has_own:
+        if isinstance(body, schema.NodeStopped) and body.reason == "finished" and self.is_site:
             body = msgspec.structs.replace(body, warnings=self.absences.warnings() or None)
         if isinstance(body, schema.CheckpointSaved | schema.SamplesSaved | CheckpointRestored):
             body = msgspec.structs.replace(
@@ -83,10 +84,11 @@ class Log:
         )
         self._write(restored, clock=0)
 
-    def expect(self, neighbors: Iterable[str], plan: NodePlan) -> None:
-        """Follows the absences of these neighbors, which have images that this node lacks."""
-        self.absences, self._has_own = Absences(neighbors), True
-        for record in earlier_records(plan):
+    def expect(self, neighbors: Iterable[str], plan: NodePlan, experiment: Experiment) -> None:
+        """Follows the absences of a peer's neighbors, if they have images that it lacks."""
+        is_peer = experiment.system.is_owner(plan.node) and plan.node != COORDINATOR
+        self.absences, self.is_site = Absences(neighbors), is_peer and bool(experiment.images_told)
+        for record in earlier_records(plan) if self.is_site else ():
             self.absences.add(record.body)
 
     def _write(self, body: Body, clock: int) -> None:

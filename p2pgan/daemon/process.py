@@ -116,11 +116,6 @@ def _run_locked(
     trainer = Trainer(parts.make_work, transport.wake, plan.config.daemon.stalled_s)
     start_s = time.monotonic()
     ended: Ended | None = None
-    is_site = (
-        bool(experiment.images_told and parts.neighbors)
-        and experiment.system.is_owner(plan.node)
-        and plan.node != COORDINATOR
-    )
     try:
         with (
             watchers(plan.config.daemon.http, plan.environment, say) as told,
@@ -137,8 +132,7 @@ def _run_locked(
         ):
             writer.part_at(plan.config.log.part_bytes)
             log = Log(writer, directory, say)
-            if is_site:
-                log.expect(parts.neighbors, plan)
+            log.expect(parts.neighbors, plan, experiment)
             log.begin(plan, experiment, place.resumption)
             chunk_bytes = plan.config.daemon.chunk_bytes
             loop = NodeLoop(parts.machine, transport, trainer, log, chunk_bytes=chunk_bytes)
@@ -159,17 +153,21 @@ def _run_locked(
         _close(trainer, transport, ended)
     if tape.problem:
         say(f"warning: the tape for `p2pgan logs replay` ends before the node: {tape.problem}")
-    if parts.neighbors and ended.reason == "finished" and not (log.has_met or had_met(plan)):
-        say("warning: no neighbor was ever there: the generator knows this node's images alone")
+    if parts.neighbors and ended.reason == "finished" and _lacks_others(plan, log, say):
         return EXIT_ALONE
-    if is_site and ended.reason == "finished":
-        if plan.config.final != "agree":
-            say("each site's generator differs a little; `--final agree` or a study ends with one")
-        for line in log.absences.warnings():
-            say(f"warning: {line}")
-        if log.absences.spoil_result:
-            return EXIT_ALONE
     return _status(ended, plan, say)
+
+
+def _lacks_others(plan: NodePlan, log: Log, say: Say) -> bool:
+    """Says what a finished node's generator lacks, and returns whether that makes it wrong."""
+    if not (log.has_met or had_met(plan)):
+        say("warning: no neighbor was ever there: the generator knows this node's images alone")
+        return True
+    if log.is_site and plan.config.final != "agree":
+        say("each site's generator differs a little; `--final agree` or a study ends with one")
+    for line in log.absences.warnings() if log.is_site else ():
+        say(f"warning: {line}")
+    return log.is_site and log.absences.spoil_result
 
 
 def _log_server(

@@ -78,6 +78,7 @@ def test_the_terminal_the_summary_and_the_report_agree(tmp_path, clock):
         return result.output
 
     run, more = tmp_path / "run", "--set attack.kind=noise-images --set score.samples=50"
+    more += " --exchange-every 5 --set score.every=1"
     at_end = printed(f"simulate --clock {clock} -n 4 -i 20 {more} --out {run} --no-pictures")
     stored = json.loads((run / "summary.json").read_text())
     read = json.loads(printed(f"logs summary {run} --json"))
