@@ -10,6 +10,7 @@ from p2pgan.data.benchmarks import catalog as catalog
 from p2pgan.data.benchmarks import read as benchmarks
 from p2pgan.data.images import archive as archives
 from p2pgan.data.images import cache as image_cache
+from p2pgan.data.images import decode as decoding
 from p2pgan.data import folder as folders
 from p2pgan.data import memory as memory
 from p2pgan.data import examples as examples
@@ -36,6 +37,9 @@ from p2pgan.sim.lockstep import md_gan as md_lockstep
 
 # Privacy and shared statistics
 from p2pgan.gan import privacy as privacy
+from p2pgan.gan.mixture import generator as mixture
+from p2pgan.gan.mixture import release as mixture_release
+from p2pgan.gan.mixture import task as mixture_task
 from p2pgan.gan.scoring import sums as sums
 from p2pgan.mixing import common_sum as common_sum
 from p2pgan.protocol.sharing import machines as sharing
@@ -89,6 +93,7 @@ __all__ = [
     "coordinator_settings",
     "copies",
     "cytoscape",
+    "decoding",
     "differences",
     "doctor",
     "dot",
@@ -106,6 +111,9 @@ __all__ = [
     "md_parties",
     "md_rules",
     "memory",
+    "mixture",
+    "mixture_release",
+    "mixture_task",
     "module_layer",
     "module_network",
     "module_state",

@@ -6,9 +6,11 @@ in a cohort, ten iterations at a time or a thousand.
 """
 
 import hashlib
+import os
 from typing import Literal
 
 import numpy as np
+import numpy.typing as npt
 
 Purpose = Literal[
     "split",
@@ -58,6 +60,7 @@ Purpose = Literal[
     "privacy-sums",
     "clusters",
     "sheet",
+    "audit",
 ]
 """What a stream is for. A new purpose gets a new name, so that old runs stay reproducible."""
 
@@ -97,3 +100,23 @@ def go_to(generator: np.random.Generator, position: str) -> None:
         "has_uint32": has_uint32,
         "uinteger": uinteger,
     }
+
+
+class SecretStream:
+    """Draws from the operating system's cryptographic generator, for noise that must stay unknown.
+
+    It has no seed and no state that could be saved, guessed or used twice.
+    """
+
+    def random(self, size: int | tuple[int, ...]) -> npt.NDArray[np.float64]:
+        """Returns uniform numbers in (0, 1)."""
+        words = np.frombuffer(os.urandom(8 * int(np.prod(size))), np.uint64)
+        return np.reshape(((words >> np.uint64(12)).astype(np.float64) + 0.5) / 2.0**52, size)
+
+    def standard_normal(self, size: int | tuple[int, ...]) -> npt.NDArray[np.float64]:
+        """Returns normal numbers, by the method of Box and Muller."""
+        lengths = np.sqrt(-2 * np.log(self.random(size)))
+        return np.asarray(lengths * np.cos(2 * np.pi * self.random(size)))
+
+
+NoiseSource = np.random.Generator | SecretStream

@@ -479,7 +479,7 @@ BUDGETS = {
     "protocol": 9_000, "inspect": 6_200, "sim": 6_500, "gan": 5_900, "daemon": 5_700, "run": 5_000,
     "node": 3_600, "cli": 3_600, "data": 3_200, "overlay": 3_000, "library": 3_300,
     "comparison": 2_900, "dashboard": 2_600, "record": 2_300, "mixing": 2_100, "config": 1_200,
-    "study": 1_400,
+    "study": 1_500,
 }  # fmt: skip
 """Code lines of each folder. A commit that raises one says why."""
 

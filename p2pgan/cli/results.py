@@ -9,7 +9,7 @@ import typer
 from p2pgan.cli.completion import values_of
 from p2pgan.cli.options import ForceOption, JsonOption
 from p2pgan.cli.runs import run_argument
-from p2pgan.cli.terminal import say
+from p2pgan.cli.terminal import print_json, say
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError
 from p2pgan.run.own_code.loading import admit
@@ -328,6 +328,46 @@ def export(
     check_export(out, is_own=is_own(model or ""), force=force)
     opened = open_run(run, model, checkpoint)
     typer.echo(write_export(opened, node, out, data, opened.say), nl=False)
+
+
+def audit(
+    run: RunArgument,
+    *,
+    out: Annotated[Path, typer.Option(help="The page; FILE.json gets its figures.")] = Path(
+        "audit.html"
+    ),
+    node: NodeOption = None,
+    checkpoint: CheckpointOption = "last",
+    data: Annotated[
+        str | None,
+        typer.Option(metavar="PATH", help="The site's own images.  [default: as in the run]"),
+    ] = None,
+    show_real: Annotated[
+        bool, typer.Option("--show-real", help="Show the real images that samples are closest to.")
+    ] = False,
+    model: ModelOption = None,
+    force: ForceOption = False,
+    json: JsonOption = False,
+) -> None:
+    """Write a page for a data-protection officer: quality, copies, leaks and what was sent.
+
+    Run it where the images are. A later export includes its verdict.
+
+    Example: p2pgan audit runs/demo --out audit.html
+    """
+    from p2pgan.library import audit as audits
+    from p2pgan.library.evaluation import Evaluation
+    from p2pgan.library.generators import check_file, choose
+
+    check_file(out, ".html", "--out", force=force)
+    check_file(out.with_suffix(".json"), ".json", "--out", force=force)
+    opened = open_run(run, model, checkpoint)
+    evaluation = Evaluation(opened, choose(opened, node, everybody=False), None, data)
+    document = audits.audit(evaluation, out, shows_real=show_real)
+    if json:
+        print_json(document)
+    else:
+        typer.echo(f"{document['verdict']}\n{out}, {out.with_suffix('.json')}")
 
 
 def personalise(

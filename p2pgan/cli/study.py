@@ -143,7 +143,12 @@ def join(
         if not study.join(path, read, sources, site, agrees, _say):
             say("not joined; the ticket stays valid")
             raise typer.Exit(1)
-    _run(path, sources, {}, is_read=True)
+    _run(
+        path,
+        sources,
+        {"data": data, "address": address or None, "shares_scores": scores},
+        is_read=True,
+    )
 
 
 @app.command()
@@ -162,8 +167,7 @@ def run(
 
     Example: p2pgan study run chest
     """
-    changes = {"data": data, "address": address, "shares_scores": scores}
-    _run(path, sources, {key: value for key, value in changes.items() if value is not None})
+    _run(path, sources, {"data": data, "address": address, "shares_scores": scores})
 
 
 def _run(
@@ -175,6 +179,7 @@ def _run(
         from p2pgan.run.images import unheard
         from p2pgan.study.site import run_site
 
+        changes = {key: value for key, value in changes.items() if value is not None}
         folder, plan = study.resumed(path, sources, changes, unheard if is_read else _say)
     stop, word = threading.Event(), shell_word(path)
 
@@ -242,7 +247,9 @@ def remove(path: Folder, name: SiteName) -> None:
     """
     from p2pgan.library import study
 
-    study.remove(path, name)
+    if not study.remove(path, name):
+        say(f"withdrew the ticket of `{name}`")
+        return
     say(
         f"removed `{name}`; this site tells the others while it runs. Removal cannot undo "
         "training: what the generator has learned stays in it, and that site keeps its copy"

@@ -1,5 +1,6 @@
 """Which neighbors a node has trained without. Their images fade from its generator meanwhile."""
 
+from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
@@ -18,8 +19,8 @@ class Absences:
 
     def __init__(self, neighbors: Iterable[str]) -> None:
         self._unmet, self._round = set(neighbors), 0
-        self._lost: dict[str, int] = {}
-        """The own round in which each neighbor was lost."""
+        self._absent, self._missed = set(self._unmet), Counter[str]()
+        """The neighbors that are not there, and the rounds trained without each."""
         self._heard: dict[str, int] = {}
         """The latest round of each neighbor that a vector came from."""
 
@@ -28,31 +29,35 @@ class Absences:
         match body:
             case schema.RoundFinished():
                 self._round = body.round
+                self._missed.update(self._absent)
             case schema.PeerJoined(peer=peer) | schema.PeerRecovered(peer=peer):
                 self._unmet.discard(peer)
-                self._lost.pop(peer, None)
+                self._absent.discard(peer)
             case schema.VectorReceived():
                 self._unmet.discard(body.peer)
                 self._heard[body.peer] = body.round
-            case schema.PeerLost() if body.reason != "detached" and body.peer not in self._unmet:
-                self._lost.setdefault(body.peer, self._round)
+            case schema.PeerLost() if body.reason != "detached":
+                self._absent.add(body.peer)
 
-    def _gone(self, share: float) -> dict[str, int]:
+    def _gone(self, share: float) -> list[str]:
         least = max(share * self._round, _ROUNDS_MIN)
-        return {peer: at for peer, at in self._lost.items() if self._round - at > least}
+        return sorted(
+            peer for peer in self._missed.keys() - self._unmet if self._missed[peer] > least
+        )
 
     @property
     def spoil_result(self) -> bool:
-        """Whether a neighbor never came, or left long before the end of its own training."""
-        short = (1 - _WRONG) * self._round
-        return bool(self._unmet) or any(self._heard.get(p, 0) < short for p in self._gone(_WRONG))
+        """Whether a neighbor never came, or left for good long before the end of its training."""
+        short, left = (1 - _WRONG) * self._round, self._absent.intersection(self._gone(_WRONG))
+        return bool(self._unmet) or any(self._heard.get(peer, 0) < short for peer in left)
 
     def warnings(self) -> list[str]:
         """Returns what the generator lacks at the end."""
         hint = "`p2pgan study` waits for sites, and keeps what they have contributed"
         never = f"{names_text(self._unmet)} never took part, and the generator lacks those images"
         lines = [never] * bool(self._unmet) + [
-            f"`{peer}` was gone from round {at} of {self._round}: the generator forgets its images"
-            for peer, at in sorted(self._gone(_WARNED).items())
+            f"`{peer}` was absent in {self._missed[peer]} of {self._round} rounds, in which the "
+            "generator forgets its images"
+            for peer in self._gone(_WARNED)
         ]
         return [f"{line} ({hint})" for line in lines[:1]] + lines[1:]

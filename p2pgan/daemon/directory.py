@@ -303,7 +303,10 @@ def resumed_config(
     tables = read_settings(directory.run_toml)
     if not has_its_overlay and "overlay" not in given and directory.overlay_json.is_file():
         tables["overlay"] = str(directory.overlay_json)
-    was, wanted = config_from(tables, at=at), config_from(merge(tables, given), at="options")
+    was, asked = config_from(tables, at=at), dict(given.get("privacy", {}))
+    if was.privacy.noise and "epsilon" in asked:  # `run.toml` has the noise that follows from it
+        given = {**given, "privacy": {"budget": asked.pop("epsilon")} | asked}
+    wanted = config_from(merge(tables, given), at="options")
     if (total := wanted.iterations) > was.iterations:
         wanted = extended(replace(wanted, iterations=was.iterations), total)
         was = extended(was, total)

@@ -40,6 +40,7 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
+from p2pgan.run.privacy_notice import notice
 from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
 
@@ -101,6 +102,8 @@ def _run_locked(
     plan: NodePlan, say: Say, experiment: Experiment, reached: Reached, steering: Steering
 ) -> int:
     experiment = with_secret(experiment)
+    for line in notice(experiment, plan.node):
+        say(line)
     overlay = overlay_files.read(plan.overlay_file)
     directory = RunDirectory(plan.directory)
     keys = keyring_of(plan, overlay, say)
@@ -178,7 +181,7 @@ def _log_server(
 
 
 def with_secret(experiment: Experiment) -> Experiment:
-    """Gives a private run a fresh secret seed for its batches and noise.
+    """Makes a private run draw its batches and noise from a cryptographic generator.
 
     All members know the run's seed, and noise that repeats after a restart hides nothing.
     """

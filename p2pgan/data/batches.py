@@ -4,7 +4,7 @@ import numpy as np
 
 from p2pgan.data.types import Indices
 from p2pgan.errors import DataError
-from p2pgan.seeds import go_to, position
+from p2pgan.seeds import NoiseSource, go_to, position
 
 
 class BatchSampler:
@@ -83,14 +83,23 @@ class PoissonSampler:
     sampling, and an `rng` that is secret and used for nothing else.
     """
 
-    def __init__(self, indices: Indices, batch_size: int, rng: np.random.Generator) -> None:
-        self._indices = np.asarray(indices, dtype=np.int64)
-        self._rate = batch_size / len(indices)
-        self._rng = rng
+    def __init__(
+        self, indices: Indices, batch_size: int, rng: NoiseSource, patients: Indices | None = None
+    ) -> None:
+        """With the `patients` of the images, it draws patients, and one image of each."""
+        patients = np.arange(len(indices)) if patients is None else patients
+        self._indices = np.asarray(indices, dtype=np.int64)[np.argsort(patients, kind="stable")]
+        self._counts = np.unique(patients, return_counts=True)[1]
+        self._firsts = self._counts.cumsum() - self._counts
+        self._rate, self._rng = batch_size / len(self._counts), rng
 
     def next(self) -> Indices:
         """The next batch, int64, in the order of the shard."""
-        return self._indices[self._rng.random(len(self._indices)) < self._rate]
+        draws = self._rng.random(len(self._counts)) / self._rate
+        drawn = np.flatnonzero(draws < 1)  # such a draw is uniform again, and chooses the image
+        places = self._firsts[drawn] + (draws[drawn] * self._counts[drawn]).astype(np.int64)
+        batch: Indices = self._indices[places]
+        return batch
 
     @property
     def position(self) -> str:

@@ -64,6 +64,12 @@ class Dataset:
     """What a single network learns where that is no labels, `[M, ...]`. Its `images` may be float32
     inputs of any shape."""
     test_targets: npt.NDArray[Any] | None = None
+    patients: Labels | None = None
+    """A number for each training image, equal within a group of `site.together`."""
+
+    def patients_of(self, shard: Labels) -> Labels:
+        """Returns the patients of some training images; without groups, each image is one."""
+        return np.arange(len(shard)) if self.patients is None else self.patients[shard]
 
     @property
     def training_targets(self) -> npt.NDArray[Any]:

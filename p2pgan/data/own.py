@@ -22,7 +22,7 @@ from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import forget_withdrawn, private, shape_name
-from p2pgan.data.images.decode import SUFFIXES
+from p2pgan.data.images.decode import APART, SUFFIXES
 from p2pgan.data.images.fitting import FittedImages, fitted, fitted_arrays, tests_first
 from p2pgan.data.images.sources import (
     IMAGES_MIN,
@@ -237,6 +237,9 @@ def _parted(
         test_labels=labels[is_test],
         classes=max(1, len(names)),
     )
+    if wanted.together != "none":  # an image without a group is a group of its own
+        groups = [_group(one, wanted.together) or f"/{n}" for n, one in enumerate(found.files)]
+        dataset = replace(dataset, patients=np.unique(groups, return_inverse=True)[1][~is_test])
     _say_found(dataset, names, found, say)
     return OwnImages(dataset, names)
 
@@ -356,7 +359,9 @@ def _cut(found: FittedImages, wanted: ImageSpec, ledger: Path | None, say: Say) 
                 f"`site.together` names, such as `{both[0]}`"
             )
         return is_test
-    origins = list(map(ImageOrigin, found.keys, found.digests, groups))
+    # With privacy, one image must not move its duplicates, or their patients, to the other part.
+    alike = [key + group.encode() for key, group in zip(found.keys, groups, strict=True)]
+    origins = list(map(ImageOrigin, found.keys, alike if APART.get() else found.digests, groups))
     known = {} if ledger is None else _known(ledger, wanted, say)
     is_test = chosen_for_tests(origins, wanted.test_share, known)
     if ledger is not None:

@@ -29,6 +29,7 @@ from p2pgan.gan.layers import (
     Reshape,
     Residual,
 )
+from p2pgan.gan.mixture.generator import MixtureGenerator
 from p2pgan.gan.models import Model
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
 from p2pgan.gan.modules.network import ModuleNetwork
@@ -54,7 +55,7 @@ class Conditional(nn.Module):
     def forward(self, latents: Tensor, labels: Tensor | None = None) -> Tensor:
         if labels is None:  # all classes in turn
             labels = torch.arange(latents.shape[0], device=latents.device) % self.classes
-        wanted = torch.eye(self.classes, device=latents.device)[labels]
+        wanted = torch.diag(latents.new_ones(self.classes))[labels]
         images: Tensor = self.layers(torch.cat([latents, wanted], dim=1))
         return images
 
@@ -125,9 +126,9 @@ class PlainGenerator:
         if f"{Skip.__name__}(" in self.code:
             parts["names"] = "Tensor, nn"
             parts["definition"] = f"{parts['definition'][:-1]}\n\n{inspect.getsource(Skip)}\n"
-        if isinstance(self.layers, SiteGenerator):
+        if isinstance(self.layers, SiteGenerator | MixtureGenerator):
             parts["torch"], parts["names"] = "import math\nimport torch\n", "Tensor, nn"
-            source = inspect.getsource(SiteGenerator)
+            source = inspect.getsource(type(self.layers))
             parts["definition"] = (
                 f"from torch.nn import functional\n{parts['definition']}\n{source}\n"
             )
@@ -163,7 +164,8 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
         if isinstance(model.generator, ModuleNetwork):
             layers, code = model.generator.with_weights(vector_P), ""
             if model.sites:
-                code = f"SiteGenerator({', '.join(map(str, (*model.image_shape[:2], classes)))})"
+                slots = [layers.slots] if isinstance(layers, MixtureGenerator) else []
+                code = f"{type(layers).__name__}{(*model.image_shape[:2], classes, *slots)}"
         else:
             parts = translated(model.generator)
             layers, code = with_weights(model.generator, parts, vector_P), _code(parts)
@@ -360,7 +362,11 @@ def _traced(generator: PlainGenerator) -> torch.export.ExportedProgram:
 
 def _program(generator: PlainGenerator, about: str) -> bytes:
     file = io.BytesIO()
-    torch.export.save(_traced(generator), file, extra_files={ABOUT: about})
+    program = _traced(generator)
+    for module in program.graph_module.modules():
+        for node in module.graph.nodes if isinstance(module, torch.fx.GraphModule) else ():
+            node.meta.pop("stack_trace", None)  # it holds paths of this machine
+    torch.export.save(program, file, extra_files={ABOUT: about})
     return file.getvalue()
 
 
@@ -387,6 +393,8 @@ def _onnx(generator: PlainGenerator, about: str) -> bytes:
         )
     assert program is not None
     program.model.metadata_props[ABOUT] = about
+    for node in program.model.graph.all_nodes():
+        node.metadata_props.clear()  # they hold paths of this machine
     content: bytes = program.model_proto.SerializeToString()
     return content
 

@@ -86,7 +86,7 @@ class Model:
             ConfigError: if the latent has no room for them, or a user's modules are for others.
         """
         if self.sites:
-            return _site_model(self.name, classes)
+            return (_mixture_model if is_mixture(self.name) else _site_model)(self.name, classes)
         if self.outline:
             if classes == self.classes:
                 return self
@@ -403,6 +403,50 @@ PROJECTED, PIXEL = "projected-", "pixel-"
 _SITE_MODEL: Final = re.compile(rf"({PROJECTED}|{PIXEL})([1-9][0-9]{{0,2}})(-gray)?")
 
 
+MIXTURE: Final = "mixture-"
+MIXTURE_SITES_MAX: Final = 32
+_MIXTURE: Final = re.compile(rf"{MIXTURE}([1-9][0-9]{{0,2}})(-gray)?-x([1-9][0-9]?)")
+
+
+def is_mixture(name: str | None) -> bool:
+    """Whether a name is that of a mixture model: `mixture-SIDE[-gray]-xSITES`."""
+    found = _MIXTURE.fullmatch(name or "")
+    return found is not None and 4 <= int(found[1]) <= 256 and int(found[3]) <= MIXTURE_SITES_MAX
+
+
+def _module_network(
+    build: Callable[[], nn.Module], *identity: str
+) -> "optional.module_network.ModuleNetwork":
+    def made(seed: int) -> nn.Module:
+        with torch.inference_mode(False), optional.module_state.seeded(seed):
+            return build()
+
+    traits = optional.module_layer.ModuleTraits(is_random=False, couples_samples=False)
+    layer = optional.module_layer.ModuleLayer(made(0), "--model", traits)
+    names = (*identity, *map(repr, layer.slots()))
+    return optional.module_network.ModuleNetwork((layer,), names, made)
+
+
+@cache
+def _mixture_model(name: str, classes: int = 0) -> Model:
+    """The default with differential privacy; `p2pgan.gan.mixture` describes it."""
+    found, kind = _MIXTURE.fullmatch(name), optional.mixture.MixtureGenerator
+    assert found is not None
+    channels, side = 1 if found[2] else 3, int(found[1])
+    generator = _module_network(partial(kind, channels, side, classes, int(found[3])), name)
+    return Model(
+        name=name,
+        latent=kind.CHOOSERS + kind.NOISE + classes,
+        image_shape=(channels, side, side),
+        classes=classes,
+        generator=generator,
+        discriminator=_module_network(partial(nn.Linear, 1, 1), name),
+        batch_size=2,
+        learning_rate=1e-3,
+        sites=generator.slots[-1].shape,
+    )
+
+
 def is_site_model(name: str | None) -> bool:
     """Whether a name is that of a site model, whose side may be any from 8 to 256 pixels."""
     found = _SITE_MODEL.fullmatch(name or "")
@@ -422,20 +466,7 @@ def _site_model(name: str, classes: int = 0) -> Model:
     assert found is not None
     channels, side, is_projected = 1 if found[3] else 3, int(found[2]), found[1] == PROJECTED
 
-    def network(
-        build: Callable[[], nn.Module], *identity: str
-    ) -> "optional.module_network.ModuleNetwork":
-        def made(seed: int) -> nn.Module:
-            with torch.inference_mode(False), optional.module_state.seeded(seed):
-                return build()
-
-        traits = optional.module_layer.ModuleTraits(is_random=False, couples_samples=False)
-        layer = optional.module_layer.ModuleLayer(made(0), "--model", traits)
-        return optional.module_network.ModuleNetwork(
-            (layer,), (name, *identity, *map(repr, layer.slots())), made
-        )
-
-    generator = network(partial(new_generator, channels, side, classes))
+    generator = _module_network(partial(new_generator, channels, side, classes), name)
     heads = partial(SiteDiscriminator, channels, views_of(side), is_projected=is_projected)
     return Model(
         name=name,
@@ -444,7 +475,7 @@ def _site_model(name: str, classes: int = 0) -> Model:
         classes=classes,
         generator=generator,
         # With the digest of the pretrained weights in it, sites compare that in their handshake.
-        discriminator=network(heads, resnet.WEIGHTS.sha256 if is_projected else ""),
+        discriminator=_module_network(heads, name, resnet.WEIGHTS.sha256 if is_projected else ""),
         batch_size=12,
         learning_rate=1e-3,
         sites=generator.slots[-1].shape,
@@ -523,6 +554,8 @@ def model(name: str) -> Model:
         return _classifier(name, *CLASSIFIERS[name])
     if is_site_model(name):
         return _site_model(name)
+    if is_mixture(name):
+        return _mixture_model(name)
     if name not in MODELS:
         raise unknown_name(ConfigError, "a model", name, BUILT_IN, "--model")
     return MODELS[name]()
@@ -534,6 +567,8 @@ def is_single(name: str | None) -> bool:
     return is_known and model(name or "").objective is not None
 
 
-def task_of(name: str | None) -> Literal["gan", "sites", "single"]:
+def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single"]:
     """Returns the kind of training step that a model takes."""
+    if is_mixture(name):
+        return "mixture"
     return "single" if is_single(name) else "sites" if is_site_model(name) else "gan"

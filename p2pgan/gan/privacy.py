@@ -25,6 +25,7 @@ from torch import Tensor
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.networks import Network
+from p2pgan.seeds import NoiseSource, SecretStream
 
 ORDERS: Final = (
     *(x / 10 for x in range(11, 20)),
@@ -55,6 +56,9 @@ def epsilon(spent: Iterable[Spending], delta: float) -> float:
     Raises:
         ConfigError: if Opacus is not there.
     """
+    spent = [part for part in spent if part.steps]
+    if spent and all(part.rate == 1 and part.noise for part in spent):
+        return _exact(math.sqrt(sum(part.steps / part.noise**2 for part in spent)), delta)
     divergences = [0.0] * len(ORDERS)
     for part in spent:
         if part.steps and not part.noise:
@@ -65,6 +69,21 @@ def epsilon(spent: Iterable[Spending], delta: float) -> float:
     if not any(divergences):
         return 0.0
     return _converted(divergences, delta)
+
+
+def _exact(mu: float, delta: float) -> float:
+    """The ε of a Gaussian mechanism whose sensitivity is `mu` deviations (Balle and Wang 2018)."""
+
+    def delta_at(eps: float) -> float:
+        ends = torch.tensor([mu / 2 - eps / mu, -mu / 2 - eps / mu], dtype=torch.float64)
+        first, second = torch.special.log_ndtr(ends).tolist()
+        return math.exp(first) - math.exp(eps + second)
+
+    low, high = 0.0, mu * (mu / 2 + 40)
+    for _ in range(50):
+        middle = (low + high) / 2
+        low, high = (middle, high) if delta_at(middle) > delta else (low, middle)
+    return high
 
 
 def noise_for(target: float, delta: float, rate: float, steps: int) -> float:
@@ -162,7 +181,7 @@ class PrivacyTerms:
 
     present_NB: Tensor
     """1 for an image, 0 for padding."""
-    streams: Sequence[np.random.Generator]
+    streams: Sequence[NoiseSource]
     """Where the noise of each node comes from."""
     clip: float
     """C."""
@@ -189,7 +208,10 @@ class PrivacyTerms:
         """Noise for the gradient of every trained tensor, in vector order."""
         values_NP = np.empty((len(self.streams), network.size), np.float32)
         for stream, row_P in zip(self.streams, values_NP, strict=True):
-            stream.standard_normal(dtype=np.float32, out=row_P)
+            if isinstance(stream, SecretStream):
+                row_P[:] = stream.standard_normal(len(row_P))
+            else:
+                stream.standard_normal(dtype=np.float32, out=row_P)
         values_NP *= self.noise * self.clip / self.batch
         noise = torch.from_numpy(values_NP).to(self.present_NB)
         return [view.contiguous() for view in network.views(noise)[: network.trained]]

@@ -11,10 +11,11 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.latents import ask_for, generated, latent_parts, unasked
-from p2pgan.gan.models import Model
+from p2pgan.gan.models import Model, is_mixture
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import Floats
 from p2pgan.seeds import EVERYONE, stream
@@ -98,6 +99,11 @@ class Sampler:
         counts = even_shares(count, len(self.generators), first)
         for node, vector_P in self.generators.items() if self.model.sites and count else ():
             sizes_KSJ = vector_P[self.model.generator.parameters :].view(self.model.sites)
+            if is_mixture(self.model.name):  # its rows begin with a presence, and sizes by class
+                rows = optional.mixture.MixtureGenerator.rows_of(
+                    self.model.classes, len(sizes_KSJ[0])
+                )
+                sizes_KSJ = sizes_KSJ.view(len(sizes_KSJ[0]) * rows, -1).T[1:]
             if label is not None and sizes_KSJ[label].sum() <= 0:
                 raise CheckpointError(
                     expected="a class that the generator has learned",

@@ -5,13 +5,14 @@ from collections import Counter
 from typing import Final, NamedTuple
 
 from p2pgan.config.run import RunConfig
-from p2pgan.gan.models import is_site_model
+from p2pgan.gan.models import is_mixture, is_site_model
 from p2pgan.inspect.progress import left_text
 from p2pgan.library.paths import data_dir
 from p2pgan.run.defaults import is_built_in
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say, has_own
 from p2pgan.run.prepare import prepare_all
+from p2pgan.run.privacy_notice import notice
 from p2pgan.run.traffic_formulas import communication
 from p2pgan.text.wording import bytes_text, count_text, printable
 
@@ -30,6 +31,8 @@ class Forecast(NamedTuple):
     @classmethod
     def of(cls, experiment: Experiment, *, is_one_node: bool = False) -> "Forecast":
         """Measures the speed on networks that are thrown away."""
+        if is_mixture(experiment.model.name):
+            return cls(experiment, 0.1 * len(experiment.nodes))
         cohort = experiment.cohort([next(iter(experiment.shards))], threads=1)
         if experiment.model.sites:  # its warm-up is cheaper than the iterations after it
             cohort.vectors["D"][:, experiment.model.discriminator.parameters] = 1
@@ -65,7 +68,7 @@ class Forecast(NamedTuple):
             sent = sent * iterations // config.iterations
             rate = f"{8e-6 * sent / total_s:,.1f} Mbit/s"
             expected += f"; each node sends about {bytes_text(sent)} ({rate})"
-        return [*lines, expected]
+        return [*lines, expected, *notice(experiment)]
 
 
 def survey_run(config: RunConfig, say: Say) -> Forecast:
@@ -92,4 +95,7 @@ def brief(config: RunConfig, say: Say) -> None:
     """Says what a new run of all nodes will do, unless it trains on a built-in data set."""
     if config.virtual.train == "networks" and not is_built_in(config):
         for line in survey_run(config, lambda line: say(printable(line))).lines():
+            say(line)
+    elif is_mixture(config.model):
+        for line in notice(prepare_all(config, data_dir())):
             say(line)

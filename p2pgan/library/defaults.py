@@ -119,6 +119,12 @@ def fresh_base(
     cells = [planned for planned in plan(base, grid) if planned.cell.seed == grid.seeds[0]]
     if sources.file is not None and RUN_TABLE in read_tables(sources.file):
         return base
+    warn(
+        sources.unread_by_all(
+            with_settings(one.config, best_settings(one.config, given, "all nodes", data_dir()))
+            for one in cells
+        )
+    )
     first, *others = (best_settings(cell.config, given, "all nodes", data_dir()) for cell in cells)
     common = {
         key: value for key, value in first.items() if all(o.get(key) == value for o in others)

@@ -101,6 +101,10 @@ class Evaluation:
             "tests_median": float(found.tests.distances.quantile(0.5)),
         }
 
+    def subjects(self) -> tuple[Sampler, Dataset]:
+        """The generators, and the real images."""
+        return self._sampler, self._real
+
     @cached_property
     def _sampler(self) -> Sampler:
         return self.run.sampler(self.choice.nodes, self.run.config.seed)

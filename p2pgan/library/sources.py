@@ -6,7 +6,7 @@ arguments in Python.
 
 import functools
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -107,6 +107,15 @@ class Sources:
             f"without effect, as {reason}: {', '.join(f'`{key}`' for key in keys)}"
             for reason, keys in idle(config, clock, flat(self.given())).items()
         )
+
+    def unread_by_all(self, configs: "Iterable[RunConfig]") -> str:
+        """Returns a line that names the given settings that no run of a comparison reads."""
+        from p2pgan.run.compatibility import idle
+
+        given = flat(self.given())
+        unread = [set().union(*idle(one, "lockstep", given).values()) for one in configs]
+        keys = ", ".join(f"`{key}`" for key in given if all(key in one for one in unread))
+        return keys and f"without effect in every run: {keys}"
 
     def tell_unread(self, config: RunConfig) -> None:
         """Prints `unread` on stderr; under `torchrun` only the first process does."""

@@ -40,6 +40,7 @@ from p2pgan.errors import (
     unknown_name,
 )
 from p2pgan.files import write_atomic
+from p2pgan.gan.models import MIXTURE_SITES_MAX, is_mixture, is_site_model, model
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.inspect.progress import left_text
 from p2pgan.library.briefing import Forecast
@@ -52,6 +53,7 @@ from p2pgan.run.defaults import with_settings
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import Say
 from p2pgan.run.prepare import prepare
+from p2pgan.run.privacy_notice import notice
 from p2pgan.run.start import versions
 from p2pgan.study.folder import Invitation, SiteFile, StudyFolder
 from p2pgan.study.links import WORDS_BYTES, Application, Welcome
@@ -92,11 +94,11 @@ def found(
         not (minutes and "iterations" in given), "--minutes", "no time beside `iterations`", minutes
     )
     site = _checked(site, {key: value for key, value in given.items() if _is_local(key)})
-    config = _with_defaults(sources, site, say)
+    config = _with_defaults(sources, site, sites, say)
     plan = _prepared(config, site, [site.name], say)
     iteration_s, every = Forecast.of(plan, is_one_node=True).iteration_s, plan.exchange_every
     iterations = config.iterations
-    if "iterations" not in given:
+    if "iterations" not in given and not is_mixture(config.model):
         iterations = every * max(2, round(60 * (minutes or _MINUTES) / iteration_s / every))
     resolved = {key: flat(to_tables(plan.config))[key] for key in ("model", "batch_size")}
     resolved |= {
@@ -127,13 +129,16 @@ def found(
     return described(members, plan, site)
 
 
-def _with_defaults(sources: Sources, site: SiteFile, say: Say) -> RunConfig:
+def _with_defaults(sources: Sources, site: SiteFile, sites: int, say: Say) -> RunConfig:
     """Returns the founder's settings with the best defaults for its images, and a site model."""
     config, given = with_settings(sources.config(), {"data": site.data}), flat(sources.given())
     seen = survey(Path(site.data))
     if seen and not given.keys() & {"model", "size", "start_from"} and min(seen.shape[1:]) <= 16:
         config = with_settings(config, {"size": max(8, *seen.shape[1:])})
     best = open_settings(config, sources, "all nodes", say)
+    if is_mixture(name := best.get("model", "")):  # one round is enough; four more sites may come
+        slots = max(sites, min(sites + 4, MIXTURE_SITES_MAX))
+        best |= {"model": f"{name.rpartition('-x')[0]}-x{slots}", "iterations": 1}
     # The founder does not know the other sites' classes, and a study draws no partners.
     unfit = ("exchange.", "final", *(() if config.classes else ("train.conditional", "classes")))
     best = {key: value for key, value in best.items() if not key.startswith(unfit)}
@@ -165,15 +170,22 @@ def invite(path: Path, name: str, days: float, *, is_steward: bool) -> Ticket:
     return Ticket(bytes.fromhex(members.study), raw(folder.pair.public), site.address, name, secret)
 
 
-def remove(path: Path, name: str) -> None:
-    """Removes a member, or withdraws an invitation. Running sites pass the new list on."""
+def remove(path: Path, name: str) -> bool:
+    """Removes a member and returns true, or withdraws an invitation of this site."""
     folder = StudyFolder.open(path)
-    members = folder.members()
-    known = [*members.admitted, *(one.name for one in folder.invitations().values())]
+    members, invitations = folder.members(), folder.invitations()
+    known = [*members.admitted, *(one.name for one in invitations.values())]
     if name not in known:
         raise unknown_name(ConfigError, "a site of the study", name, dict.fromkeys(known), "NAME")
-    members.change(folder.signer, name, None)
-    folder.level(members)
+    if name in members.admitted:
+        members.change(folder.signer, name, None)
+        folder.level(members)
+        return True
+    for ticket in (ticket for ticket, one in invitations.items() if one.name == name):
+        folder.write(
+            f"tickets/{ticket}.json", msgspec.structs.replace(invitations[ticket], expires_s=0)
+        )
+    return False
 
 
 def join(
@@ -195,19 +207,19 @@ def join(
         ticket.name,
     ):
         return True
-    pair = None
-    with suppress(ConfigError):  # an earlier try may have got as far as making keys
-        pair = None if folder.exists else keys.own_pair(folder.directory.keys, ticket.name)
     site = _checked(
         site, {key: value for key, value in flat(sources.given()).items() if _is_local(key)}
     )
-    if pair is None:
+    accepted = [ticket.study.hex(), ticket.name]
+    if folder.read("accepted.json", list[str], []) != accepted:  # else an earlier try broke off
         _check_free(path)
         members, _ = _apply(ticket, None, say)
         plan = _prepared(_config(members, site, sources), site, [site.name], say)
         if not agrees(described(members, plan, site)):
             return False
-        pair = keys.create(folder.directory.keys, site.name)
+        keys.create(folder.directory.keys, site.name)
+        folder.write("accepted.json", accepted)
+    pair = keys.own_pair(folder.directory.keys, site.name)
     members, host = _apply(ticket, (Signer(raw(pair.secret)).key, raw(pair.public)), say)
     contacts = {members.name_of(ticket.inviter) or "": ticket.address}
     site = msgspec.structs.replace(site, host=host, contacts=contacts)
@@ -261,6 +273,9 @@ def resumed(
         msgspec.structs.replace(folder.site, **changes), flat(folder.site.settings) | local
     )
     members = folder.members()
+    if site.settings.get("privacy") != folder.site.settings.get("privacy"):
+        message = "a site keeps the privacy with which it has joined"
+        raise ConfigError(message=message, at="privacy", hint="leave the setting out")
     plan = _prepared(_config(members, site, sources), site, members.admitted, say)
     if site != folder.site:
         with node_lock(folder.directory, site.name):
@@ -279,8 +294,7 @@ def status(path: Path) -> dict[str, Any]:
     report = listed_report(
         members, last, {row["name"]: row | online for row in last.get("members", ())}
     )
-    waiting = {one.name for one in folder.invitations().values() if time.time() < one.expires_s}
-    invited = sorted(waiting - members.admitted.keys() - members.removed)
+    invited = folder.invited(members)
     return {**report, "site": folder.site.name, "is_running": is_running, "invited": invited}
 
 
@@ -291,11 +305,12 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
     size = bytes_text(codec_of(plan).bytes * plan.rounds * others)
     channels, height, width = plan.model.image_shape
     images = f"{width} x {height} {'grey' if channels == 1 else 'colour'} images"
-    spent = plan.epsilon(config.iterations, site.name)
-    privacy = "none, so weights may reveal images" if spent is None else f"ε {spent:.3g}"
+    privacy = notice(plan, site.name) or [
+        "differential privacy: none, so weights may reveal images"
+    ]
     nets = "generator" if len(plan.algorithm.mixed) == 1 else "generator and discriminator"
     sent = [f"changes to the {nets}", "this site's name, network address and progress"]
-    sent += ["the rounded sizes of groups of similar images"] * bool(plan.model.sites)
+    sent += ["the rounded sizes of groups of similar images"] * is_site_model(config.model)
     sent += ["the generator's FID for this site's images"] * site.tells_scores(config)
     names, time_ = names_text(members.current, SITES_MAX), left_text(terms.training_s)
     return [
@@ -306,7 +321,7 @@ def described(members: Members, plan: Experiment, site: SiteFile) -> list[str]:
         f"leaves this machine, encrypted and to members only: {'; '.join(sent)}",
         f"traffic: about {size} out and as much in; more where it passes on others' changes",
         "stays here: images, file names and paths",
-        f"differential privacy: {privacy}",
+        *privacy,
         "a site can leave at any time, but what was learned from its images cannot be undone",
     ]
 
@@ -367,9 +382,11 @@ def _prepared(
     config: RunConfig, site: SiteFile, admitted: Iterable[str], say: Say = lambda line: None
 ) -> Experiment:
     """Reads the site's images. Its overlay is the site alone, with its slot among all members."""
+    shape, admitted = model(config.model or "mlp-digits").sites or (1, SITES_MAX), [*admitted]
+    check(len(admitted) <= shape[1], "study", f"at most {shape[1]} sites", len(admitted))
     file, slot = (
         temporary("overlay.json"),
-        SizeTable.of((), admitted, is_trusting=True).slot(site.name),
+        SizeTable.of(shape, admitted, is_trusting=True).slot(site.name),
     )
     tables = {"graph": {"name": "study"}, "nodes": [{"id": site.name, "slot": slot}], "edges": []}
     overlay_files.write(overlay_files.from_node_link(tables, "study"), file)

@@ -9,7 +9,7 @@ from typing import Any, Final, Unpack
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
 from p2pgan.errors import ConfigError
-from p2pgan.gan.models import is_single
+from p2pgan.gan.models import is_mixture, is_single
 from p2pgan.library.arguments import read_arguments, with_settings
 from p2pgan.library.briefing import survey_run
 from p2pgan.library.paths import PathLike, absolute, temporary
@@ -96,6 +96,8 @@ def train_sites(
     else:
         config = _new_config(sources, say if is_shown else warn)
         minutes = minutes or (None if "iterations" in given else _MINUTES)
+    if is_mixture(config.model):  # it takes seconds, whatever time there is
+        minutes = None
     hint = "a single network makes no images: train it with `p2pgan simulate`"
     if is_single(config.model):
         raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)

@@ -17,7 +17,7 @@ after others have revealed their keys.
 Shape letter: P words.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
 from typing import Final
 
@@ -28,6 +28,8 @@ from p2pgan.mixing.secure_keys import KEY_BYTES, PRIVATE_BYTES, KeyPair, add_mas
 from p2pgan.types import SUMMANDS_MIN
 
 WORD: Final = np.dtype("<u8")
+
+_BOUND: Final = 0x80
 
 Roster = Mapping[str, bytes]
 """Names of all who are in a sum, and their public keys."""
@@ -40,18 +42,36 @@ class Masks:
     restarted node can still reveal the key of an earlier boot.
     """
 
-    def __init__(self, node: str, boot: str, secret: bytes) -> None:
-        self._node, self._boot, self._secret = node, boot, secret
+    def __init__(
+        self,
+        node: str,
+        boot: str,
+        secret: bytes,
+        public_of: Callable[[str], bytes | None] | None = None,
+    ) -> None:
+        """With `public_of`, which has the members' lasting keys, masks are bound to those too. A
+        member that makes up a row in another's name then cannot remove that row's mask."""
+        self._node, self._boot, self._secret, self._public_of = node, boot, secret, public_of
         self._pair = KeyPair(derive(self._of(boot), b"sum keys", PRIVATE_BYTES))
 
     @property
     def public(self) -> bytes:
-        return self._pair.public
+        """The last bit, which X25519 ignores, says whether masks are bound to lasting keys."""
+        public = self._pair.public
+        return public[:-1] + bytes([public[-1] | _BOUND * (self._public_of is not None)])
 
-    def accepts(self, public: bytes) -> bool:
-        """Whether masks can be made with the owner of a key."""
+    def _agreed(self, node: str, public: bytes) -> bytes:
+        agreed = self._pair.agree(public[:-1] + bytes([public[-1] & ~_BOUND]) if public else public)
+        if self._public_of is None:
+            return agreed
+        return agreed + KeyPair(self._secret).agree(self._public_of(node) or b"")
+
+    def accepts(self, public: bytes, node: str = "") -> bool:
+        """Whether masks can be made with a node that has announced this key."""
+        if not public or (public[-1] ^ self.public[-1]) & _BOUND:
+            return False
         try:
-            self._pair.agree(public)
+            self._agreed(node, public)
         except RemoteProtocolError:
             return False
         return True
@@ -70,7 +90,7 @@ class Masks:
         add_mask(self._own(digest, self._boot), sum_P)
         for other, public in roster.items():
             if other != self._node:
-                key = derive(self._pair.agree(public) + digest, b"common mask")
+                key = derive(self._agreed(other, public) + digest, b"common mask")
                 add_mask(key, sum_P, sign=1 if self._node < other else -1)
         return sum_P.tobytes()
 

@@ -291,7 +291,10 @@ def sum_settings(plan: RunPlan, place: NodePlace, *, ways: int) -> SumSettings |
     is_hub = place.node == COORDINATOR
     return SumSettings(
         masks=optional.common_sum.Masks(
-            place.node, place.boot, place.keys.secret if place.keys else place.random(32)
+            place.node,
+            place.boot,
+            place.keys.secret if place.keys else place.random(32),
+            place.keys.public_of if place.keys and plan.config.revision > 2 else None,
         ),
         bytes=plan.sums_bytes,
         most=optional.sums.most_nodes(plan.sums_bytes),

@@ -1,6 +1,7 @@
 """A node's files: checkpoints and resuming from them, sample images, and the privacy ledger."""
 
 import itertools
+from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from os import urandom
@@ -12,8 +13,9 @@ import numpy as np
 from torch import Tensor
 
 from p2pgan import optional
+from p2pgan.compression.formats import numbers, words
 from p2pgan.data.sheets import png_sheet
-from p2pgan.errors import CheckpointError
+from p2pgan.errors import CheckpointError, ConfigError
 from p2pgan.files import Reached, unwatched, write_atomic
 from p2pgan.gan.checkpoint import Checkpoint, Memory, encode, load
 from p2pgan.gan.models import Model
@@ -189,7 +191,7 @@ def _write(folder: Path, iterations: int, png: bytes) -> Path:
 # returns the unused ones.
 
 AHEAD: Final = 200
-"""Iterations that are booked at a time. A node that is killed pays for those that it did not make;
+"""The most iterations booked at a time. A node that is killed pays for those that it did not make;
 each booking waits for the disk."""
 
 NAME: Final = "privacy.json"
@@ -210,19 +212,48 @@ class Ledger:
             CheckpointError: if it cannot be read.
         """
         self._path, self._delta = path, experiment.config.privacy.delta
-        self._price, self._shard = experiment.price, len(experiment.shards[node])
-        self._before = read_ledger(path)
+        self._price, self._shard = experiment.price, experiment.units(node)
+        self._before, self.is_once = read_ledger(path), self._price.is_once
         self._used = self._booked = 0
+        total, budget = experiment.config.iterations, experiment.config.privacy.budget
+        self._budget = budget or self._price.epsilon(self._shard, total) * (1 + 1e-9)
+        self._ahead = min(AHEAD, total // 50)
+        self.left = bisect_right(range(1, 2**40), self._budget, key=self._after)
+        """The iterations that the budget still covers. Without one, it is the cost of the run."""
+
+    def _after(self, iterations: int) -> float:
+        return optional.privacy.epsilon([*self._before, self._spending(iterations)], self._delta)
+
+    def once(self, release: Tensor) -> Tensor:
+        """Returns the statistics that an earlier start has released, or else books and keeps these.
+
+        Raises:
+            CheckpointError: if the earlier ones are lost.
+        """
+        path = self._path.with_name("released.bin")
+        if not self._before:
+            write_atomic(path, words(release), CheckpointError)
+            self.spend(1)
+            self._before, self._used, self._booked = read_ledger(self._path), 0, 0
+        if not path.is_file() or path.stat().st_size != 4 * len(release):
+            message, hint = "the released statistics are lost", "new ones would spend ε again"
+            raise CheckpointError(message=message, at=str(path), hint=hint)
+        return numbers(path.read_bytes())
 
     def spend(self, iterations: int) -> None:
         """Books iterations before they are made.
 
         Raises:
             CheckpointError: if the write fails; unbooked steps must not happen.
+            ConfigError: if the budget does not cover them.
         """
-        self._used += iterations
+        if iterations > self.left:
+            hint = "`--resume` with a larger `privacy.budget` grants more"
+            message = f"the privacy budget of ε = {self._budget:.3g} is spent"
+            raise ConfigError(message=message, at=str(self._path), hint=hint)
+        self._used, self.left = self._used + iterations, self.left - iterations
         if self._used > self._booked:
-            self._book(self._used + AHEAD)
+            self._book(self._used + min(self._ahead, self.left))
 
     def settle(self) -> None:
         """Returns unused bookings; raises as `spend`."""
@@ -232,7 +263,7 @@ class Ledger:
     @property
     def epsilon(self) -> float:
         """ε of all iterations that may have been made."""
-        return optional.privacy.epsilon([*self._before, self._spending(self._used)], self._delta)
+        return self._after(self._used)
 
     def _book(self, iterations: int) -> None:
         entries = [*self._before, self._spending(iterations)]
@@ -249,6 +280,9 @@ def ledger_of(design: RunPlan, node: str, checkpoint: Path) -> Ledger | None:
     Raises:
         CheckpointError: if there is one that cannot be read.
     """
+    if not design.config.privacy.is_on and (path := ledger_beside(checkpoint)).is_file():
+        message = "this node has trained with differential privacy, and cannot go on without"
+        raise CheckpointError(message=message, at=str(path), hint="leave out `privacy.noise=0`")
     if not design.config.privacy.is_on or not isinstance(design, Experiment):
         return None
     return Ledger(design, node, ledger_beside(checkpoint))

@@ -311,8 +311,8 @@ class _Masks:
         found: bytes = self._ask("public", lambda: self._masks.public)
         return found
 
-    def accepts(self, public: bytes) -> bool:
-        found: bool = self._ask("accepts", lambda: self._masks.accepts(public))
+    def accepts(self, public: bytes, node: str = "") -> bool:
+        found: bool = self._ask("accepts", lambda: self._masks.accepts(public, node))
         return found
 
     def key(self, roster: Mapping[str, bytes], boot: str = "") -> bytes:

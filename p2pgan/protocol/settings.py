@@ -197,8 +197,8 @@ class Masks(Protocol):
     def public(self) -> bytes:
         """Our public key."""
 
-    def accepts(self, public: bytes) -> bool:
-        """Whether masks can be made with the owner of a key."""
+    def accepts(self, public: bytes, node: str = "") -> bool:
+        """Whether masks can be made with a node that has announced this key."""
 
     def mask(self, words: bytes, roster: Mapping[str, bytes]) -> bytes:
         """Our words under all masks of a roster."""

@@ -162,6 +162,8 @@ class RunHistory:
         course = [*fids, math.nan] if has_diverged else fids
         floor = real_fid and real_fid * verdict.LEEWAY.get(scorer_of(self.settings), 1)
         trend, tone = verdict.judged(course, floor, is_over=standing != "running")
+        if trend == "failed" and standing != "finished":  # the rest might have sufficed
+            trend, tone = "far", "warn"
         has_sound = bool(sound) and COORDINATOR not in last
         title = verdict.trend_text(trend, is_over=standing != "running", has_sound=has_sound)
         way = " → ".join(map(figure_text, [*fids[:1], *fids[1:][-1:]]))

@@ -145,7 +145,7 @@ def judged(fids: Sequence[float], real_fid: float | None, *, is_over: bool) -> t
     """Returns the trend and its tone. The level counts too: a falling FID may still be far off."""
     tendency = trend(fids, real_fid)
     ratio = fids[-1] / real_fid if fids and real_fid else 0
-    if is_over and ratio > _FAILED and tendency != "diverged":
+    if is_over and ratio > _FAILED and tendency not in ("diverged", "unknown"):
         tendency = "failed"
     elif ratio > FAR_FROM_REAL and tendency == "learning":
         return ("far", "warn") if is_over else ("learning", "")
@@ -158,7 +158,7 @@ def remedy(
     """Returns what to try for a run whose verdict is not good, by its most likely cause."""
     tendency, robust = trend(fids), settings.get("robust")
     if has_attackers and isinstance(robust, Mapping) and robust.get("generator") == "mean":
-        return "attackers take part, so set a robust rule (`robust.generator`)"
+        return "attackers take part: try `gossip` with `--set robust.generator=clipped-gossip`"
     if tendency in ("diverged", "worse"):
         return "`--checkpoint best` has the best networks; a lower `train.learning_rate` may help"
     if settings.get("algorithm") not in _FOR_UNEVEN and are_uneven(shards):

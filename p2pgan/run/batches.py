@@ -18,10 +18,11 @@ from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.batches import BatchSampler, PoissonSampler
 from p2pgan.data.datasets import Dataset, scaled
 from p2pgan.gan.latents import GPU_AT_ONCE, to_device
+from p2pgan.gan.models import is_mixture
 from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import as_inputs
 from p2pgan.run.systems import system_of
-from p2pgan.seeds import stream
+from p2pgan.seeds import NoiseSource, SecretStream, stream
 
 
 class PrivateBatches:
@@ -36,23 +37,30 @@ class PrivateBatches:
         shards: Mapping[str, np.ndarray],
         seed: int,
         device: torch.device,
+        *,
+        is_secret: bool = False,
     ) -> None:
-        """`seed` draws batches and noise; an attacker who guesses it can subtract the noise."""
+        """Unless they are secret, `seed` draws batches and noise, and whoever knows it can
+        subtract the noise."""
         assert config.batch_size is not None
         self._privacy, self._batch = config.privacy, config.batch_size
         self._images = torch.from_numpy(dataset.images).to(device)
         self._labels = torch.from_numpy(dataset.labels).to(device)
         self.streams = [
-            [stream(seed, node, "privacy-batches"), stream(seed, node, "privacy-noise")]
+            []
+            if is_secret
+            else [stream(seed, node, "privacy-batches"), stream(seed, node, "privacy-noise")]
             for node in shards
         ]
-        """Each node's streams of batches and noise. Only simulations, with a public seed, save
-        them."""
-        self.samplers = [
-            PoissonSampler(shard, self._batch, rng)
-            for shard, (rng, _) in zip(shards.values(), self.streams, strict=True)
+        """Each node's seeded streams of batches and noise, which simulations save."""
+        sources: list[Sequence[NoiseSource]] = [
+            pair or [SecretStream()] * 2 for pair in self.streams
         ]
-        self._noise = [noise for _, noise in self.streams]
+        self.samplers = [
+            PoissonSampler(shard, self._batch, rng, dataset.patients_of(shard))
+            for shard, (rng, _) in zip(shards.values(), sources, strict=True)
+        ]
+        self._noise = [noise for _, noise in sources]
 
     def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
         """`count` batches of each of these nodes (by index), as wide as the largest among them."""
@@ -86,6 +94,8 @@ class PrivacyCost:
     """L: discriminator steps of an iteration."""
     is_split: bool
     """Whether they all see the same batch, as in MD-GAN."""
+    is_once: bool = False
+    """Whether the first iteration releases statistics, and later ones cost nothing."""
 
     @classmethod
     def of(cls, config: RunConfig, *, is_split: bool | None = None) -> "PrivacyCost":
@@ -93,7 +103,8 @@ class PrivacyCost:
         assert config.batch_size is not None
         if is_split is None:
             is_split = system_of(config).steps_per_batch > 1
-        return cls(config.privacy, config.batch_size, config.train.discriminator_steps, is_split)
+        steps, is_once = config.train.discriminator_steps, is_mixture(config.model)
+        return cls(config.privacy, config.batch_size, steps, is_split, is_once)
 
     def spending(self, shard: int, iterations: int) -> "optional.privacy.Spending":
         """So many iterations on a shard of so many images.
@@ -101,6 +112,8 @@ class PrivacyCost:
         L steps on one sample tell as much as one with a noise of `σ / √L`: their mean has it.
         """
         noise, rate = self.privacy.noise, self.batch / shard
+        if self.is_once:
+            return optional.privacy.Spending(noise=noise, rate=1.0, steps=min(1, iterations))
         if self.is_split:
             return optional.privacy.Spending(
                 noise=noise / math.sqrt(self.steps), rate=rate, steps=iterations
@@ -114,6 +127,8 @@ class PrivacyCost:
         """σ with which so many iterations cost `privacy.epsilon`."""
         assert self.privacy.epsilon is not None
         rate, delta = self.batch / shard, self.privacy.delta
+        if self.is_once:
+            return optional.privacy.noise_for(self.privacy.epsilon, delta, 1.0, 1)
         if self.is_split:
             found = optional.privacy.noise_for(self.privacy.epsilon, delta, rate, iterations)
             return found * math.sqrt(self.steps)
@@ -123,7 +138,7 @@ class PrivacyCost:
 
 
 def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -> RunConfig:
-    """Replaces `privacy.epsilon`, if it is set, by the noise that achieves it.
+    """Replaces `privacy.epsilon`, if it is set, by the noise that achieves it, and a budget.
 
     Args:
         config: its batch size is resolved.
@@ -135,7 +150,8 @@ def with_noise(config: RunConfig, shard: int, *, is_split: bool | None = None) -
     if config.privacy.epsilon is None:
         return config
     noise = PrivacyCost.of(config, is_split=is_split).noise(shard, config.iterations)
-    privacy = msgspec.structs.replace(config.privacy, noise=noise, epsilon=None)
+    budget = config.privacy.budget or config.privacy.epsilon
+    privacy = msgspec.structs.replace(config.privacy, noise=noise, epsilon=None, budget=budget)
     return msgspec.structs.replace(config, privacy=privacy)
 
 

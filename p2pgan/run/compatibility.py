@@ -52,6 +52,7 @@ _IN_WORDS: Final = {
     "clock=study": "a study",
     "task=single": "a single network",
     "task=sites": "a site model",
+    "task=mixture": "a mixture model",
 }
 _PARENTS: Final = dict.fromkeys(("apart", "own draw", "own mixer"), "average")
 _PARENTS["asynchronous"] = "federated"
@@ -321,6 +322,16 @@ _WRITTEN: Final = (
             "train.optimizer=sgd"),
     Refusal({"swap"}, "swap.moments=travel & train.optimizer=sgd", "`stay`: SGD has no moments",
             "set `swap.moments=stay`", "train.optimizer=sgd"),
+    Refusal(ALL, "privacy.budget & privacy.noise=0 & privacy.epsilon=None & revision>2",
+            "`privacy.epsilon` too: a budget alone does not turn privacy on"),
+    Refusal(ALL, "privacy.epsilon=None & privacy.noise=0 & task=mixture",
+            "an ε, since this model is made of private statistics", beside="model={config.model}"),
+    Refusal(ALL, "algorithm!=gossip-sites|gossip|centralised|standalone & task=mixture",
+            "`gossip-sites`, `gossip`, `centralised` or `standalone`",
+            beside="model={config.model}"),
+    Refusal(ALL, f"train.ema or train.tracking or train.proximal or start_from or {SPARSE} or "
+            "robust.score_gate or attack.kind or final=agree & task=mixture",
+            "`{default}`, since this model is not trained by steps", beside="model={config.model}"),
     Refusal(ALL, "batch_size=1 & task=sites", "2 or more, since images of a batch are compared",
             beside="model={config.model}"),
     Refusal({"federated"}, f"{RULE} & task=sites",

@@ -140,8 +140,11 @@ COMPONENTS: Final = (
     _C("a single network", "task=single", loses="discriminator"),
     _C("a site model", "task=sites", loses="explicit_gradients"),
     # Training.
-    _C("differential privacy", _PRIVATE, needs="private_outputs discriminator explicit_gradients",
-       reads="privacy.delta privacy.clip privacy.budget"),
+    _C("a mixture model", "task=mixture", loses="explicit_gradients individual_updates"),
+    _C("differential privacy", _PRIVATE, needs="private_outputs discriminator",
+       reads="privacy.delta privacy.budget"),
+    _C("DP-SGD", f"{_PRIVATE} & task!=mixture", needs="explicit_gradients", reads="privacy.clip",
+       hint="without a `model`, a private run takes one that supports it"),
     _C("the budget of a fast worker", _PRIVATE, {"asynchronous"}, "common_clock"),
     _C("the relativistic loss", "train.loss=relativistic", needs="local_discriminator"),
     _C("a gradient penalty (`wgan-gp`, `relativistic`)",

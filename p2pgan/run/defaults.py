@@ -33,9 +33,12 @@ from p2pgan.errors import OverlayError
 from p2pgan.gan.checkpoint import about_of
 from p2pgan.gan.models import (
     BUILT_IN,
+    MIXTURE,
+    PROJECTED,
     RESIDUAL,
     fitting_model,
     fitting_site_model,
+    is_mixture,
     is_single,
     is_site_model,
     model,
@@ -170,6 +173,8 @@ def best_settings(
         given |= {"train.learning_rate_g", "train.learning_rate_d"}
     best = {key: value for key, value in _of_start(config).items() if key not in given}
     config = with_settings(config, best)
+    if config.defaults == "best" and shell == "all nodes" and config.privacy.epsilon:
+        best |= _for_privacy(config, given, data_dir)
     if config.defaults == "plain" or (_is_untuned(config) and not is_single(config.model)):
         return best
     sites, held = _surveys(config, data_dir), _held_back(config, shell)
@@ -193,6 +198,46 @@ def best_settings(
         if values and has_its_loss and _conflicts(changed) <= _conflicts(config):
             config, best, traits = changed, best | values, _traits(changed, sites) | fixed
     return best
+
+
+def _for_privacy(config: RunConfig, given: Collection[str], data_dir: Path) -> dict[str, Any]:
+    """The settings of a mixture model; empty if the user's own ask for a GAN, and so for DP-SGD."""
+    of_gans = ("model", "batch_size", "privacy.clip", "train.", "exchange_epochs", "virtual.train")
+    if any(key.startswith(of_gans) and key != "train.conditional" for key in given):
+        return {}
+    sites = [] if is_built_in(config) else _surveys(config, data_dir)
+    shapes = [site.shape for site in sites] or [model(with_model(config).model or "").image_shape]
+    nodes = (
+        len(sites) if kind_of(config.dataset) == SITES else len(system_of(config).overlay().nodes)
+    )
+    slots = 1 if algorithm(config.algorithm).is_pooled else nodes
+    name = f"{fitting_site_model(shapes, config.size).replace(PROJECTED, MIXTURE)}-x{slots}"
+    traits = _traits(config, sites)
+    values = {
+        "model": name,
+        "algorithm": "gossip-sites",
+        "exchange_every": 1,
+        "score.times": 1,
+        "iterations": 1,
+        "train.conditional": not traits.isdisjoint({"built-in data", "class folders"}),
+        **(
+            {"score.scorer": DINO, "score.samples": 256}
+            if traits >= {"own images", "over 16 pixels"}
+            else {}
+        ),
+        **({} if sites and kind_of(config.dataset) != SITES else {"score.all_sites": bool(sites)}),
+    }
+    values = {key: value for key, value in values.items() if key not in given}
+    if not is_mixture(name) or _conflicts(changed := with_settings(config, values)):
+        return {}
+    if algorithm(changed.algorithm).groups and "final" not in given:  # it reaches every node
+        values["final"] = "average"
+    names = (
+        changed.train.conditional
+        and not config.classes
+        and _resolved(_CLASSES, changed, sites, data_dir)
+    )
+    return values | ({"classes": names} if names else {})
 
 
 def with_settings(config: RunConfig, values: Mapping[str, Any]) -> RunConfig:

@@ -21,22 +21,23 @@ from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
-from p2pgan.errors import CheckpointError
+from p2pgan.errors import CheckpointError, DataError
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import PROJECTED
+from p2pgan.gan.models import PROJECTED, is_mixture
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites.groups import Groups
 from p2pgan.gan.sites.task import SiteTask
 from p2pgan.gan.stores import Store, Stores, StoreSettings, origin_of
+from p2pgan.gan.tasks import Task
 from p2pgan.run.batches import PrivacyCost, PrivateBatches, RealBatches, ShardBatches
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.scoring import Scoring
-from p2pgan.seeds import EVERYONE, stream
+from p2pgan.seeds import EVERYONE, SecretStream, stream
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import identity, is_own
 
@@ -56,7 +57,7 @@ class Experiment(RunPlan):
     tests: Mapping[str, np.ndarray] = field(default_factory=dict, kw_only=True)
     """Positions of test images that only one node has; empty: all nodes share them."""
     secret: int | None = field(default=None, repr=False)
-    """Seed of the privacy noise, if peers may know the run's seed; `None`: the run's."""
+    """If set, privacy noise comes from a cryptographic generator, and not from the run's seed."""
     own_classes: tuple[str, ...] = field(default=(), repr=False)
     """Names by label, where images are a node's own or in memory; peers may have others."""
 
@@ -229,10 +230,13 @@ class Experiment(RunPlan):
             task=self._site_task(nodes),
         )
 
-    def _site_task(self, nodes: Sequence[str]) -> SiteTask | None:
+    def _site_task(self, nodes: Sequence[str]) -> Task | None:
         """How these nodes train, if the model is a site model."""
         if (table := self.size_table) is None:
             return None
+        if is_mixture(self.model.name):
+            slots = [table.slot(node) for node in nodes]
+            return optional.mixture_task.MixtureTask(slots, [*map(self._release, nodes)])
         data, seed, backbone = self.lessons, self.config.seed, None
         if self.model.name.startswith(PROJECTED):
             weights = resnet.read_weights(resnet.fetched(resnet.WEIGHTS, self.model.name))
@@ -245,6 +249,32 @@ class Experiment(RunPlan):
         ]
         curves = loss(self.config.train.loss)
         return SiteTask(nodes=nodes, groups=groups, table=table, loss=curves, backbone=backbone)
+
+    def _release(self, node: str) -> Tensor:
+        """Fits a node's mixture to its images, with noise."""
+        data, shard, model = self.lessons, self.shards[node], self.model
+        shape = optional.mixture.MixtureGenerator(
+            *model.image_shape[:2], model.classes, model.sites[1]
+        )
+        _, patients, counts = np.unique(
+            data.patients_of(shard), return_inverse=True, return_counts=True
+        )
+        seeded = stream(self.config.seed, node, "privacy-noise")
+        release = optional.mixture_release.released(
+            shape,
+            data.images[shard],
+            data.labels[shard] * bool(model.classes),
+            1 / counts[patients],
+            self.config.privacy.noise,
+            seeded if self.secret is None else SecretStream(),
+        )
+        if not release.any():
+            raise DataError(
+                message=f"the noise hides every class of `{node}`, with {len(counts):,} images",
+                at="privacy.epsilon",
+                hint="bring more images, allow a larger ε, or `--set train.conditional=false`",
+            )
+        return release
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
         """These nodes' stores of generated images, if they learn from any."""
@@ -285,7 +315,10 @@ class Experiment(RunPlan):
         assert config.batch_size is not None
         if config.privacy.is_on:
             shards = {node: self.shards[node] for node in nodes}
-            return PrivateBatches(config, self.lessons, shards, self._privacy_seed, self.device)
+            is_secret = self.secret is not None
+            return PrivateBatches(
+                config, self.lessons, shards, seed, self.device, is_secret=is_secret
+            )
         samplers = [
             BatchSampler(
                 self.shards[node],
@@ -305,8 +338,11 @@ class Experiment(RunPlan):
         sizes = [self.size_of(each) for each in self.nodes] if node is None else []
         if None in sizes:  # each node keeps its own account
             return None
-        shard = min(map(len, self.shards.values())) if node is None else len(self.shards[node])
-        return self.price.epsilon(shard, iterations)
+        return self.price.epsilon(min(map(self.units, [node] if node else self.shards)), iterations)
+
+    def units(self, node: str) -> int:
+        """How many images or patients a node protects."""
+        return len(np.unique(self.dataset.patients_of(self.shards[node])))
 
     def size_of(self, node: str) -> int | None:
         """The size of a node's shard; `None` if that is private."""

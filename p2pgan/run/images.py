@@ -237,6 +237,9 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
     images, labels = (np.concatenate([getattr(d, part) for d in data]) for part in _TRAINING)
     tests, test_labels = (np.concatenate([getattr(d, part) for d in data]) for part in _TESTS)
     whole = Dataset(SITES, images, labels, tests, test_labels, classes=max(1, len(classes)))
+    if data[0].patients is not None:
+        each = [d.patients_of(np.arange(len(d.images))) * len(data) + n for n, d in enumerate(data)]
+        whole = replace(whole, patients=np.concatenate(each))
     if data[0].targets is not None:
         targets = np.concatenate([d.training_targets for d in data])
         held_out = np.concatenate([d.held_out_targets for d in data])

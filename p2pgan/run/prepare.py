@@ -1,6 +1,8 @@
 """From a configuration to an experiment: everything resolved, checked and read."""
 
+import secrets
 from collections.abc import Sequence
+from contextvars import copy_context
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,12 +14,12 @@ from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
 from p2pgan.config.values import check
-from p2pgan.data.datasets import OWN, kind_of
+from p2pgan.data.datasets import DATASETS, OWN, kind_of
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import USUAL_MODEL, fitting_model, model
+from p2pgan.gan.models import USUAL_MODEL, fitting_model, is_mixture, model
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
@@ -87,7 +89,10 @@ def prepare(
     gather = _from_own if has_own(config) else _from_shared
     if is_coordinator and chosen.has_coordinator:
         gather = _for_coordinator
-    config, overlay, images = gather(config, chosen, data_dir, say)
+    reading = copy_context()
+    if config.privacy.is_on and config.revision > 2:
+        reading.run(optional.decoding.APART.set, True)
+    config, overlay, images = reading.run(gather, config, chosen, data_dir, say)
     config, chosen = with_schedule(config, chosen, overlay)
     pair = model_of(config)
     shards = [training for training, _ in images.sites.values()]
@@ -119,7 +124,18 @@ def prepare(
     if config.privacy.is_on:
         check_privacy(resolved, pair)
         if shards:  # a coordinator without images adds no noise
-            resolved = with_noise(resolved, min(map(len, shards)))
+            units = min(len(np.unique(images.dataset.patients_of(shard))) for shard in shards)
+            check(batch_size <= units, "--batch-size", f"at most {units}, the patients", batch_size)
+            resolved = with_noise(resolved, units)
+    if is_mixture(pair.name):
+        most = pair.sites[1]
+        check(
+            len(overlay.nodes) <= most or chosen.is_pooled,
+            "--nodes",
+            f"at most {most} with `{pair.name}`",
+            len(overlay.nodes),
+        )
+    is_secret = config.privacy.is_on and config.revision > 2 and config.dataset not in DATASETS
     experiment = Experiment(
         resolved,
         chosen,
@@ -130,6 +146,7 @@ def prepare(
         images.whole,
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
+        secret=secrets.randbits(256) if is_secret else None,
     )
     if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)

@@ -28,7 +28,7 @@ from p2pgan.gan.scoring.scorer import Scorer, load_scorer
 from p2pgan.gan.scoring.scores import Reference, Scores, reference, score
 from p2pgan.record import schema
 from p2pgan.run.plan import RunPlan
-from p2pgan.seeds import EVERYONE, stream
+from p2pgan.seeds import EVERYONE, SecretStream, stream
 from p2pgan.types import COORDINATOR, SUMMANDS_MIN, Net
 
 JUDGED_IMAGES = 1000
@@ -188,8 +188,12 @@ class Scoring:
         guard = (
             None if epsilon is None else optional.sums.PrivacyBudget(epsilon, config.privacy.delta)
         )
+        seeded = stream(self.privacy_seed, node, "privacy-sums")
         return optional.sums.sums_of(
-            self.scorer, parts, guard, stream(self.privacy_seed, node, "privacy-sums")
+            self.scorer,
+            parts,
+            guard,
+            seeded if self.privacy_seed == config.seed else SecretStream(),
         )
 
     @cached_property

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Container, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from p2pgan.study.signing import Count, Digest
+from p2pgan.study.signing import COUNT_MAX, Count, Digest
 
 Ballot = tuple[Count, str]
 """A number, and the site that has proposed it."""
@@ -52,7 +52,7 @@ def next_vote(
         return replace(own, value=known, confirmed=known) if known in held else own
     top = max(one.promised for one in votes.values())
     if propose and top[1] != name:
-        top = (top[0] + 1, name)
+        top = (min(top[0] + 1, COUNT_MAX), name)
     own = replace(own, promised=top)
     promised = {site: one for site, one in {**votes, name: own}.items() if one.promised == top}
     value = next((one.value for one in promised.values() if one.accepted == top), "")

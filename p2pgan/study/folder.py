@@ -13,6 +13,8 @@ Entries and invitations are files of their own that are written once, so a comma
 the site runs.
 """
 
+import time
+from collections.abc import Callable
 from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
@@ -148,6 +150,11 @@ class StudyFolder:
         paths = self._path.glob("tickets/[!.]*.json")
         return {path.stem: self.read(f"tickets/{path.name}", Invitation) for path in paths}
 
+    def invited(self, members: Members) -> list[str]:
+        """Returns the names whose tickets can still be used."""
+        names = {one.name for one in self.invitations().values() if time.time() < one.expires_s}
+        return sorted(names - members.admitted.keys())
+
     def save_own(self, replica: Replica) -> None:
         """Writes what the site must never take back."""
         own, result = replica.contributions.get(replica.name), replica.status.vote.value
@@ -156,10 +163,14 @@ class StudyFolder:
             _Own(replica.status, own.parcel() if own else None, replica.results.get(result, b"")),
         )
 
-    def restore(self, replica: Replica) -> Others:
+    def restore(self, replica: Replica, say: Callable[[str], None]) -> Others:
         """Puts back what was saved, and returns the part about the other sites."""
         own = self.read("own.msgpack", _Own, _Own(Status(), None, b""))
-        others = self.read("others.msgpack", Others, Others())
+        try:
+            others = self.read("others.msgpack", Others, Others())
+        except RecordError as error:
+            say(f"warning: {error}; the other sites will send its content again")
+            others = Others()
         replica.statuses[replica.name] = own.status
         replica.results |= {own.status.vote.value: own.result} if own.result else {}
         for parcel in filter(None, (own.parcel, *others.parcels)):

@@ -181,7 +181,7 @@ class Links:
         if keys is None or known is None or known[:2] != keys:  # else our answer was lost
             reasons = {
                 "was used already": known is not None and known.ticket == ticket,
-                "was withdrawn": one.name in members.removed,
+                "was withdrawn": not one.expires_s,
                 "has expired": time.time() > one.expires_s,
                 "comes with a key of another site": any(map(members.name_of, keys or ())),
             }

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from torch import Tensor
 
 from p2pgan.compression.codec import Codec
-from p2pgan.compression.formats import words
+from p2pgan.compression.formats import numbers, words
 from p2pgan.errors import ConfigError, RemoteProtocolError
 from p2pgan.study.agreement import Vote, is_quorum, next_vote
 from p2pgan.study.contributions import Contribution, Parcel, Share, added, is_sound, unpacked
@@ -92,6 +92,7 @@ class Replica:
         save: makes `status` and the site's own contribution durable. It is called before either is
             shown to others, since neither may be taken back after a crash.
         say: takes news for the site's owner.
+        result_values: the size of the generator, if other networks are shared too.
     """
 
     def __init__(
@@ -101,7 +102,9 @@ class Replica:
         codec: Codec,
         save: Callable[[], None],
         say: Callable[[str], None],
+        result_values: int = 0,
     ) -> None:
+        self._result_values = result_values or codec.values
         self.members, self._signer, self.codec = members, signer, codec
         self._save, self._say = save, say
         self.name = members.name_of(signer.key) or ""
@@ -252,7 +255,9 @@ class Replica:
         if letter.parcel is not None:
             self.take_parcel(letter.parcel)
         if letter.result and (digest := digest_of(letter.result)) in self._voted():
-            decoded(letter.result, Result, "result")
+            generator = decoded(letter.result, Result, "result").generator
+            if len(generator) != 4 * self._result_values or not is_sound(numbers(generator)):
+                raise RemoteProtocolError(message="the proposed generator is damaged", at=peer)
             self.results[digest] = letter.result
         if 0 < letter.number < before:
             return (
@@ -314,7 +319,7 @@ class Replica:
         members, present = self.members, self.present(now_s)
         absent = [site for site in members.current if site not in present]
         if not any(self.iterations().values()):
-            missing = members.terms.sites - len(members.removed | members.admitted.keys())
+            missing = max(members.terms.sites - len(members.admitted), 2 - len(members.current))
             parts = [names_text(absent), count_text(missing, "more site") * (missing > 0)]
             if any(parts):
                 return f"waiting for {' and '.join(filter(None, parts))} before the study begins"

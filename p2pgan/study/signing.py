@@ -12,9 +12,11 @@ from p2pgan.errors import ConfigError, RemoteProtocolError
 
 Body = TypeVar("Body")
 
+COUNT_MAX: Final = 2**40
+
 Key = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 Digest = Annotated[str, msgspec.Meta(pattern=r"\A([0-9a-f]{64})?\Z")]
-Count = Annotated[int, msgspec.Meta(ge=0, le=2**40)]
+Count = Annotated[int, msgspec.Meta(ge=0, le=COUNT_MAX)]
 Name = Annotated[str, msgspec.Meta(pattern=r"\A[^\W_][\w.-]{0,31}\Z")]
 Address = Annotated[str, msgspec.Meta(pattern=r"\A(tcp://[\w.:\[\]-]{3,300})?\Z")]
 

@@ -26,7 +26,6 @@ from p2pgan.run.results.best_checkpoint import keep_if_best
 from p2pgan.run.scoring import scores_record
 from p2pgan.run.start import first_record
 from p2pgan.sim.output import with_relative_path
-from p2pgan.study.contributions import is_sound
 from p2pgan.study.folder import Others, StudyFolder
 from p2pgan.study.links import Links
 from p2pgan.study.replica import Replica
@@ -78,8 +77,9 @@ class _Site:
             codec_of(plan),
             lambda: folder.save_own(self._replica),
             self._say,
+            plan.model.generator.size,
         )
-        self._means = Means(plan, folder.restore(self._replica).means)
+        self._means = Means(plan, folder.restore(self._replica, self._say).means)
         checkpoint = folder.directory.checkpoint(self._name)
         self._place = NodePlace(
             node=self._name,
@@ -95,6 +95,8 @@ class _Site:
         """The latest scoring, with its FID and networks, until all sites have scored it."""
         self._scored = (self._replica.status.score or (0,))[0]
         self._state, self._report, self._present = "", dict[str, Any](), {self._name}
+        self._fids: dict[tuple[str, int], float] = {}
+        """The shared scores, by site and number."""
         self._saved_s = self._told_s = -float("inf")
 
     def _say(self, line: str) -> None:
@@ -118,8 +120,9 @@ class _Site:
             with self._lock:
                 replica.start(start_s)
                 address = links.listen()
+                tells = self._folder.site.tells_scores(self._plan.config)
                 replica.declare(
-                    address=address, shares_scores=self._folder.site.tells_scores(self._plan.config)
+                    address=address, shares_scores=tells and self._plan.scoring.can_score
                 )
             if not was_over:
                 self._begin(address)
@@ -133,7 +136,7 @@ class _Site:
             elif not was_over:
                 self._finish(start_s)
             wall_s = time.monotonic() - start_s
-            self._stay(stop)
+            self._stay(stop, float("inf") if was_over else replica.members.terms.wait_s)
             if reason == "finished" and not was_over:  # the best may have changed meanwhile
                 self._sum_up(wall_s)
             self._save_others()
@@ -182,6 +185,12 @@ class _Site:
                     is_gone = "was removed" if site in replica.members.removed else "is offline"
                     self._say(f"`{site}` {'is online' if site in present else is_gone}")
                 self._present = present
+                scores = ((site, one.score) for site, one in replica.statuses.items())
+                self._fids |= {
+                    (site, one[0]): one[1]
+                    for site, one in scores
+                    if one and one[0] <= self._times + 1
+                }
                 self._publish()
 
     def _publish(self) -> None:
@@ -224,12 +233,23 @@ class _Site:
             done = sum(replica.iterations().get(site, 0) for site in current)
             due = min(self._times * done // (config.iterations * len(current)), self._times - 1)
             waiting = self._waiting(now_s) if replica.status.is_done else obstacle
+            if not (self._plan.model.sites or obstacle):
+                waiting = self._in_step(now_s, waiting)
         self._enter(waiting or "training")
         if not obstacle and due > self._scored and "" in self._means.at_last:
             self._candidate = due, *self._score(due, self._generator())
         elif not waiting:
-            self._train(min(left, self._plan.exchange_every))
+            self._train(min(max(0, left) or config.iterations, self._plan.exchange_every))
         return not waiting
+
+    def _in_step(self, now_s: float, waiting: str) -> str:
+        """Returns what to wait for with a model that has no site codes. It forgets whoever does not
+        train, so all sites keep the slowest one's pace until that one is done."""
+        replica, present = self._replica, self._replica.present(now_s)
+        busy = {site for site in present if not replica.statuses[site].is_done}
+        if not busy or (waiting and self._plan.config.privacy.is_on):  # the budget is spent
+            return waiting
+        return "training" if busy - self._trainer.active(replica, present) else ""
 
     @property
     def _times(self) -> int:
@@ -338,9 +358,9 @@ class _Site:
         spent = plan.epsilon(made, self._name)
         self._record(scores_record(measured, None, iterations=made, epsilon=spent, round_=round_))
         self._say(f"FID for this site's images: {figure_text(measured.fid)}")
-        if self._replica.status.shares_scores and 0 <= measured.fid < 1e15:
+        if self._replica.status.shares_scores:
             with self._lock:
-                self._replica.declare(score=(number, measured.fid))
+                self._replica.declare(score=(number, max(0, min(1e15, measured.fid))))
         return measured.fid, replace(self._networks(generator_P), kept={}, state=b"")
 
     def _judge_candidate(self) -> None:
@@ -348,11 +368,13 @@ class _Site:
         if self._candidate is None:
             return
         (number, own, networks), replica = self._candidate, self._replica
-        others = [replica.statuses[site] for site in self._present - {self._name}]
-        scores = [one.score for one in others if one.shares_scores and one.round]
-        if all(score is not None and score[0] >= number for score in scores):
+        others = {site: replica.statuses[site] for site in self._present - {self._name}}
+        scores = [one.score for one in others.values() if one.shares_scores and one.round]
+        if all(score is not None and score[0] >= number for score in scores) and all(
+            (site, one.score[0]) in self._fids for site, one in others.items() if one.score
+        ):
             self._candidate = None
-            fids = [score[1] for score in scores if score is not None]
+            fids = [self._fids[site, number] for site in others if (site, number) in self._fids]
             if (fid := mean_fid(fids if own is None else [own, *fids])) is not None:
                 keep_if_best(self._plan, self._place.checkpoint, networks, fid)
                 self._patience.note(fid)
@@ -360,18 +382,17 @@ class _Site:
     def _finish(self, start_s: float) -> None:
         result, plan = self._replica.result, self._plan
         assert result is not None
-        is_whole = len(result.generator) == 4 * plan.model.generator.size
-        if not is_whole or not is_sound(generator_P := numbers(result.generator)):
-            raise RemoteProtocolError(message="the agreed generator is damaged", at="result")
+        generator_P = numbers(result.generator)
         self._enter("scoring the result")
         self._candidate = self._times + 1, *self._score(self._times + 1, generator_P)
         self._save(generator_P)
-        total, early = plan.config.iterations, plan.config.score.patience
+        total, statuses = plan.config.iterations, self._replica.statuses
+        stopped_early = {site for site, one in statuses.items() if one.is_done and one.round}
         made = {site: result.iterations.get(site, 0) for site in self._replica.members.current}
         lacks = [
             f"`{site}` has contributed only {count:,} of {total:,} iterations"
             for site, count in made.items()
-            if count < (1 if early else total)
+            if count < total and site not in stopped_early
         ]
         for line in lacks:
             self._say(f"warning: {line}")
@@ -382,9 +403,9 @@ class _Site:
         directory = self._folder.directory
         directory.write_summary(sum_up(self._plan, directory, wall_s=wall_s, interrupted=False))
 
-    def _stay(self, stop: threading.Event) -> None:
-        """Offers the result until all members have it, or none has asked for a while."""
-        replica, end_s = self._replica, time.monotonic() + self._replica.members.terms.wait_s
+    def _stay(self, stop: threading.Event, wait_s: float) -> None:
+        """Offers the result until all members and invited sites have it, for at most `wait_s`."""
+        replica, end_s = self._replica, time.monotonic() + wait_s
         while replica.status.vote.confirmed and not stop.wait(_TICK_S):
             with self._lock:
                 self._check()
@@ -392,6 +413,7 @@ class _Site:
                 self._publish()
             rows = self._report["members"]
             missing = [one["name"] for one in rows if not (one["confirmed"] or one["is_removed"])]
+            missing += self._folder.invited(replica.members)
             is_scoring = self._candidate is not None
             if missing:
                 self._enter(f"finished; offering the result to {names_text(missing)}")

@@ -84,8 +84,9 @@ class SiteTrainer:
         own = replica.round_of(self._node)
         for site in present:
             if self._news.get(site, (None,))[0] != (theirs := replica.round_of(site)):
-                self._news[site] = theirs, own + 1.5 * max(1, own / max(1, theirs))
-        busy = {site for site in present if not replica.statuses[site].is_done}
+                pace = max(1, own / max(1, theirs)) if self._plan.model.sites else 1
+                self._news[site] = theirs, own + 1.5 * pace
+        busy = {s for s in present if not (replica.statuses[s].is_done and self._plan.model.sites)}
         return {self._node, *(site for site in busy if own <= self._news[site][1])}
 
     def train(

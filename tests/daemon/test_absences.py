@@ -42,7 +42,7 @@ def test_a_neighbor_that_never_came_spoils_the_result():
         ({"lost_at": 75, "heard": 75}, True, False),
         ({"lost_at": 60, "heard": 60}, True, True),
         ({"lost_at": 60, "heard": 100}, True, False),
-        ({"lost_at": 60, "heard": 60, "is_back": True}, False, False),
+        ({"lost_at": 60, "heard": 60, "is_back": True}, True, False),
     ],
 )
 def test_a_neighbor_that_left(story, is_warned, is_spoiled):

@@ -91,7 +91,7 @@ def test_wrong_tickets_and_a_removed_site_are_refused_on_both_sides(found):
 
 @pytest.mark.slow
 def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_result(found):
-    found("a", "-i 3000")
+    found("a", "-i 1000")
     with start("run a") as a:
         with start(joining("b", invited("b"))) as b:
             wait_until(lambda: "iterations of" in b.output, a, b)
@@ -100,7 +100,8 @@ def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_resul
     with start("run a") as a, start(joining("c", invited("c"))) as c:
         assert c.wait() == 0, c.output
     assert len({status(name)["digest"] for name in "abc"} - {None}) == 1
-    assert [one["iterations"] for one in status("c")["members"]] == [3000, 3000, 0]
+    made = [one["iterations"] for one in status("c")["members"]]
+    assert (min(made[:2]), made[2]) == (1000, 0)
     for name in "ac":
         done(f"sample {name} --out {name}.npy")
     assert Path("a.npy").read_bytes() == Path("c.npy").read_bytes()

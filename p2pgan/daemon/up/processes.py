@@ -29,6 +29,7 @@ from p2pgan.node.roles import whole_overlay
 from p2pgan.record.reader import Follower, in_time
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.schema import NodeStarted, NodeStopped, Record, RoundFinished, Scores
+from p2pgan.record.scores import mean_fid
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.images import place_of
 from p2pgan.run.own_code.loading import sources_of
@@ -384,7 +385,8 @@ class NodeProcesses:
         return error or f"ended with exit status {code}"
 
     def _progress(self) -> Progress:
-        scores = [child.scores for child in self.children if child.scores is not None]
+        honest = [child for child in self.children if child.node not in self.experiment.attackers]
+        scores = [child.scores for child in honest if child.scores is not None]
         system = self.experiment.system
         counted = [child for child in self.children if system.is_owner(child.node)]
         living = [child for child in counted if not child.is_over]
@@ -395,9 +397,9 @@ class NodeProcesses:
             iterations_total=self.experiment.config.iterations * len(counted),
             ready=sum(child.is_up for child in self.children),
             nodes=len(self.children),
-            fid=_mean([score.fid for score in scores]),
-            ms=_mean([score.ms for score in scores]),
-            latest=[child.scores for child in counted if child.scores and child.is_up],
+            fid=mean_fid(score.fid for score in scores if score.fid is not None),
+            ms=mean_fid(score.ms for score in scores if score.ms is not None),
+            latest=[one.scores for one in honest if one in counted and one.scores and one.is_up],
             scorings=self._take_scorings(living),
             iterations_each=total,
             left_s=max((left_s for left_s in lefts_s if left_s is not None), default=None),
@@ -488,8 +490,3 @@ def _signal(child: Child, number: signal.Signals) -> None:
     if process is not None and process.pid is not None and process.exitcode is None:
         with suppress(ProcessLookupError):
             os.kill(process.pid, number)
-
-
-def _mean(values: Sequence[float | None]) -> float | None:
-    numbers = [value for value in values if value is not None]
-    return sum(numbers) / len(numbers) if numbers else None

@@ -16,7 +16,7 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from p2pgan.data.images.decode import WHITES
+from p2pgan.data.images.decode import APART, WHITES
 from p2pgan.data.images.tree import TESTS, TRAINING
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
@@ -179,8 +179,10 @@ def ends_of(array: npt.NDArray[Any], at: str) -> tuple[float, float]:
 def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) -> ImagesU8:
     """Values of any usual range as `0 … 255`."""
     offset, white = range_of(lowest, highest, is_float=array.dtype.kind == "f", at=at)
-    if array.dtype == np.uint8 and white == WHITES[0]:
+    if array.dtype == np.uint8 and (white == WHITES[0] or APART.get()):
         return np.ascontiguousarray(array)
+    if APART.get() and len(array) > 1 and array.dtype.kind != "f":
+        return np.concatenate([as_bytes(one, *ends_of(one, at), at) for one in array[:, None]])
     pixels = np.empty(array.shape, dtype=np.uint8)
     step = max(1, _AT_ONCE // array[0].size)
     for first in range(0, len(array), step):

@@ -4,6 +4,7 @@ import hashlib
 import io
 from collections.abc import Iterator
 from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final
@@ -33,6 +34,9 @@ OVERSHOOT: Final = 0.1
 OUTLIER_SHARE: Final = 0.05
 OUTLIER_FACTOR: Final = 8
 """That share of images (at least one) keeps its own white if it exceeds the rest by this factor."""
+
+APART: Final[ContextVar[bool]] = ContextVar("apart", default=False)
+"""Whether each image is read without regard to the others, as differential privacy needs."""
 
 Whites = npt.NDArray[np.int64]
 Flags = npt.NDArray[np.bool_]
@@ -69,7 +73,7 @@ def evened(pixels: ImagesU8, whites: Whites, negatives: Flags, floats: Flags) ->
     units = floats & (whites == 1)
     scaled = floats & ~units if 4 * units.sum() >= floats.sum() else floats
     for group in ((whites > 0) & ~floats, scaled):
-        if group.any():
+        if group.any() and not APART.get():
             common[group] = np.maximum(whites[group], _common(whites[group]))
     for place in np.flatnonzero((whites < common) | negatives).tolist():
         levels = pixels[place] * (whites[place] / common[place])

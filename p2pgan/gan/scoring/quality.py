@@ -36,6 +36,16 @@ TOO_MANY: Final = 0.05
 learned its images by heart, or more, and none of others (`docs/guides/generators.md`)."""
 
 
+_DUPLICATE: Final = 0.15
+"""Share of the usual distance below which a test image is a near-duplicate."""
+
+
+def are_held_out(tests_M: Tensor) -> Tensor:
+    """Tells test images from near-duplicates of training images, by their distances to those. A few
+    duplicates would make the threshold so low that no copy is found."""
+    return tests_M >= _DUPLICATE * tests_M.quantile(0.9)
+
+
 @dataclass(frozen=True)
 class Copies:
     """What a comparison with training images has found."""
@@ -55,10 +65,9 @@ class Copies:
     def of(cls, generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
         """By the distances of generated and of test images to the nearest of `training` images.
 
-        A test image that is a training image too is not held out, and left out while there are
-        others: with a few of them the threshold would be 0, and no copy would be found.
+        Test images that are near-duplicates of training images are left out.
         """
-        held_out = tests_M[tests_M > 0] if tests_M.any() else tests_M
+        held_out = tests_M[are_held_out(tests_M)]
         threshold = float(held_out.quantile(NEAR))
         near = int((generated_K < threshold).sum())
         return cls(len(generated_K), near, training, len(held_out), threshold)

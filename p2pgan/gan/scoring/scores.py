@@ -16,6 +16,7 @@ from torch import Tensor
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.scoring.scorer import Scorer
+from p2pgan.seeds import NoiseSource
 
 # --------------------------------------------------------------------------------------------------
 # FID to real data whose statistics have noise that privacy has asked for.
@@ -40,10 +41,10 @@ class Noise(NamedTuple):
     """On the diagonal; elsewhere it is less by `√2`."""
 
 
-def symmetric(features: int, rng: np.random.Generator) -> Tensor:
+def symmetric(features: int, rng: NoiseSource) -> Tensor:
     """Normal noise `(F, F)` of variance 1 on the diagonal and 1/2 beside it."""
-    above_FF = torch.from_numpy(rng.normal(size=(features, features))).triu(1) / 2**0.5
-    return above_FF + above_FF.mT + torch.diag(torch.from_numpy(rng.normal(size=features)))
+    above_FF = torch.from_numpy(rng.standard_normal((features, features))).triu(1) / 2**0.5
+    return above_FF + above_FF.mT + torch.diag(torch.from_numpy(rng.standard_normal(features)))
 
 
 def distance_to_noisy(

@@ -19,6 +19,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.privacy import noise_for
 from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Noise, Reference, activations, symmetric
+from p2pgan.seeds import NoiseSource
 
 WORD: Final = np.dtype("<u8")
 """A sum as it travels: whole steps modulo 2⁶⁴, in which masks cancel to the last bit."""
@@ -131,7 +132,7 @@ class Sums:
         return cls(count, values_P[HEAD : HEAD + features], products_FF, *noise)
 
 
-def noisy(features_KF: Tensor, reach: float, sigma: float, rng: np.random.Generator) -> Sums:
+def noisy(features_KF: Tensor, reach: float, sigma: float, rng: NoiseSource) -> Sums:
     """Sums that tell little of whether any one image is among them: the Gaussian mechanism.
 
     Each image adds a vector to them, of its count, its features and their products in units of the
@@ -148,8 +149,8 @@ def noisy(features_KF: Tensor, reach: float, sigma: float, rng: np.random.Genera
     sums = Sums.of(features_KF.double() * (reach / lengths_K1.clamp(min=reach)))
     size, scale = features_KF.shape[1], sigma * SENSITIVITY
     return Sums(
-        sums.count + scale / COUNT_WEIGHT * float(rng.normal()),
-        sums.sum_F + scale * reach * torch.from_numpy(rng.normal(size=size)),
+        sums.count + scale / COUNT_WEIGHT * float(rng.standard_normal(1)[0]),
+        sums.sum_F + scale * reach * torch.from_numpy(rng.standard_normal(size)),
         sums.products_FF + scale * reach**2 * symmetric(size, rng),
         noise_sum=(scale * reach) ** 2,
         noise_products=(scale * reach**2) ** 2 / NOISE_UNIT,
@@ -224,7 +225,7 @@ def sums_of(
     scorer: Scorer,
     parts: Iterator[Tensor],
     guard: PrivacyBudget | None = None,
-    rng: np.random.Generator | None = None,
+    rng: NoiseSource | None = None,
 ) -> bytes:
     """Encoded statistics of batches of images in [-1, 1]; with a `guard`, noised by a secret
     `rng`."""

@@ -113,16 +113,16 @@ class SizeTable:
     @classmethod
     def of(cls, shape: tuple[int, ...], nodes: Iterable[str], *, is_trusting: bool) -> "SizeTable":
         """Gives each node the slot of its id's hash, or the next free one while there is any."""
-        slots, free = dict[str, int](), set(range(SiteGenerator.SLOTS))
+        slots, free = dict[str, int](), set(range(shape[1]))
         for node in nodes:
-            slots[node] = _hashed(node)
+            slots[node] = _hashed(node) % shape[1]
             while free and slots[node] not in free:
-                slots[node] = (slots[node] + 1) % SiteGenerator.SLOTS
+                slots[node] = (slots[node] + 1) % shape[1]
             free.discard(slots[node])
         return cls(shape, slots, is_trusting)
 
     def slot(self, node: str) -> int:
-        return self.slots.get(node, _hashed(node))
+        return self.slots.get(node, _hashed(node) % self.shape[1])
 
     def view(self, vector: Tensor) -> Tensor:
         """The table `(K, S, J)` of a generator's vector, sharing its memory."""

@@ -234,7 +234,12 @@ def _style() -> dict[str, str]:
     return {"style": sheet, "policy": policy + "form-action 'none'"}
 
 
-def _template() -> jinja2.Template:
+def filled(name: str, **values: Any) -> str:
+    """Returns another page in the report's style."""
+    return _template(name).render(**values, **_style())
+
+
+def _template(name: str = "report.html") -> jinja2.Template:
     environment = jinja2.Environment(
         loader=jinja2.PackageLoader("p2pgan.inspect.report"),
         autoescape=True,
@@ -250,7 +255,7 @@ def _template() -> jinja2.Template:
         "figure": figure_text,
         "marked": marked,
     }
-    return environment.get_template("report.html")
+    return environment.get_template(name)
 
 
 def marked(text: str) -> Markup:

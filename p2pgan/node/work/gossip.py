@@ -13,6 +13,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from p2pgan import optional
 from p2pgan.compression.formats import words
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import Checkpoint, Memory, to_bytes, to_tensor
@@ -34,6 +35,7 @@ from p2pgan.record.schema import Recognition
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.run.round import Round
+from p2pgan.text.notes import note
 from p2pgan.types import NETS, Net
 
 
@@ -127,20 +129,32 @@ class CohortWork(ScoredWork):
         self._is_published = False
         """Whether the scored generator has replaced the trained one, for the last step."""
         self._ledger = ledger_of(experiment, seat.node, seat.checkpoint)
+        self._losses, task = (math.nan, math.nan), getattr(self._cohort, "task", None)
+        if self._ledger is not None and self._ledger.is_once:
+            assert isinstance(task, optional.mixture_task.MixtureTask)
+            task.releases[self._index] = self._ledger.once(task.releases[self._index])
         if seat.resumption is not None:
             self.restore(seat.resumption.checkpoint, seat.resumption.kept)
 
     def train(self, iterations: int) -> tuple[float, float]:
         if self.is_idle:
             self._iterations += iterations
-            return math.nan, math.nan
+            return self._losses
         self.begin(iterations)
-        return self.trained(iterations, self._cohort.train(iterations, [self._index]))
+        self._losses = self.trained(iterations, self._cohort.train(iterations, [self._index]))
+        return self._losses
 
     @property
     def is_idle(self) -> bool:
-        """Whether the node only pretends to train."""
-        return self._node in self._experiment.idle
+        """Whether the node only pretends to train, or its privacy budget covers no more round."""
+        plan, ledger = self._experiment, self._ledger
+        rest = plan.exchange_every - self._played
+        if 0 < (left := plan.config.iterations - self._iterations) < rest:
+            rest = left
+        is_spent = ledger is not None and not ledger.is_once and ledger.left < rest
+        if is_spent:
+            note("the privacy budget is spent, so this node only passes networks on", self._node)
+        return is_spent or self._node in plan.idle
 
     def begin(self, iterations: int) -> None:
         """Prepares for iterations that lie within one round."""
@@ -148,7 +162,7 @@ class CohortWork(ScoredWork):
         assert played + iterations <= every, "an exchange within a call"
         if not played:
             self._round.start(self._iterations // every, [self._index] if self._iterations else [])
-        if self._ledger is not None:
+        if self._ledger is not None and not self._ledger.is_once:
             self._ledger.spend(iterations)
 
     @property

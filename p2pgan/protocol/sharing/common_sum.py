@@ -244,7 +244,7 @@ class CommonSum:
             is_other = is_rumor and known.public != row.public and not row.key
             is_news = row.number > known.number and not known.key and not is_other
         is_new_key = row.public and (known is None or known.public != row.public)
-        if not is_news or (is_new_key and not self._settings.masks.accepts(row.public)):
+        if not is_news or (is_new_key and not self._settings.masks.accepts(row.public, row.node)):
             return False
         self._rows[row.node] = row
         return True

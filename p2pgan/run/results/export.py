@@ -1,28 +1,35 @@
 """Exports of a run: a generator with its metadata, or a folder of generated images."""
 
+import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 import numpy as np
+from torch import Tensor
 
 from p2pgan import __version__
+from p2pgan.compression.formats import words
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import worded
-from p2pgan.data.datasets import OWN, Dataset, kind_of
+from p2pgan.data.datasets import DATASETS, OWN, Dataset, kind_of
 from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import DataError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
+from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.gan.sampler import Sampler, Shares, even_shares
 from p2pgan.gan.scoring.quality import Copies
-from p2pgan.record.rundir import to_json
+from p2pgan.record.rundir import records_of, to_json
+from p2pgan.record.schema import Scores
 from p2pgan.run.images import Say, has_own, own_images, shared_images
+from p2pgan.run.privacy_notice import NOT_COVERED
 from p2pgan.run.results.best_node import ChosenNode
 from p2pgan.run.results.saved import Run
 
@@ -136,6 +143,14 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "usage": usage(generator, Path(out.name), note=note).splitlines(),
         "p2pgan": __version__,
     }
+    about |= {"digest": digest_of(checkpoint.generator), "privacy": privacy_of(run), "audit": None}
+    with suppress(OSError, msgspec.DecodeError):
+        audited = msgspec.json.decode(
+            run.file(taken.node).with_name("audit.json").read_bytes(), type=dict
+        )
+        about["audit"] = audited if audited.get("digest") == about["digest"] else None
+    if config.privacy.is_on:  # these were measured on real images, without noise
+        about |= {"scores": None, "copies": None}
     if run.study is not None:
         is_result = run.kept == "last" and run.directory.summary.is_file()
         shown = ("name", "iterations", "share", "fid", "confirmed", "is_removed")
@@ -149,6 +164,36 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         about |= {"input_shape": about.pop("image_shape"), "classes": config.classes}
         about = worded(about, config.scorer)
     return Export(encode(generator, out.suffix, to_json(about)), usage(generator, out, note=note))
+
+
+def digest_of(generator_P: Tensor) -> str:
+    """Returns the SHA-256 of a generator's values, by which studies and audits name it."""
+    return hashlib.sha256(words(generator_P)).hexdigest()
+
+
+def privacy_of(run: Run) -> dict[str, Any] | None:
+    """Returns the guarantee of the nodes in this run directory; `None` if there is none."""
+    privacy, ledgers = run.config.privacy, run.directory.path.glob("nodes/*/privacy.json")
+    if not privacy.is_on:
+        return None
+    books = [msgspec.json.decode(path.read_bytes(), type=list[Spending]) for path in ledgers]
+    spent = [epsilon(book, privacy.delta) for book in books]
+    if not spent:
+        bodies = (record.body for record in records_of(run.directory))
+        spent = [one.epsilon for one in bodies if isinstance(one, Scores) and one.epsilon]
+        with suppress(RecordError, KeyError, TypeError):
+            spent.append(run.directory.read_summary()["privacy"]["epsilon"])
+    not_covered = [*NOT_COVERED, "the images of sites that run elsewhere, which choose their own ε"]
+    if run.config.dataset in DATASETS or run.config.revision < 3:
+        not_covered.append("anyone who knows the seed of a simulation, which has drawn its noise")
+    return {
+        "epsilon": max(spent, default=privacy.budget),
+        "delta": privacy.delta,
+        "unit": "image"
+        if run.config.site.together == "none" or run.config.revision < 3
+        else "patient",
+        "not_covered": not_covered,
+    }
 
 
 def training_images(

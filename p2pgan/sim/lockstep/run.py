@@ -237,6 +237,8 @@ class _Run:
         )
 
         def write() -> str:
+            if simulation.records is not None:  # the verdict is read from the log
+                simulation.records.flush()
             result = summary(simulation.directory, simulation.experiment, outcome)
             if simulation.patience.is_over and simulation.round < simulation.experiment.rounds:
                 waited = count_text(simulation.patience.waited, "score")

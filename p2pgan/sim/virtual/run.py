@@ -547,7 +547,8 @@ class VirtualRun:
         if isinstance(body, schema.RoundFinished):
             self._made[node] = body.iterations
         elif isinstance(body, schema.Scores):
-            self._scores[node] = self._latest[node] = body
+            if node not in self.design.attackers:
+                self._scores[node] = self._latest[node] = body
             if node == COORDINATOR:
                 self._is_scored = True
                 self.records.flush()

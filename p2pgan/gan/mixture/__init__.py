@@ -1,0 +1,1 @@
+"""The private default: a mixture of Gaussians per class, from statistics that are released once."""

@@ -1,0 +1,210 @@
+"""Fits a site's mixture to noisy sums over its images. Nothing else reads the images.
+
+Every sum is a Gaussian mechanism, and they compose into one whose noise is σ times its sensitivity
+(Dong et al. 2022): a sum with the share `s` of the budget gets `σ / √s`. An image is in one class
+and one cluster, so classes and clusters cost nothing extra. The images of a patient have weights
+that add up to 1, and so count as one image. Each radius, basis and cluster comes from earlier sums.
+
+Shape letters: M images, D values, R axes, J clusters.
+"""
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+import torch
+
+from p2pgan.gan.mixture.generator import MixtureGenerator
+from p2pgan.pixels import ImagesU8, to_float
+from p2pgan.seeds import NoiseSource
+
+Floats = npt.NDArray[np.float64]
+
+SIZE_UNIT: Final = 10_000
+"""Images that count as 1 in the table, which keeps its values as small as weights."""
+
+_COUNT, _RADIUS, _GREYS = 0.02, 0.006, 0.03
+"""Shares of the budget; those of means and covariances depend on the number of clusters."""
+
+_RADII: Final = 2 * 2.0 ** (np.arange(-27, 1) / 4)
+_CLUSTER_NEEDS: Final = 150
+"""Images of a cluster, in units of σ."""
+
+_AXES, _CLUSTER_AXES, _LLOYD_STEPS = 40, 12, 3
+_WIDER: Final = 2.0
+"""Factor of the variances, which clipping at the median has narrowed."""
+
+
+@dataclass
+class _Sums:
+    """Noisy sums over the weighted images of one class, and the budget that they have left."""
+
+    weights_M: Floats
+    sigma: float
+    noise: NoiseSource
+    left: float = 1.0
+
+    def noisy(self, exact: Floats, reach: float, share: float) -> tuple[Floats, float]:
+        """Returns sums that one image changes by at most `reach`, and their noise's deviation."""
+        self.left -= share
+        assert self.left >= 0, "the shares of the budget add up to more than 1"
+        deviation = self.sigma * reach / math.sqrt(share)
+        return exact + deviation * self.noise.standard_normal(exact.shape), deviation
+
+    def radius(self, x_MD: Floats, quantile: float) -> float:
+        """Returns about the length that this share of the rows has at most."""
+        bins_M = np.searchsorted(_RADII[:-1], np.linalg.norm(x_MD, axis=1))
+        counts, deviation = self.noisy(
+            np.bincount(bins_M, self.weights_M, len(_RADII)).astype(float), 1, _RADIUS
+        )
+        below = (counts * (counts > 2 * deviation)).cumsum()
+        return float(_RADII[np.searchsorted(below, quantile * below[-1])]) if below[-1] else 0.6
+
+    def total(self, x_MD: Floats, radius: float, share: float) -> tuple[Floats, float]:
+        """Returns the sum of the clipped rows."""
+        return self.noisy(self.weights_M @ _clipped(x_MD, radius), radius, share)
+
+    def means(
+        self, x_MD: Floats, in_MJ: Floats, radius: float, share: float
+    ) -> tuple[Floats, Floats]:
+        """Returns the mean and the count of each cluster; the count is 0 if noise explains it."""
+        unit = 0.35 * radius
+        rows_MD = np.c_[_clipped(x_MD, radius), np.full(len(x_MD), unit)]
+        sums, deviation = self.noisy(
+            (in_MJ.T * self.weights_M) @ rows_MD, math.hypot(radius, unit), share
+        )
+        counts_J, least = sums[:, -1] / unit, 3 * deviation / unit
+        return sums[:, :-1] / counts_J.clip(least)[:, None], counts_J * (counts_J > least)
+
+    def covariances(
+        self, x_MD: Floats, in_MJ: Floats, counts_J: Floats, radius: float, share: float
+    ) -> Iterator[tuple[Floats, Floats, float]]:
+        """Yields each cluster's variances, falling, their axes, and the variance of pure noise."""
+        x_MD = _clipped(x_MD, radius)
+        exact = np.stack([(x_MD.T * (own_M * self.weights_M)) @ x_MD for own_M in in_MJ.T])
+        sums, deviation = self.noisy(exact, radius**2, share)
+        for sum_DD, count in zip(sums, counts_J.clip(1), strict=True):
+            variances, axes = np.linalg.eigh((sum_DD + sum_DD.T) / (2 * count))
+            yield variances[::-1], axes[:, ::-1], deviation / count * math.sqrt(2 * len(axes))
+
+
+def _clipped(x_MD: Floats, radius: float) -> Floats:
+    clipped: Floats = x_MD * (radius / np.linalg.norm(x_MD, axis=1, keepdims=True).clip(radius))
+    return clipped
+
+
+def _denoised(variances: Floats, floor: float) -> Floats:
+    """Shrinks the eigenvalues of a noisy matrix by as much as noise has raised them and turned
+    their axes (Gavish and Donoho 2017). Those near the noise's own become 0."""
+    return np.where(variances > 1.05 * floor, np.sqrt(abs(variances**2 - floor**2)), 0)
+
+
+def released(
+    shape: MixtureGenerator,
+    images: ImagesU8,
+    labels_M: npt.NDArray[np.int64],
+    weights_M: Floats,
+    sigma: float,
+    noise: NoiseSource,
+) -> torch.Tensor:
+    """Returns a site's part of the table. It is empty if noise explains the count of each class."""
+    classes = shape.parts[0]
+    sums = [_Sums(weights_M[labels_M == label], sigma, noise) for label in range(classes)]
+    counts = np.array([one.noisy(one.weights_M.sum()[None], 1, _COUNT)[0][0] for one in sums])
+    counts *= counts > 3.5 * sigma / math.sqrt(_COUNT)
+    spare, table = shape.rows - np.count_nonzero(counts), []
+    for label in np.flatnonzero(counts):
+        own, count = images[labels_M == label], counts[label]
+        clusters = int(min(count / sigma / _CLUSTER_NEEDS, 1 + spare * count / counts.sum()))
+        rows = [*_components(shape, own, sums[label], count, clusters if clusters > 2 else 1)]
+        knots = _knots(shape, own, sums[label], rows) if rows else np.zeros(0)
+        for size, mean, factors in rows:
+            sizes_K = np.eye(classes)[label] * count * size / sum(row[0] for row in rows)
+            table.append(np.r_[1, sizes_K / SIZE_UNIT, mean, factors, knots])
+    table += [np.zeros(1 + sum(shape.parts))] * (shape.rows - len(table))
+    return torch.from_numpy(np.concatenate(table)).float()
+
+
+def _components(
+    shape: MixtureGenerator, images: ImagesU8, sums: _Sums, count: float, clusters: int
+) -> Iterator[tuple[float, Floats, Floats]]:
+    """Yields the size, the mean and the factors of each cluster of one class."""
+    waves, channels = shape.waves(shape.fine, torch.device("cpu")).numpy(), shape.channels
+    parts = (
+        waves @ to_float(part) @ waves.T for part in np.split(images, range(256, len(images), 256))
+    )
+    x_MD = np.concatenate([*parts], dtype=float).reshape(len(images), shape.parts[1])
+    x_MD /= shape.side * math.sqrt(channels)  # a row's length is at most 1
+    down, across = np.indices((channels, shape.fine, shape.fine))[1:].reshape(2, -1)
+    bands_D = np.hypot(down, across).round().astype(int)
+    is_low_D = bands_D < min(shape.coarse, 0.75 * math.sqrt(count / sums.sigma))
+    of_mean, of_spread = (0.35, 0.58) if clusters == 1 else (0.1, 0.28)
+    mean_D = sums.total(x_MD, 1, of_mean / 5)[0] / count * is_low_D
+    shift_D, deviation = sums.total(x_MD - mean_D, sums.radius(x_MD - mean_D, 0.9), of_mean * 0.8)
+    mean_D += shift_D / count
+    power_D = (np.bincount(bands_D, mean_D**2) / np.bincount(bands_D))[bands_D]
+    mean_D *= (1 - (deviation / count) ** 2 / power_D).clip(0)  # a Wiener filter
+    x_MD = (x_MD - mean_D)[:, is_low_D]
+    radius, everyone = sums.radius(x_MD, 0.5), np.ones((len(x_MD), 1))
+    ((variances, axes, floor),) = sums.covariances(
+        x_MD, everyone, np.array([count]), radius, of_spread
+    )
+    found = [(count, np.zeros(len(axes)), axes * np.sqrt(_denoised(variances, floor)))]
+    if clusters > 1:
+        axes = axes[:, : min(_AXES, np.count_nonzero(variances > 0.8 * floor) + 4)]
+        inner = _clusters(x_MD @ axes, variances[: axes.shape[1]].clip(0), radius, sums, clusters)
+        found = [(size, axes @ centre, axes @ factors) for size, centre, factors in inner] or found
+    for size, centre, factors in found:
+        moved_D, wide_RD = mean_D.copy(), np.zeros((shape.NOISE, len(mean_D)))
+        moved_D[is_low_D] += centre
+        wide_RD[: factors.shape[1], is_low_D] = factors.T[: shape.NOISE] * math.sqrt(_WIDER)
+        yield size, moved_D, wide_RD[:, np.maximum(down, across) < shape.coarse].ravel()
+
+
+def _clusters(
+    x_MR: Floats, variances_R: Floats, radius: float, sums: _Sums, count: int
+) -> Iterator[tuple[float, Floats, Floats]]:
+    """Runs Lloyd's algorithm in the principal axes of a class, and yields what each cluster has."""
+    is_used_R = np.arange(len(variances_R)) < _CLUSTER_AXES
+    centres_JR = sums.noise.standard_normal((count, len(is_used_R))) * np.sqrt(variances_R) * 0.6
+    centres_JR *= is_used_R
+
+    def members() -> Floats:
+        nearest_M = ((centres_JR**2).sum(1) - 2 * x_MR @ centres_JR.T).argmin(1)
+        return np.asarray(np.eye(count)[nearest_M])
+
+    for _ in range(_LLOYD_STEPS):
+        in_MJ = members()
+        offsets_MR = (x_MR - in_MJ @ centres_JR) * is_used_R
+        centres_JR += sums.means(offsets_MR, in_MJ, 0.7 * radius, 0.2 / _LLOYD_STEPS)[0] * is_used_R
+    in_MJ = members()
+    radius = sums.radius(x_MR - in_MJ @ centres_JR, 0.5)
+    shifts_JR, counts_J = sums.means(x_MR - in_MJ @ centres_JR, in_MJ, 1.2 * radius, 0.1)
+    centres_JR += shifts_JR
+    spreads = sums.covariances(x_MR - in_MJ @ centres_JR, in_MJ, counts_J, radius, 0.25)
+    for size, centre_R, (variances, axes, floor) in zip(counts_J, centres_JR, spreads, strict=True):
+        # Along the axes that noise hides, the variances of the whole class stand in.
+        hidden_RR = (axes * (variances <= floor)) @ axes.T
+        guessed_RR = (hidden_RR * np.minimum(0.6 * variances_R, floor / 2)) @ hidden_RR
+        values, vectors = np.linalg.eigh((axes * _denoised(variances, floor)) @ axes.T + guessed_RR)
+        if size:
+            yield size, centre_R, (vectors * np.sqrt(values.clip(0)))[:, ::-1]
+
+
+def _knots(
+    shape: MixtureGenerator, images: ImagesU8, sums: _Sums, rows: list[tuple[float, Floats, Floats]]
+) -> Floats:
+    """Returns the curve that gives a class's Gaussians the greys of its images."""
+    bins = (np.arange(256) * (shape.KNOTS - 1) / 255).round().astype(np.uint8)
+    shares = [np.bincount(bins[one].ravel(), minlength=shape.KNOTS) / one.size for one in images]
+    counts, deviation = sums.total(np.reshape(shares, (-1, shape.KNOTS)), 1, _GREYS)
+    counts = np.where(counts > deviation, counts, 1e-3 * deviation)
+    below = (counts.cumsum() - counts * np.r_[0, np.full(shape.KNOTS - 2, 0.5), 1]) / counts.sum()
+    rng, (sizes, means, factors) = np.random.default_rng(0), map(np.array, zip(*rows, strict=True))
+    chosen = rng.choice(len(rows), 256, p=sizes / sizes.sum())
+    drawn = means[chosen], factors[chosen], rng.standard_normal((256, shape.NOISE))
+    values = shape.drawn(*map(torch.from_numpy, drawn)).numpy()
+    return np.asarray(np.quantile(values, below.clip(0, 1)))
