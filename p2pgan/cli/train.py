@@ -69,9 +69,9 @@ def train(
         "",
         "next:",
         f"  p2pgan sample {run} --count 1000 --out samples",
-        f"  p2pgan score {run} --copies",
+        f"  p2pgan audit {run}",
         f"  p2pgan export {run} --out generator.pt2",
-        f"  p2pgan train --resume {run}{more}",
+        *[f"  p2pgan train --resume {run}{more}"] * (not summary["model"].startswith("mixture-")),
     ]
     if not json:
         typer.echo("\n".join(map(printable, lines)))

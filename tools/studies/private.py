@@ -3,7 +3,7 @@
     python -m tools.studies.private --dataset mnist partition=by-class:1 privacy.epsilon=10
     python -m tools.studies.private --canaries 400 privacy.epsilon=2
 
-The first prints, for each seed, the accuracy of a classifier that is trained on samples, and the FID.
+The first prints, for each seed, the accuracy of a classifier trained on samples, and the FID.
 The second trains on folders with and without one outlying 16-bit file, and bounds ε from below by
 how well the generators can be told apart (Jagielski et al. 2020).
 """

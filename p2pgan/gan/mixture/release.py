@@ -26,11 +26,11 @@ Floats = npt.NDArray[np.float64]
 SIZE_UNIT: Final = 10_000
 """Images that count as 1 in the table, which keeps its values as small as weights."""
 
-_COUNT, _RADIUS, _GREYS = 0.02, 0.006, 0.03
+_COUNT, _RADIUS, _GREYS = 0.02, 0.006, 0.08
 """Shares of the budget; those of means and covariances depend on the number of clusters."""
 
 _RADII: Final = 2 * 2.0 ** (np.arange(-27, 1) / 4)
-_CLUSTER_NEEDS: Final = 150
+_CLUSTER_NEEDS: Final = 450
 """Images of a cluster, in units of σ."""
 
 _AXES, _CLUSTER_AXES, _LLOYD_STEPS = 40, 12, 3
@@ -102,6 +102,12 @@ def _denoised(variances: Floats, floor: float) -> Floats:
     return np.where(variances > 1.05 * floor, np.sqrt(abs(variances**2 - floor**2)), 0)
 
 
+def _filtered(values_D: Floats, bands_D: npt.NDArray[np.int64], noise: float) -> Floats:
+    """A Wiener filter: it damps each band of frequencies by the share of noise in its power."""
+    power_D = np.bincount(bands_D, values_D**2)[bands_D] / np.bincount(bands_D)[bands_D]
+    return np.asarray(values_D * (1 - noise / power_D.clip(1e-30)).clip(0))
+
+
 def released(
     shape: MixtureGenerator,
     images: ImagesU8,
@@ -140,19 +146,29 @@ def _components(
     x_MD /= shape.side * math.sqrt(channels)  # a row's length is at most 1
     down, across = np.indices((channels, shape.fine, shape.fine))[1:].reshape(2, -1)
     bands_D = np.hypot(down, across).round().astype(int)
-    is_low_D = bands_D < min(shape.coarse, 0.75 * math.sqrt(count / sums.sigma))
-    of_mean, of_spread = (0.35, 0.58) if clusters == 1 else (0.1, 0.28)
+    is_low_D = bands_D < min(shape.coarse, 2.4 * (count / sums.sigma) ** 0.25)
+    of_mean, of_spread = (0.3, 0.58) if clusters == 1 else (0.08, 0.25)
     mean_D = sums.total(x_MD, 1, of_mean / 5)[0] / count * is_low_D
     shift_D, deviation = sums.total(x_MD - mean_D, sums.radius(x_MD - mean_D, 0.9), of_mean * 0.8)
     mean_D += shift_D / count
-    power_D = (np.bincount(bands_D, mean_D**2) / np.bincount(bands_D))[bands_D]
-    mean_D *= (1 - (deviation / count) ** 2 / power_D).clip(0)  # a Wiener filter
+    mean_D = _filtered(mean_D, bands_D, (deviation / count) ** 2)
     x_MD = (x_MD - mean_D)[:, is_low_D]
     radius, everyone = sums.radius(x_MD, 0.5), np.ones((len(x_MD), 1))
     ((variances, axes, floor),) = sums.covariances(
         x_MD, everyone, np.array([count]), radius, of_spread
     )
-    found = [(count, np.zeros(len(axes)), axes * np.sqrt(_denoised(variances, floor)))]
+    kept = _denoised(variances, floor)
+    turned = (1 - 2 * kept / (variances + kept).clip(1e-30)) / len(axes)  # an axis's noise
+    smooth = [
+        _filtered(axis, bands_D[is_low_D], one) for axis, one in zip(axes.T, turned, strict=True)
+    ]
+    found = [
+        (
+            count,
+            np.zeros(len(axes)),
+            np.transpose(smooth) * np.sqrt((variances + kept).clip(0) / 2) * (kept > 0),
+        )
+    ]
     if clusters > 1:
         axes = axes[:, : min(_AXES, np.count_nonzero(variances > 0.8 * floor) + 4)]
         inner = _clusters(x_MD @ axes, variances[: axes.shape[1]].clip(0), radius, sums, clusters)
@@ -201,7 +217,11 @@ def _knots(
     bins = (np.arange(256) * (shape.KNOTS - 1) / 255).round().astype(np.uint8)
     shares = [np.bincount(bins[one].ravel(), minlength=shape.KNOTS) / one.size for one in images]
     counts, deviation = sums.total(np.reshape(shares, (-1, shape.KNOTS)), 1, _GREYS)
-    counts = np.where(counts > deviation, counts, 1e-3 * deviation)
+    is_rare, around = counts < 3 * deviation, np.ones(9)  # rare greys are averaged with the next
+    rare = np.convolve(counts * is_rare, around, "same") / np.convolve(
+        is_rare, around, "same"
+    ).clip(1)
+    counts = np.where(is_rare, (rare - 0.1 * deviation).clip(1e-3 * deviation), counts)
     below = (counts.cumsum() - counts * np.r_[0, np.full(shape.KNOTS - 2, 0.5), 1]) / counts.sum()
     rng, (sizes, means, factors) = np.random.default_rng(0), map(np.array, zip(*rows, strict=True))
     chosen = rng.choice(len(rows), 256, p=sizes / sizes.sum())
