@@ -4,6 +4,7 @@
 # Views
 from p2pgan.inspect.terminal import sentences as sentences
 from p2pgan.daemon import doctor as doctor
+from p2pgan.daemon import http as health
 
 # File readers
 from p2pgan.data.benchmarks import catalog as catalog
@@ -37,6 +38,7 @@ from p2pgan.sim.lockstep import md_gan as md_lockstep
 
 # Privacy and shared statistics
 from p2pgan.gan import privacy as privacy
+from p2pgan.run import privacy_notice as privacy_notice
 from p2pgan.gan.mixture import generator as mixture
 from p2pgan.gan.mixture import release as mixture_release
 from p2pgan.gan.mixture import task as mixture_task
@@ -102,6 +104,7 @@ __all__ = [
     "fl_lockstep",
     "fl_rules",
     "folders",
+    "health",
     "image_cache",
     "judges",
     "last_step",
@@ -121,6 +124,7 @@ __all__ = [
     "partial_links",
     "partial_views",
     "privacy",
+    "privacy_notice",
     "remote_logs",
     "robust",
     "routing",

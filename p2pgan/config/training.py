@@ -42,22 +42,22 @@ class SiteConfig(Table, frozen=True, kw_only=True):
 
 
 class PrivacyConfig(Table, frozen=True, kw_only=True):
-    """Differential privacy per image, by DP-SGD in the discriminator. Each node decides for itself.
-    Needs `p2pgan[privacy]`."""
+    """Differential privacy per image, or per group of `site.together`. Each node decides for
+    itself. With a GAN it needs `p2pgan[privacy]`."""
 
     noise: Annotated[float, AMOUNT] = 0.0
     """σ: standard deviation of the noise on a batch's summed gradients, in units of `privacy.clip`.
     More lowers ε; 0: off."""
     epsilon: Annotated[float | None, POSITIVE] = None
-    """Instead of `noise`: the whole run's ε for the smallest shard."""
+    """The whole run's ε, instead of `noise`. Without a `model`, it chooses the best private one."""
     delta: Annotated[float, INSIDE_ONE] = 1e-5
     """δ: probability that ε fails; keep it well below one over a shard's size."""
     clip: Annotated[float, POSITIVE] = 1.0
     """C: limit of one image's gradient norm (Euclidean, whole discriminator). Lower means less
     noise, more distortion."""
     budget: Annotated[float | None, POSITIVE] = None
-    """Total ε of old and new iterations. `--resume` needs it to extend a private run, since the
-    noise stays."""
+    """The ε that a node never exceeds; by default that of the planned run. `--resume` needs a
+    larger one to extend a private run."""
 
     def _check(self) -> None:
         if self.epsilon is not None and self.noise:

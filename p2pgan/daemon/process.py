@@ -40,7 +40,6 @@ from p2pgan.record.rundir import RunDirectory
 from p2pgan.record.writer import RecordWriter
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.prepare import prepare
-from p2pgan.run.privacy_notice import notice
 from p2pgan.text.escaping import shell_word
 from p2pgan.types import COORDINATOR
 
@@ -102,7 +101,7 @@ def _run_locked(
     plan: NodePlan, say: Say, experiment: Experiment, reached: Reached, steering: Steering
 ) -> int:
     experiment = with_secret(experiment)
-    for line in notice(experiment, plan.node):
+    for line in optional.privacy_notice.notice(experiment, plan.node) if experiment.secret else ():
         say(line)
     overlay = overlay_files.read(plan.overlay_file)
     directory = RunDirectory(plan.directory)

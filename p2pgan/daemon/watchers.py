@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Final
 
+from p2pgan import optional
 from p2pgan.daemon.health import Health, Watcher
 
 ABSTRACT: Final = "@"
@@ -125,9 +126,7 @@ def watchers(
         if not http:
             yield systemd
             return
-        from p2pgan.daemon.http import HealthServer
-
-        server = HealthServer(http)
+        server = optional.health.HealthServer(http)
         say(f"health and metrics at {server.url}")
         try:
             yield [*systemd, server.tell]

@@ -24,7 +24,7 @@ from typing import Literal
 import torch
 
 from p2pgan import optional
-from p2pgan.gan.models import Model
+from p2pgan.gan.models import MIXTURE, Model
 
 # --------------------------------------------------------------------------------------------------
 # How precisely a GPU multiplies.
@@ -130,6 +130,8 @@ def workers(model: Model, nodes: int, machine: Hardware) -> int:
     """Processes that are worth it for so many nodes on a machine's threads, one thread each."""
     # Beside a GPU autograd has threads, and refuses to work in a fork; modules need it.
     if machine.is_gpu or ((model.outline or model.sites) and torch.accelerator.device_count()):
+        return 1
+    if model.name.startswith(MIXTURE):  # it has no steps to share out
         return 1
     if model.sites and 1 < machine.threads < nodes < 2 * machine.threads:
         return nodes  # the system shares the processors more evenly than whole nodes could

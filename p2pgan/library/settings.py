@@ -322,22 +322,22 @@ class RobustSettings(TypedDict, total=False):
 
 
 class PrivacySettings(TypedDict, total=False):
-    """Differential privacy per image, by DP-SGD in the discriminator. Each node decides for itself.
-    Needs `p2pgan[privacy]`."""
+    """Differential privacy per image, or per group of `site.together`. Each node decides for
+    itself. With a GAN it needs `p2pgan[privacy]`."""
 
     noise: float
     """σ: standard deviation of the noise on a batch's summed gradients, in units of `privacy.clip`.
     More lowers ε; 0: off."""
     epsilon: float | None
-    """Instead of `noise`: the whole run's ε for the smallest shard."""
+    """The whole run's ε, instead of `noise`. Without a `model`, it chooses the best private one."""
     delta: float
     """δ: probability that ε fails; keep it well below one over a shard's size."""
     clip: float
     """C: limit of one image's gradient norm (Euclidean, whole discriminator). Lower means less
     noise, more distortion."""
     budget: float | None
-    """Total ε of old and new iterations. `--resume` needs it to extend a private run, since the
-    noise stays."""
+    """The ε that a node never exceeds; by default that of the planned run. `--resume` needs a
+    larger one to extend a private run."""
 
 
 class VirtualSettings(TypedDict, total=False):
@@ -572,7 +572,7 @@ class Settings(TypedDict, total=False):
     partition: str
     """`iid`, `by-class`, `by-class:K`, `dirichlet:ALPHA` or `quantity:ALPHA`."""
     size: int | None
-    """Side in pixels, 16 to 256, of the model that a new run chooses for your own images. `None`:
+    """Side in pixels, 8 to 256, of the model that a new run chooses for your own images. `None`:
     theirs, up to 128."""
     start_from: str | None
     """A checkpoint of the same model that all nodes start from (`--from`), with new optimisers and

@@ -21,7 +21,7 @@ from p2pgan.config.robust import DATA_KINDS
 from p2pgan.data.batches import BatchSampler
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
-from p2pgan.errors import CheckpointError, DataError
+from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import about_of, load
 from p2pgan.gan.cohort import Cohort, Inputs
 from p2pgan.gan.hardware import Hardware
@@ -260,7 +260,7 @@ class Experiment(RunPlan):
             data.patients_of(shard), return_inverse=True, return_counts=True
         )
         seeded = stream(self.config.seed, node, "privacy-noise")
-        release = optional.mixture_release.released(
+        return optional.mixture_release.released(
             shape,
             data.images[shard],
             data.labels[shard] * bool(model.classes),
@@ -268,13 +268,6 @@ class Experiment(RunPlan):
             self.config.privacy.noise,
             seeded if self.secret is None else SecretStream(),
         )
-        if not release.any():
-            raise DataError(
-                message=f"the noise hides every class of `{node}`, with {len(counts):,} images",
-                at="privacy.epsilon",
-                hint="bring more images, allow a larger ε, or `--set train.conditional=false`",
-            )
-        return release
 
     def _stores(self, nodes: Sequence[str]) -> Stores | None:
         """These nodes' stores of generated images, if they learn from any."""

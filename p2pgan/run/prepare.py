@@ -13,13 +13,15 @@ import torch
 from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
+from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
-from p2pgan.data.datasets import DATASETS, OWN, kind_of
+from p2pgan.data.datasets import DATASETS, OWN, Dataset, kind_of
 from p2pgan.data.partition import check_shards, partition
+from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError
 from p2pgan.gan.cohort import adam_of
 from p2pgan.gan.losses import loss
-from p2pgan.gan.models import USUAL_MODEL, fitting_model, is_mixture, model
+from p2pgan.gan.models import USUAL_MODEL, Model, fitting_model, is_mixture, model
 from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
@@ -89,53 +91,26 @@ def prepare(
     gather = _from_own if has_own(config) else _from_shared
     if is_coordinator and chosen.has_coordinator:
         gather = _for_coordinator
-    reading = copy_context()
-    if config.privacy.is_on and config.revision > 2:
+    reading, is_private = copy_context(), config.privacy.is_on and config.revision > 2
+    if is_private:
         reading.run(optional.decoding.APART.set, True)
     config, overlay, images = reading.run(gather, config, chosen, data_dir, say)
     config, chosen = with_schedule(config, chosen, overlay)
     pair = model_of(config)
     shards = [training for training, _ in images.sites.values()]
     check_settings(config, chosen, pair, overlay, shards)
-    train = config.train
-    if pair.objective is not None:
-        rate = float(adam_of(train, pair, "G").learning_rate)
-        train = msgspec.structs.replace(train, learning_rate=rate)
-    elif (
-        pair.outline and train.learning_rate is None
-    ):  # the name of a user's networks does not tell their rate
-        train = msgspec.structs.replace(
-            train,
-            learning_rate_g=train.learning_rate_g or float(pair.learning_rate),
-            learning_rate_d=train.learning_rate_d or float(pair.learning_rate),
-        )
-    if not chosen.reads("train.tracking"):  # without a mean, there is no drift to correct
-        train = msgspec.structs.replace(train, tracking=False, proximal=0.0)
     resolved = msgspec.structs.replace(
         config,
         nodes=len(overlay.nodes),
         exchange_every=_exchange_every(config, batch_size, shards),
         exchange_epochs=None,
         device=device_of(config),
-        train=train,
+        train=_resolved_training(config, chosen, pair),
     )
     compatibility.check(resolved, clock, chosen)
     check_buffer(resolved, chosen)
     if config.privacy.is_on:
-        check_privacy(resolved, pair)
-        if shards:  # a coordinator without images adds no noise
-            units = min(len(np.unique(images.dataset.patients_of(shard))) for shard in shards)
-            check(batch_size <= units, "--batch-size", f"at most {units}, the patients", batch_size)
-            resolved = with_noise(resolved, units)
-    if is_mixture(pair.name):
-        most = pair.sites[1]
-        check(
-            len(overlay.nodes) <= most or chosen.is_pooled,
-            "--nodes",
-            f"at most {most} with `{pair.name}`",
-            len(overlay.nodes),
-        )
-    is_secret = config.privacy.is_on and config.revision > 2 and config.dataset not in DATASETS
+        resolved = _with_privacy(resolved, pair, images.dataset, shards)
     experiment = Experiment(
         resolved,
         chosen,
@@ -146,12 +121,44 @@ def prepare(
         images.whole,
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
-        secret=secrets.randbits(256) if is_secret else None,
+        secret=secrets.randbits(256) if is_private and config.dataset not in DATASETS else None,
     )
     if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)
     _tell_of_sharing(experiment, say, is_alone=config.dataset == OWN)
     return experiment
+
+
+def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:
+    """Returns the training settings with the rates that the model's name does not tell."""
+    train = config.train
+    if pair.objective is not None:
+        rate = float(adam_of(train, pair, "G").learning_rate)
+        train = msgspec.structs.replace(train, learning_rate=rate)
+    elif pair.outline and train.learning_rate is None:
+        train = msgspec.structs.replace(
+            train,
+            learning_rate_g=train.learning_rate_g or float(pair.learning_rate),
+            learning_rate_d=train.learning_rate_d or float(pair.learning_rate),
+        )
+    if not chosen.reads("train.tracking"):  # without a mean, there is no drift to correct
+        train = msgspec.structs.replace(train, tracking=False, proximal=0.0)
+    return train
+
+
+def _with_privacy(
+    config: RunConfig, pair: Model, data: Dataset, shards: list[Indices]
+) -> RunConfig:
+    """Returns private settings with their noise; a coordinator without images adds none."""
+    check_privacy(config, pair)
+    if is_mixture(pair.name) and not algorithm(config.algorithm).is_pooled:
+        most, nodes = pair.sites[1], config.nodes or 0
+        check(nodes <= most, "--nodes", f"at most {most} with `{pair.name}`", nodes)
+    if not shards:
+        return config
+    units, batch = min(len(np.unique(data.patients_of(one))) for one in shards), config.batch_size
+    check((batch or 0) <= units, "--batch-size", f"at most {units}, the patients of a site", batch)
+    return with_noise(config, units)
 
 
 def prepare_all(

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from p2pgan.mixing.common_sum import WORD, Masks, digest_of
-from p2pgan.mixing.secure_keys import add_mask, derive
+from p2pgan.mixing.secure_keys import KeyPair, add_mask, derive
 
 NODES = ("a", "b", "c", "d", "e")
 WORDS = 5
@@ -156,3 +156,25 @@ def test_a_later_life_can_tell_a_key_and_has_other_masks() -> None:
     assert later.key(roster, "boot") == play.masks["a"].key(roster) != later.key(roster)
     assert later.public != play.masks["a"].public
     assert later.mask(words, {**roster, "a": later.public}) != play.masks["a"].mask(words, roster)
+
+
+def test_masks_that_are_bound_to_lasting_keys_cannot_be_made_in_anothers_name():
+    secrets = {node: bytes([number]) * 32 for number, node in enumerate("abcm", 1)}
+    public_of = {node: KeyPair(secret).public for node, secret in secrets.items()}.get
+    words = {node: np.full(4, number, "<u8").tobytes() for number, node in enumerate("abc", 1)}
+
+    def total(*holders):
+        masks = {
+            n: Masks(n, "boot", secrets[by], public_of)
+            for n, by in zip("abc", holders, strict=True)
+        }
+        roster = {node: one.public for node, one in masks.items()}
+        parts = [(one.mask(words[n], roster), one.key(roster)) for n, one in masks.items()]
+        return np.frombuffer(Masks.total(parts), "<u8").tolist()
+
+    assert total("a", "b", "c") == [6] * 4
+    assert total("a", "m", "m") != [6] * 4
+    a, b = (Masks(node, "boot", secrets[node], public_of) for node in "ab")
+    assert a.accepts(b.public, "b")
+    assert not a.accepts(b.public, "invented")
+    assert not a.accepts(Masks("b", "boot", secrets["b"]).public, "b")

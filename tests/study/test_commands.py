@@ -22,8 +22,8 @@ def found(tmp_path, monkeypatch):
     write_sites(Path("images"), count=40)
     with socket.create_server(("127.0.0.1", 0)) as probe:
         address = f"127.0.0.1:{probe.getsockname()[1]}"
-    return lambda folder, more: done(
-        f"study new {folder} --data images/a --name a --address {address} {SMALL} {more}"
+    return lambda folder, more, small=SMALL: done(
+        f"study new {folder} --data images/a --name a --address {address} {small} {more}"
     )
 
 
@@ -105,3 +105,17 @@ def test_a_killed_site_continues_and_one_that_comes_after_the_end_gets_the_resul
     for name in "ac":
         done(f"sample {name} --out {name}.npy")
     assert Path("a.npy").read_bytes() == Path("c.npy").read_bytes()
+
+
+@pytest.mark.slow
+def test_a_private_study_needs_only_an_epsilon_and_its_audit_names_the_receiver(found):
+    terms = found("a", "--set privacy.epsilon=50", small="--set score.scorer=random")
+    assert "ε 4" in terms or "ε 50" in terms
+    with start("run a") as a, start(joining("b", invited("b"))) as b:
+        assert (a.wait(), b.wait()) == (0, 0), (a.output, b.output)
+    assert status("a")["digest"] == status("b")["digest"]
+    assert [one["fid"] for one in status("a")["members"]] == [None, None]
+    audited = json.loads(done("audit b --json"))
+    assert audited["digest"] == status("b")["digest"]
+    assert 45 < audited["privacy"]["epsilon"] <= 50
+    assert [(row["to"], len(row["key"])) for row in audited["left"]] == [("a", 64)]

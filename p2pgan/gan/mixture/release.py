@@ -116,11 +116,12 @@ def released(
     sigma: float,
     noise: NoiseSource,
 ) -> torch.Tensor:
-    """Returns a site's part of the table. It is empty if noise explains the count of each class."""
+    """Returns a site's part of the table. Of the classes that noise explains, it has at most one."""
     classes = shape.parts[0]
     sums = [_Sums(weights_M[labels_M == label], sigma, noise) for label in range(classes)]
     counts = np.array([one.noisy(one.weights_M.sum()[None], 1, _COUNT)[0][0] for one in sums])
-    counts *= counts > 3.5 * sigma / math.sqrt(_COUNT)
+    is_held = (counts > 3.5 * sigma / math.sqrt(_COUNT)) | (counts == counts.max())
+    counts = counts.clip(1) * is_held
     spare, table = shape.rows - np.count_nonzero(counts), []
     for label in np.flatnonzero(counts):
         own, count = images[labels_M == label], counts[label]

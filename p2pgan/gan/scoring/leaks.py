@@ -106,7 +106,9 @@ class Attack(NamedTuple):
     def of(cls, members_K: Tensor, controls_M: Tensor) -> "Attack":
         """The interval of the AUC is Hanley and McNeil's (1982)."""
         members, controls = len(members_K), len(controls_M)
-        (auc,) = recognition(members_K, torch.zeros(members, dtype=torch.int64), controls_M, 1)
+        (auc,) = recognition(
+            members_K.contiguous(), torch.zeros(members, dtype=torch.int64), controls_M, 1
+        )
         spread = auc * (1 - auc) + (members - 1) * (auc / (2 - auc) - auc**2)
         spread += (controls - 1) * (2 * auc**2 / (1 + auc) - auc**2)
         half = _Z * math.sqrt(max(0, spread) / (members * controls))

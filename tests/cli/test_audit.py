@@ -1,0 +1,93 @@
+"""The audit flags a generator that copies, and only such a one."""
+
+import json
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+import torch
+from typer.testing import CliRunner
+
+from p2pgan.cli.app import app
+from p2pgan.data.datasets import Dataset
+from p2pgan.gan.scoring.leaks import Attack, Estimate, pixel_distances
+from p2pgan.gan.scoring.scorer import load_scorer
+from p2pgan.pixels import to_float
+from p2pgan.run.results.audit import Auditor
+from tests.sites import digits, write_sites
+
+
+def done(command):
+    result = CliRunner().invoke(app, command.split())
+    assert result.exit_code == 0, (result.output, result.exception)
+    return result.stdout
+
+
+@pytest.mark.parametrize("duplicates", [0, 3, 40])
+@pytest.mark.parametrize("made", ["fresh", "copies", "mirrored copies"])
+def test_copies_and_members_are_found_whatever_duplicates_the_test_images_have(made, duplicates):
+    images, rng = digits().images, np.random.default_rng(0)
+    training, tests, fresh = images[rng.permutation(len(images))[:900]].reshape(3, 300, 1, 8, 8)
+    tests[:duplicates] = training[:duplicates] ^ 1
+    labels = np.zeros(300, np.int64)
+    samples = {"fresh": fresh, "copies": training ^ 4, "mirrored copies": training[..., ::-1]}[made]
+    sampler = SimpleNamespace(
+        seed=0, class_names=(), labelled=lambda _: [(None, to_float(samples.copy()))]
+    )
+    auditor = Auditor(
+        sampler, Dataset("own", training, labels, tests, labels, 1), load_scorer("digits"), 300
+    )
+    assert auditor.copies()["pixels"].are_many == (made != "fresh")
+    outcomes = [found.outcome(planted) for _, found, planted in auditor.attacks_on_samples()]
+    assert outcomes[0] == ("leak" if made == "copies" else "no leak found")
+
+
+def test_a_shifted_and_flipped_copy_is_at_no_distance():
+    shapes = torch.randn(50, 1, 5, 5, generator=torch.Generator().manual_seed(0))
+    images = torch.nn.functional.pad(torch.nn.functional.interpolate(shapes, 20), [6] * 4)
+    distances, places = pixel_distances(images[7:12].roll((2, -3), (2, 3)).flip(3), images)
+    assert places.tolist() == [7, 8, 9, 10, 11]
+    assert distances.max() < 0.05
+
+
+def test_an_attack_agrees_with_a_plain_loop_and_a_weak_one_is_inconclusive():
+    members, controls = torch.randn(2, 200, generator=torch.Generator().manual_seed(0)).double()
+    found = Attack.of(members + 1, controls)
+    assert found.auc.value == pytest.approx(
+        np.mean([m + 1 > c for m in members.tolist() for c in controls.tolist()])
+    )
+    assert found.hits.value == np.mean([(controls >= m + 1).sum() <= 2 for m in members])
+    blind = Attack.of(members, controls)
+    assert [blind.outcome(one) for one in (found, blind, None)] == [
+        "no leak found",
+        "inconclusive",
+        "inconclusive",
+    ]
+    assert Estimate.of_share(5, 10) == pytest.approx((0.5, 0.2366, 0.7634), abs=1e-4)
+
+
+@pytest.mark.parametrize(
+    "more",
+    ["--set privacy.epsilon=10", "--model mlp-digits -i 20 --set train.conditional=true"],
+    ids=["private", "open"],
+)
+def test_the_page_and_the_export_carry_the_verdict(tmp_path, monkeypatch, more):
+    monkeypatch.chdir(tmp_path)
+    write_sites(tmp_path / "sites", {"a": (0, 1), "<b>": (2,)}, count=150)
+    (tmp_path / "sites/a/digit-0").rename(tmp_path / "sites/a/<i>")
+    done(f"simulate --dataset sites:sites --out run --no-pictures --set score.samples=20 {more}")
+    found = json.loads(done("audit run --json"))
+    page = (tmp_path / "audit.html").read_text()
+    assert found == json.loads((tmp_path / "audit.json").read_text())
+    assert found["outcome"] != "leak"
+    assert found["worth"].keys() == {"own images", "samples", "both"}
+    assert (len(found["attacks"]), bool(found["privacy"])) == (
+        (2, True) if "privacy" in more else (3, False)
+    )
+    assert "the generator's weights" in found["left"][0]["what"]
+    assert not [word for word in ("anonym", "<i>", "<b>", "REAL", str(tmp_path)) if word in page]
+    done("export run --out g.safetensors")
+    assert json.loads((tmp_path / "g.json").read_text())["audit"]["verdict"] in page
+    done("audit run --show-real --out real.html")
+    assert "REAL" in (tmp_path / "real.html").read_text()
+    assert (tmp_path / "real.html").stat().st_mode & 0o077 == 0
