@@ -212,7 +212,19 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
     columns = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("images", total=count)
+        from p2pgan.gan.sampler import even_shares, lacks_text, unknown_classes
+
         wanted = shares(sampler.class_names, count, label)
+        lacking = {
+            k for one in sampler.generators.values() for k in unknown_classes(sampler.model, one)
+        }
+        if (
+            label is None
+            and (known := sorted(set(range(len(sampler.class_names))) - lacking))
+            and lacking
+        ):
+            opened.say(lacks_text(sampler.class_names, lacking))
+            wanted = dict(zip(known, even_shares(count, len(known)), strict=True))
         write_folder(sampler, wanted, out, lambda more: bar.advance(task, more))
 
 

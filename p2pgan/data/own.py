@@ -361,7 +361,8 @@ def _cut(found: FittedImages, wanted: ImageSpec, ledger: Path | None, say: Say) 
         return is_test
     # With privacy, one image must not move its duplicates, or their patients, to the other part.
     alike = [key + group.encode() for key, group in zip(found.keys, groups, strict=True)]
-    origins = list(map(ImageOrigin, found.keys, alike if APART.get() else found.digests, groups))
+    same = (alike, alike) if APART.get() else (found.keys, found.digests)
+    origins = list(map(ImageOrigin, *same, groups))
     known = {} if ledger is None else _known(ledger, wanted, say)
     is_test = chosen_for_tests(origins, wanted.test_share, known)
     if ledger is not None:

@@ -4,7 +4,7 @@ Shape letters: K images, L latents on a path, Z latent, C H W image.
 """
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -19,6 +19,7 @@ from p2pgan.gan.models import Model, is_mixture
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import Floats
 from p2pgan.seeds import EVERYONE, stream
+from p2pgan.text.wording import names_text
 
 Shares = Mapping[int | None, int]
 """Images of each class, by label; `None`: of no class in particular."""
@@ -97,17 +98,11 @@ class Sampler:
 
     def _parts(self, count: int, label: int | None, first: int = 0) -> Iterator[tuple[str, Floats]]:
         counts = even_shares(count, len(self.generators), first)
-        for node, vector_P in self.generators.items() if self.model.sites and count else ():
-            sizes_KSJ = vector_P[self.model.generator.parameters :].view(self.model.sites)
-            if is_mixture(self.model.name):  # its rows begin with a presence, and sizes by class
-                rows = optional.mixture.MixtureGenerator.rows_of(
-                    self.model.classes, len(sizes_KSJ[0])
-                )
-                sizes_KSJ = sizes_KSJ.view(len(sizes_KSJ[0]) * rows, -1).T[1:]
-            if label is not None and sizes_KSJ[label].sum() <= 0:
+        for node, vector_P in self.generators.items() if count else ():
+            if label in unknown_classes(self.model, vector_P) and label is not None:
                 raise CheckpointError(
                     expected="a class that the generator has learned",
-                    got=f"`{self.class_names[label]}`, which none of its sites has",
+                    got=f"`{self.class_names[label]}`, which no site has, or only with too few images",
                     at=f"node `{node}`",
                     hint="ask for the other classes with `--class`",
                 )
@@ -130,3 +125,20 @@ def _finite(images: Floats, node: str) -> Floats:
     if not np.isfinite(images).all():
         raise diverged(f"node `{node}`")
     return images
+
+
+def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
+    """Returns the classes that a site model or a mixture has no images of."""
+    if not (model.sites and model.classes):
+        return []
+    sizes_KSJ, slots = vector_P[model.generator.parameters :].view(model.sites), model.sites[1]
+    if is_mixture(model.name):  # its rows begin with a presence, and the sizes by class
+        rows = slots * optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
+        sizes_KSJ = sizes_KSJ.view(rows, -1).T[1:]
+    return [label for label in range(model.classes) if sizes_KSJ[label].sum() <= 0]
+
+
+def lacks_text(names: Sequence[str], labels: Iterable[int]) -> str:
+    """Returns the warning about `unknown_classes`."""
+    lacking = names_text([names[label] for label in labels])
+    return f"warning: the generator makes no images of {lacking}: no site has enough of them"

@@ -13,7 +13,7 @@ import torch
 
 from p2pgan import __version__
 from p2pgan.daemon.network.keys import Keyring, folder_of
-from p2pgan.data.datasets import Dataset
+from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.images.cache import private
 from p2pgan.data.sheets import png_sheet
 from p2pgan.errors import P2PGanError, RecordError
@@ -31,6 +31,7 @@ from p2pgan.run.results.audit import Auditor, attack_on_discriminator
 from p2pgan.run.results.export import digest_of, privacy_of
 from p2pgan.run.results.saved import Run
 from p2pgan.study.folder import StudyFolder
+from p2pgan.types import COORDINATOR
 
 _SAMPLES, _SHOWN = 800, 16
 
@@ -63,7 +64,10 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
     auditor = Auditor(sampler, data, scorer, evaluation.samples or _SAMPLES)
     copies, left = auditor.copies(), _what_left(run, node)
     attacks = [_row(*one) for one in auditor.attacks_on_samples()]
-    if any(_IN_WORDS[kind] in row["what"] for row in left for kind in ("D", "feedback")):
+    is_split = run.config.algorithm in ALGORITHMS and algorithm(run.config.algorithm).is_split
+    if is_split or any(
+        _IN_WORDS[kind] in row["what"] for row in left for kind in ("D", "feedback")
+    ):
         attacks.append(_of_discriminator(evaluation, node))
     outcomes = {row["outcome"] for row in attacks}
     outcomes |= {"leak" for one in copies.values() if one.are_many}
@@ -81,6 +85,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "model": run.model.name,
         "p2pgan": __version__,
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
+        "is_pooled": run.config.dataset != OWN and evaluation.data is None,
         "has_patients": run.config.site.together != "none",
         "scorer": run.config.scorer,
         "quality": [*auditor.quality(run.class_names or data.class_names)],
@@ -140,21 +145,24 @@ def _what_left(run: Run, node: str) -> list[dict[str, Any]]:
     """Returns the bytes that a node has sent, by receiver and kind, with the receiver's key."""
     sent, nets = Counter[tuple[str, str]](), {net for group in _groups(run) for net in group}
     logged, counted = Counter[str](), Counter[str]()
+    senders = (
+        {*run.overlay.nodes} - {node} if node == COORDINATOR else {node}
+    )  # they have the images
     for record in records_of(run.directory):
         body = record.body
-        if record.node == node and isinstance(body, schema.VectorSent):
+        if record.node in senders and isinstance(body, schema.VectorSent):
             kinds: list[str] = [*body.nets] or [body.purpose or ""]
             sent[body.peer, " and ".join(_IN_WORDS.get(kind, f"`{kind}`") for kind in kinds)] += (
                 body.bytes
             )
             logged[body.purpose or "mix"] += body.bytes
-        elif record.node == node and isinstance(body, schema.Traffic):
+        elif record.node in senders and isinstance(body, schema.Traffic):
             counted.update(
                 {kind: tally.payload_bytes or tally.bytes or 0 for kind, tally in body.sent.items()}
             )
     for kind, size in (counted - logged).items():  # what has no record of its own
         kind, _, peer = kind.partition(" to ")
-        what = _IN_WORDS.get(kind, "greetings, progress and other messages without weights")
+        what = _IN_WORDS.get(kind, f"messages of the kind `{kind}`")
         if kind in ("study", "mix", "update", "move", "swap", "pair", "answer", "mass"):
             what = " and ".join([*(_IN_WORDS[net] for net in sorted(nets)), "progress"])
         sent[peer, what] += size

@@ -16,7 +16,7 @@ from p2pgan.data.sheets import gif
 from p2pgan.errors import ConfigError, DataError, RecordError, unknown_name
 from p2pgan.files import write_atomic
 from p2pgan.gan.exports import KINDS, endings
-from p2pgan.gan.sampler import Sampler
+from p2pgan.gan.sampler import Sampler, lacks_text, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.inspect.pictures import tiles
 from p2pgan.library.paths import check_free, data_dir
@@ -166,6 +166,8 @@ def write_export(run: Run, node: str | None, out: Path, data: Path | None, say: 
     """
     chosen = taken(run, node)
     copies = None if run.is_single else _compared(run, chosen.node, data, say)
+    if lacking := unknown_classes(run.model, run.checkpoint(chosen.node).generator):
+        say(f"{lacks_text(run.class_names, lacking)}; asked for them, the export is wrong")
     exported = export(run, chosen, out, copies)
     for ending, content in exported.files.items():
         write_atomic(out.with_suffix(ending), content, RecordError)

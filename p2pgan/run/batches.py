@@ -17,6 +17,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.training import PrivacyConfig
 from p2pgan.data.batches import BatchSampler, PoissonSampler
 from p2pgan.data.datasets import Dataset, scaled
+from p2pgan.errors import ConfigError
 from p2pgan.gan.latents import GPU_AT_ONCE, to_device
 from p2pgan.gan.models import is_mixture
 from p2pgan.gan.training_step import Batch
@@ -195,3 +196,14 @@ class ShardBatches:
 
 
 RealBatches = ShardBatches | PrivateBatches
+
+
+def over_budget(cost: float, config: RunConfig) -> ConfigError:
+    """Returns the error for a run whose iterations cost more than its budget."""
+    needed, budget = f"{cost + 0.005:.2f}", config.privacy.budget
+    return ConfigError(
+        expected=f"a budget of ε = {needed}, which {config.iterations:,} iterations cost in all",
+        got="none" if budget is None else f"`{budget:g}`",
+        at="privacy.budget",
+        hint=f"grant it with `--set privacy.budget={needed}`, or take fewer iterations",
+    )

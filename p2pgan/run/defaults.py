@@ -228,7 +228,9 @@ def _for_privacy(config: RunConfig, given: Collection[str], data_dir: Path) -> d
         **({} if sites and kind_of(config.dataset) != SITES else {"score.all_sites": bool(sites)}),
     }
     values = {key: value for key, value in values.items() if key not in given}
-    if not is_mixture(name) or _conflicts(changed := with_settings(config, values)):
+    changed = with_settings(config, values)
+    # Own images have no other private default, so the refusal of this one says what is in the way.
+    if not is_mixture(name) or (_conflicts(changed) and is_built_in(config)):
         return {}
     if algorithm(changed.algorithm).groups and "final" not in given:  # it reaches every node
         values["final"] = "average"

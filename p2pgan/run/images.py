@@ -4,8 +4,10 @@ Images of its own come with a daemon (`data`), or lie in the subfolders of `site
 simulation plays the same nodes. Both give a node the same shard, test images and labels.
 """
 
+import hashlib
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeVar
@@ -17,6 +19,7 @@ from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
 from p2pgan.data.datasets import (
+    DATASETS,
     FOLDER,
     FOLDER_SHAPE,
     MEMORY,
@@ -74,6 +77,35 @@ def has_own(config: RunConfig) -> bool:
     return config.data is not None or kind_of(config.dataset) in (OWN, SITES)
 
 
+def has_secrets(config: RunConfig) -> bool:
+    """Whether a run protects a user's images by differential privacy."""
+    is_public = config.dataset in DATASETS and config.data is None
+    return config.privacy.is_on and config.revision > 2 and not is_public
+
+
+@contextmanager
+def _apart(config: RunConfig) -> Iterator[None]:
+    """While entered, a run with secrets reads each image without regard to the others."""
+    with ExitStack() as stack:
+        if has_secrets(config):
+            stack.callback(optional.decoding.APART.reset, optional.decoding.APART.set(True))
+        yield
+
+
+def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
+    """Returns a number in [0, 1) for each image, which no other image changes."""
+    digests = (hashlib.blake2b(one.tobytes(), digest_size=6, key=purpose) for one in images)
+    return np.array([int.from_bytes(one.digest()) / 2**48 for one in digests])
+
+
+def _split_by_content(data: Dataset, share: float) -> Dataset:
+    images = np.concatenate([data.images, data.test_images])
+    labels = np.concatenate([data.labels, data.test_labels])
+    held = drawn_by_content(images, b"test") < share
+    parts = {"test_images": images[held], "test_labels": labels[held]}
+    return replace(data, images=images[~held], labels=labels[~held], **parts)
+
+
 def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
     """The images of a run, if a program has handed them over.
 
@@ -109,9 +141,16 @@ def shared_images(
         reading = optional.folders.ReadOptions(
             classes=config.classes, store=optional.image_cache.usual_store(), say=say
         )
-        whole = load(
-            config.dataset, data_dir, image_shape=wanted.shape, seed=config.seed, reading=reading
-        )
+        with _apart(config):
+            whole = load(
+                config.dataset,
+                data_dir,
+                image_shape=wanted.shape,
+                seed=config.seed,
+                reading=reading,
+            )
+        if has_secrets(config):
+            whole = _split_by_content(whole, config.site.test_share)
     if whole.note:
         say(f"data: {whole.note}")
     dataset = whole
@@ -171,7 +210,11 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
         DataError: if they cannot be read.
     """
     check_apart(config)
-    wanted = _wanted(config, shape)
+    with _apart(config):
+        return _read_own(config, _wanted(config, shape), say)
+
+
+def _read_own(config: RunConfig, wanted: "optional.own_images.ImageSpec", say: Say) -> RunImages:
     if (given := held_images(config)) is not None:
         if config.data is None:
             return _joined(config, given.read(wanted, say))

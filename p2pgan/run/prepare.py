@@ -2,7 +2,6 @@
 
 import secrets
 from collections.abc import Sequence
-from contextvars import copy_context
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,7 +14,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import ACCURACY, LOSS, OF_SINGLE
 from p2pgan.config.training import TrainConfig
 from p2pgan.config.values import check
-from p2pgan.data.datasets import DATASETS, OWN, Dataset, kind_of
+from p2pgan.data.datasets import OWN, Dataset, kind_of
 from p2pgan.data.partition import check_shards, partition
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError
@@ -26,7 +25,7 @@ from p2pgan.mixing.algorithms import Algorithm, algorithm
 from p2pgan.overlay.graph import Overlay
 from p2pgan.overlay.resolve import is_family
 from p2pgan.run import compatibility
-from p2pgan.run.batches import with_noise
+from p2pgan.run.batches import PrivacyCost, over_budget, with_noise
 from p2pgan.run.compatibility import refuse
 from p2pgan.run.components import Clock
 from p2pgan.run.experiment import Experiment
@@ -35,8 +34,10 @@ from p2pgan.run.images import (
     Say,
     by_node,
     check_small,
+    drawn_by_content,
     for_scores,
     has_own,
+    has_secrets,
     held_images,
     named,
     numbered,
@@ -91,10 +92,7 @@ def prepare(
     gather = _from_own if has_own(config) else _from_shared
     if is_coordinator and chosen.has_coordinator:
         gather = _for_coordinator
-    reading, is_private = copy_context(), config.privacy.is_on and config.revision > 2
-    if is_private:
-        reading.run(optional.decoding.APART.set, True)
-    config, overlay, images = reading.run(gather, config, chosen, data_dir, say)
+    config, overlay, images = gather(config, chosen, data_dir, say)
     config, chosen = with_schedule(config, chosen, overlay)
     pair = model_of(config)
     shards = [training for training, _ in images.sites.values()]
@@ -121,7 +119,7 @@ def prepare(
         images.whole,
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
-        secret=secrets.randbits(256) if is_private and config.dataset not in DATASETS else None,
+        secret=secrets.randbits(256) if has_secrets(config) else None,
     )
     if experiment.scoring.can_score and pair.objective is None:
         check_scorer(experiment.scoring.scorer, images.dataset)
@@ -158,7 +156,12 @@ def _with_privacy(
         return config
     units, batch = min(len(np.unique(data.patients_of(one))) for one in shards), config.batch_size
     check((batch or 0) <= units, "--batch-size", f"at most {units}, the patients of a site", batch)
-    return with_noise(config, units)
+    given, config = config.privacy, with_noise(config, units)
+    cost = PrivacyCost.of(config).epsilon(units, config.iterations)
+    is_planned = given.epsilon is not None or config.dataset != OWN  # else a ledger decides
+    if given.budget is not None and cost > given.budget and is_planned:
+        raise over_budget(cost, config)
+    return config
 
 
 def prepare_all(
@@ -263,6 +266,14 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     overlay = overlay_of(config, chosen)
     rng = stream(config.seed, EVERYONE, "partition")
     shards = partition(system_of(config).partition, images.dataset.labels, len(overlay.nodes), rng)
+    if has_secrets(config):
+        is_plain = (config.partition, config.images, config.site.together) == ("iid", None, "none")
+        hint = "with privacy, give each site a folder of its own: `--dataset sites:PATH`"
+        if not is_plain:
+            message = "`partition`, `images` and `site.together` would let one image move others"
+            raise ConfigError(message=message, at=config.dataset, hint=hint)
+        draws = drawn_by_content(images.dataset.images, b"shard") * len(shards)
+        shards = [np.flatnonzero(draws.astype(int) == place) for place in range(len(shards))]
     check_shards(shards, config.batch_size, overlay.nodes)
     sites = {node: (shard, None) for node, shard in zip(overlay.nodes, shards, strict=True)}
     return config, overlay, replace(images, sites=sites)

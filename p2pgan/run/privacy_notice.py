@@ -45,4 +45,6 @@ def notice(plan: Experiment, node: str | None = None) -> list[str]:
         counts += np.unique(pairs[0], return_counts=True)[1].tolist()
     usual = int(np.median(counts))
     outlook = next(text for least, text in _OUTLOOKS if usual / config.privacy.noise >= least)
+    if (least := 25 * config.privacy.noise) > min(counts):
+        lines.append(f"warning: a class with under {least:,.0f} {unit}s at a site may be left out")
     return [*lines, f"with about {usual:,} {unit}s of a class at a site, expect {outlook}"]

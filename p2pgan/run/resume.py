@@ -11,6 +11,7 @@ from p2pgan.config.toml import config_from, merge, nested, read_settings, value_
 from p2pgan.errors import ConfigError
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.record.rundir import RunDirectory, write_text_atomic
+from p2pgan.run.batches import over_budget
 from p2pgan.run.experiment import Experiment
 from p2pgan.run.plan import RunPlan
 from p2pgan.user_code import is_own
@@ -49,13 +50,7 @@ def check_budget(plan: RunPlan, directory: RunDirectory, node: str | None = None
         return
     cost = plan.epsilon(total, node if node in plan.shards else None)
     if cost is not None and cost > (budget or 0):
-        needed = f"{cost + 0.005:.2f}"
-        raise ConfigError(
-            expected=f"a budget of ε = {needed}, which {total:,} iterations cost in all",
-            got="none" if budget is None else f"`{budget:g}`",
-            at="privacy.budget",
-            hint=f"grant it with `--set privacy.budget={needed}`, or take fewer iterations",
-        )
+        raise over_budget(cost, plan.config)
 
 
 def extend_daemons(plan: RunPlan, directory: RunDirectory, node: str | None = None) -> None:

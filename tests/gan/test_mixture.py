@@ -124,6 +124,8 @@ def test_epsilon_alone_gives_one_generator_of_all_sites_that_exports(tmp_path):
 def test_what_cannot_be_private_is_refused(tmp_path):
     with pytest.raises(ConfigError, match="budget alone"):
         p2pgan.simulate(privacy={"budget": 3}, **QUICK)
+    with pytest.raises(ConfigError, match=r"at privacy\.budget"):
+        p2pgan.simulate(privacy={"epsilon": 10, "budget": 1}, **QUICK)
     with pytest.raises(ConfigError, match=r"at privacy\.epsilon"):
         p2pgan.simulate(model="mixture-8-gray-x10", **QUICK)
 
@@ -175,3 +177,32 @@ def test_secret_noise_is_normal_and_never_repeats():
     first, second = (SecretStream().standard_normal(20_000) for _ in range(2))
     assert stats.kstest(first, "norm").statistic < 0.025
     assert not {*first} & {*second}
+
+
+def test_one_more_image_in_a_shared_folder_changes_one_shard_at_most(tmp_path):
+    shards = []
+    for count in (300, 301):
+        (folder := tmp_path / str(count)).mkdir()
+        for number, image in enumerate(digits().images[:count]):
+            Image.fromarray(image[0]).save(folder / f"{count - number}.png")
+        tables = {"dataset": f"folder:{folder}", "model": "mixture-8-gray-x3", "nodes": 3}
+        plan = prepare(config_from(tables | {"privacy": {"epsilon": 1}}, at="test"), tmp_path)
+        images = plan.dataset.images
+        shards.append({(n, one.tobytes()) for n in plan.nodes for one in images[plan.shards[n]]})
+    assert len(shards[0] ^ shards[1]) <= 1
+
+
+def test_a_class_that_the_noise_hides_is_named_and_left_out(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_sites(tmp_path, {"a": (0, 1, 2)}, count=150)
+    for file in sorted(tmp_path.glob("a/digit-2/*"))[2:]:
+        file.unlink()
+    commands = {
+        "train a --set privacy.epsilon=3 --set score.samples=20 --out run": "may be left out",
+        "sample run --count 10 --out samples": "makes no images of `digit-2`",
+        "export run --out g.safetensors": "makes no images of `digit-2`",
+    }
+    for command, told in commands.items():
+        result = CliRunner().invoke(app, command.split())
+        assert (result.exit_code, told in result.output) == (0, True), result.output
+    assert len([*tmp_path.glob("samples/digit-[01]/*.png")]) == 10

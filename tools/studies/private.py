@@ -90,7 +90,7 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--samples", type=int, default=2000)
     parser.add_argument("--canaries", type=int, default=0, help="trials with and without one")
-    options = parser.parse_args()
+    options = parser.parse_intermixed_args()
     pairs = (one.partition("=")[::2] for one in options.settings)
     settings = {key: int(value) if value.isdecimal() else value for key, value in pairs}
     if options.canaries:

@@ -116,7 +116,7 @@ def released(
     sigma: float,
     noise: NoiseSource,
 ) -> torch.Tensor:
-    """Returns a site's part of the table. Of the classes that noise explains, it has at most one."""
+    """Returns a site's part of the table, without the classes whose count may be noise."""
     classes = shape.parts[0]
     sums = [_Sums(weights_M[labels_M == label], sigma, noise) for label in range(classes)]
     counts = np.array([one.noisy(one.weights_M.sum()[None], 1, _COUNT)[0][0] for one in sums])

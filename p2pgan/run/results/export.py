@@ -24,7 +24,7 @@ from p2pgan.errors import DataError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
 from p2pgan.gan.privacy import Spending, epsilon
-from p2pgan.gan.sampler import Sampler, Shares, even_shares
+from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
 from p2pgan.record.rundir import records_of, to_json
 from p2pgan.record.schema import Scores
@@ -138,6 +138,7 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         "image_shape": run.model.image_shape,
         "range": [-1, 1],
         "classes": names,
+        "missing_classes": [names[k] for k in unknown_classes(run.model, checkpoint.generator)],
         "scores": None if taken.fid is None else scores,
         "copies": found and {"images": found.images, "near": found.near, "many": found.are_many},
         "usage": usage(generator, Path(out.name), note=note).splitlines(),
@@ -224,7 +225,12 @@ def training_images(
             )
     if place is not None:
         own = RunConfig(
-            dataset=OWN, data=place, classes=config.classes or classes, site=config.site
+            dataset=OWN,
+            data=place,
+            classes=config.classes or classes,
+            site=config.site,
+            privacy=config.privacy,
+            revision=config.revision,
         )
         return own_images(own, shape, say).dataset
     if has_own(config):
