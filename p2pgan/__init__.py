@@ -2,8 +2,8 @@
 
 `train` makes a generator of your own images. `simulate` trains an overlay of nodes on this machine,
 `compare` a grid of such runs, and `Node` is one daemon of a real overlay. Each leaves a `Run`,
-which `open` finds again. `Model`, `Learner`, `Algorithm`, `Rule` and `Loss` describe code of your
-own. PyTorch is imported at their first use.
+which `open` finds again. `Model`, `Learner`, `Task`, `Algorithm`, `Rule` and `Loss` describe your
+own code. PyTorch is imported at their first use.
 
 >>> import p2pgan
 >>> try:
@@ -35,6 +35,7 @@ __version__ = "0.1.0"
 if TYPE_CHECKING:
     from p2pgan.gan.modules.learner import Learner as Learner
     from p2pgan.gan.modules.model import Model as Model
+    from p2pgan.gan.modules.task import Task as Task
     from p2pgan.gan.own_loss import Loss as Loss
     from p2pgan.library.comparison import Comparison as Comparison
     from p2pgan.library.comparison import compare as compare
@@ -53,6 +54,7 @@ else:  # hidden from type checkers, to which `__getattr__` would make any name r
     _HOMES = {
         "Model": "gan.modules.model",
         "Learner": "gan.modules.learner",
+        "Task": "gan.modules.task",
         "dataset": "library.data",
         "Loss": "gan.own_loss",
         "Comparison": "library.comparison",

@@ -74,6 +74,9 @@ from p2pgan.gan.modules import layer as module_layer
 from p2pgan.gan.modules import network as module_network
 from p2pgan.gan.modules import state as module_state
 from p2pgan.run import single as single
+from p2pgan.run import own_step as own_step
+from p2pgan.data import streams as streams
+from p2pgan.gan.modules import game as module_game
 
 # Tapes and remote logs
 from p2pgan.node import tape as tape
@@ -117,10 +120,12 @@ __all__ = [
     "mixture",
     "mixture_release",
     "mixture_task",
+    "module_game",
     "module_layer",
     "module_network",
     "module_state",
     "own_images",
+    "own_step",
     "partial_links",
     "partial_views",
     "privacy",
@@ -134,6 +139,7 @@ __all__ = [
     "sharing",
     "single",
     "sparse",
+    "streams",
     "sums",
     "switch",
     "tape",

@@ -13,6 +13,7 @@ from p2pgan.cli.terminal import print_json, say
 from p2pgan.config.training import SAMPLES_MAX
 from p2pgan.errors import ConfigError
 from p2pgan.run.own_code.loading import admit
+from p2pgan.text.escaping import printable
 from p2pgan.user_code import is_own
 
 if TYPE_CHECKING:
@@ -206,14 +207,13 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
+    from p2pgan.gan.sampler import even_shares, lacks_text, unknown_classes
     from p2pgan.run.results.export import shares, write_folder
 
     console = Console(stderr=True)
     columns = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("images", total=count)
-        from p2pgan.gan.sampler import even_shares, lacks_text, unknown_classes
-
         wanted = shares(sampler.class_names, count, label)
         lacking = {
             k for one in sampler.generators.values() for k in unknown_classes(sampler.model, one)
@@ -223,7 +223,7 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
             and (known := sorted(set(range(len(sampler.class_names))) - lacking))
             and lacking
         ):
-            opened.say(lacks_text(sampler.class_names, lacking))
+            say(printable(lacks_text(sampler.class_names, lacking)))
             wanted = dict(zip(known, even_shares(count, len(known)), strict=True))
         write_folder(sampler, wanted, out, lambda more: bar.advance(task, more))
 

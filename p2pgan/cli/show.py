@@ -257,7 +257,7 @@ def _privacy_lines(summary: Mapping[str, Any]) -> list[str]:
     if privacy is None:
         return []
     how = f"noise {privacy['noise']:.3g}, clip {privacy['clip']:g}"
-    how = "statistics released once" if summary["model"].startswith("mixture-") else how
+    how = "statistics released once" if summary.get("model", "").startswith("mixture-") else how
     spent = f"ε {fixed_text(privacy['epsilon'], '{:.3g}')} at δ {privacy['delta']:g}"
     return [f"differential privacy of every image: {spent} ({how})"]
 

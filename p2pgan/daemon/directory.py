@@ -23,6 +23,7 @@ from p2pgan.config.toml import (
 )
 from p2pgan.errors import CheckpointError, ConfigError, RecordError
 from p2pgan.gan.checkpoint import save
+from p2pgan.gan.models import as_stored
 from p2pgan.node.roles import whole_overlay
 from p2pgan.overlay import files as overlay_files
 from p2pgan.overlay.graph import Overlay
@@ -306,6 +307,8 @@ def resumed_config(
     was, asked = config_from(tables, at=at), dict(given.get("privacy", {}))
     if was.privacy.noise and "epsilon" in asked:  # `run.toml` has the noise that follows from it
         given = {**given, "privacy": {"budget": asked.pop("epsilon")} | asked}
+    if isinstance(given.get("model"), str):
+        given = {**given, "model": as_stored(given["model"], was.model)}
     wanted = config_from(merge(tables, given), at="options")
     if (total := wanted.iterations) > was.iterations:
         wanted = extended(replace(wanted, iterations=was.iterations), total)

@@ -5,8 +5,9 @@ this process and its forks, as long as the `MemoryImages` is referred to.
 """
 
 import hashlib
+import secrets
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from weakref import WeakValueDictionary
 
@@ -23,6 +24,7 @@ from p2pgan.data.own import (
     read_own,
     with_all_classes,
 )
+from p2pgan.data.streams import Stream
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError
 
@@ -39,6 +41,8 @@ class MemoryImages:
     """Images by node; a single set has the empty key."""
     classes: tuple[str, ...]
     """Names in the order of the program's labels; empty: it has given no order."""
+    streams: Mapping[str, Stream] = field(default_factory=dict)
+    """The data of a `Task` by node. `sites` then stand for them, in scores and sizes."""
 
     @property
     def shapes(self) -> set[tuple[int, ...]]:
@@ -58,15 +62,15 @@ class MemoryImages:
             DataError: if they are too few, or of classes that the run does not have.
         """
         wanted = replace(wanted, classes=wanted.classes or self.classes)
-        found = {}
+        found, said = {}, (lambda _: None) if self.streams else say
         for node, site in self.sites.items():
             if isinstance(site, Path):
                 found[node] = read_own(site, wanted, store=usual_store(), say=say)
             elif isinstance(site, Examples):
-                found[node] = own_of_examples(site, wanted, place_of(node), say)
+                found[node] = own_of_examples(site, wanted, place_of(node), said)
             else:
                 parts = [self._named(part, wanted.classes) for part in site]
-                found[node] = own_of_arrays(parts, wanted, place_of(node), say)
+                found[node] = own_of_arrays(parts, wanted, place_of(node), said)
         return found if wanted.classes else with_all_classes(found)
 
     def _named(self, part: ArrayPart, classes: Sequence[str]) -> ArrayPart:
@@ -85,7 +89,11 @@ class MemoryImages:
 _held: WeakValueDictionary[str, MemoryImages] = WeakValueDictionary()
 
 
-def hold(sites: Mapping[str, Site], classes: tuple[str, ...] = ()) -> MemoryImages:
+def hold(
+    sites: Mapping[str, Site],
+    classes: tuple[str, ...] = (),
+    streams: Mapping[str, Stream] | None = None,
+) -> MemoryImages:
     """Registers images under a name derived from their content."""
     digest = hashlib.sha256(repr(classes).encode())
     for node, site in sites.items():
@@ -102,6 +110,9 @@ def hold(sites: Mapping[str, Site], classes: tuple[str, ...] = ()) -> MemoryImag
             digest.update(repr(about).encode())
             digest.update(part.images.data)
     name = f"{MEMORY}:{digest.hexdigest()[:16]}"
+    if streams:  # equal stand-ins may stand for other data
+        name += secrets.token_hex(4)
+        return _held.setdefault(name, MemoryImages(name, sites, classes, streams))
     return _held.setdefault(name, MemoryImages(name, sites, classes))
 
 

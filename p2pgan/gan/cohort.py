@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 import numpy as np
@@ -194,6 +194,8 @@ class Cohort:
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)
         usual = SingleTask(model.objective, model.image_shape) if model.objective else None
         self.task = inputs.task or usual or GanTask(self._game)
+        self._keeper: Any = self.task if model.step == "own" else inputs.stores
+        """What has state of a node that the cohort does not know."""
         adam = {net: adam_of(config, model, net) for net in NETS}
         ema: dict[Net, float] = {"G": config.ema, "D": 0.0}
 
@@ -278,7 +280,7 @@ class Cohort:
             followed=clocks["G"].followed,
             streams=tuple(map(position, inputs.latents.streams_of(node))),
             batches=inputs.samplers[node].position if inputs.samplers else "",
-            store=inputs.stores.remember(node) if inputs.stores else b"",
+            store=self._keeper.remember(node) if self._keeper else b"",
             augmented=float(self._augmented(node)),
         )
 
@@ -319,8 +321,8 @@ class Cohort:
             go_to(stream, where)
         if inputs.samplers:
             inputs.samplers[node].go_to(memory.batches)
-        if inputs.stores:
-            inputs.stores.recall(node, memory.store)
+        if self._keeper:
+            self._keeper.recall(node, memory.store)
         self._augmented(node).fill_(memory.augmented)
 
     def _augmented(self, node: int) -> Tensor:

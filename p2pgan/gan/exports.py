@@ -6,11 +6,11 @@ import io
 import logging
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stderr, suppress
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import safetensors.torch
 import torch
@@ -34,6 +34,7 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.modules.adapters import Adapter, GeneratorAdapter
 from p2pgan.gan.modules.network import ModuleNetwork
 from p2pgan.gan.modules.state import seeded
+from p2pgan.gan.modules.task_network import TaskNetwork
 from p2pgan.gan.networks import Network
 from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.user_code import blamed
@@ -161,7 +162,7 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
     """
     classes = model.classes if conditional else 0
     with seeded(0):  # new layers and noise draw from the caller's generator
-        if isinstance(model.generator, ModuleNetwork):
+        if isinstance(model.generator, ModuleNetwork | TaskNetwork):
             layers, code = model.generator.with_weights(vector_P), ""
             if model.sites:
                 slots = [layers.slots] if isinstance(layers, MixtureGenerator) else []
@@ -169,12 +170,30 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
         else:
             parts = translated(model.generator)
             layers, code = with_weights(model.generator, parts, vector_P), _code(parts)
-        shape = model.image_shape if model.objective else ()
+        shape = model.image_shape if model.objective and not model.step else ()
         generator = PlainGenerator(layers, code, model.latent - classes, classes, shape)
         images = generator.module(*generator.inputs.values())
     if not (vector_P.isfinite().all() and images.isfinite().all()):
         raise diverged("saved networks")
     return generator
+
+
+def plain_discriminator(model: Model, vector_P: Tensor) -> nn.Module:
+    """One node's discriminator; of a user's networks, a copy of that module."""
+    network = model.discriminator
+    if isinstance(network, ModuleNetwork):
+        return network.with_weights(vector_P).get_submodule("module")
+    return _Applied(network, vector_P).eval()
+
+
+class _Applied(nn.Module):
+    def __init__(self, network: Network, vector_P: Tensor) -> None:
+        super().__init__()
+        self.network, self.vector = network, nn.Buffer(vector_P.clone())
+
+    def forward(self, images: Tensor) -> Tensor:
+        views = self.network.views(self.vector[None])
+        return self.network.apply(views, images[None], training=False)[0]
 
 
 # --------------------------------------------------------------------------------------------------
@@ -356,8 +375,26 @@ def _traced(generator: PlainGenerator) -> torch.export.ExportedProgram:
     try:
         return torch.export.export(module, inputs, dynamic_shapes=sizes)
     except RuntimeError:  # only strict tracing follows `len(x)`
-        with _quiet():
+        with _quiet(), suppress(RuntimeError), redirect_stderr(io.StringIO()):
             return torch.export.export(module, inputs, dynamic_shapes=sizes, strict=True)
+    # The module fixes its batch size, so the program runs it on one input at a time.
+    single = torch.export.export(module, tuple(one[:1] for one in inputs)).module()
+    with _quiet():
+        return torch.export.export(_OneByOne(single), inputs, dynamic_shapes=(sizes,))
+
+
+class _OneByOne(nn.Module):
+    def __init__(self, single: nn.Module) -> None:
+        super().__init__()
+        self.single = single
+
+    def forward(self, *inputs: Tensor) -> Any:
+        from torch._higher_order_ops.map import map as mapped
+
+        def single(own: Any, *_: Any) -> Any:
+            return self.single(*(one[None] for one in own))[0]
+
+        return mapped(single, inputs)
 
 
 def _program(generator: PlainGenerator, about: str) -> bytes:

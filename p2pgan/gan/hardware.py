@@ -115,7 +115,7 @@ def node_bytes(model: Model) -> int:
 
 def blocks(model: Model, nodes: int, machine: Hardware) -> tuple[range, ...]:
     """The blocks of a cohort, by index: consecutive, and as equal as can be."""
-    if model.sites:
+    if model.sites or model.step:
         most = 1
     elif machine.block_nodes is not None:
         most = machine.block_nodes
@@ -131,7 +131,8 @@ def workers(model: Model, nodes: int, machine: Hardware) -> int:
     # Beside a GPU autograd has threads, and refuses to work in a fork; modules need it.
     if machine.is_gpu or ((model.outline or model.sites) and torch.accelerator.device_count()):
         return 1
-    if model.name.startswith(MIXTURE):  # it has no steps to share out
+    # A mixture has no steps to share out, and a user's loader may start processes of its own.
+    if model.name.startswith(MIXTURE) or model.step == "own":
         return 1
     if model.sites and 1 < machine.threads < nodes < 2 * machine.threads:
         return nodes  # the system shares the processors more evenly than whole nodes could

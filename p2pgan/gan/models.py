@@ -7,7 +7,8 @@ Parameter counts that we can reproduce are tested; where a description leaves so
 import itertools
 import re
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any, Final, Literal
 
@@ -34,7 +35,7 @@ from p2pgan.gan.objective import Objective
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.networks import SiteDiscriminator, SiteGenerator, new_generator, views_of
 from p2pgan.types import Net
-from p2pgan.user_code import Registry, is_own
+from p2pgan.user_code import Registry, identity, is_own
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,6 +71,11 @@ class Model:
     """The loss of a single network; `None`: they are a GAN. See `single`."""
     sites: tuple[int, ...] = ()
     """The shape of a site model's table of groups (`p2pgan.gan.sites`); empty for other models."""
+    step: Literal["", "own", "autograd"] = ""
+    """`own`: a user's `Task` trains it; `autograd`: a GAN whose discriminator takes labels, or has
+    several logits for an image."""
+    others: tuple[Callable[[], str], ...] = field(default=(), compare=False)
+    """They register other readings of the same code, which a stored run may have used."""
 
     @property
     def networks(self) -> dict[Net, Network]:
@@ -561,14 +567,26 @@ def model(name: str) -> Model:
     return MODELS[name]()
 
 
+def as_stored(name: str, stored: str | None) -> str:
+    """Returns the reading of a user's networks that a stored run has, or else their usual name."""
+    others = OWN_MODELS[name].others if name in OWN_MODELS and stored else ()
+    for other in others if identity(name) != identity(stored or "") else ():
+        with suppress(ConfigError):
+            if identity(found := other()) == identity(stored or ""):
+                return found
+    return name
+
+
 def is_single(name: str | None) -> bool:
     """Whether a name is that of a single network which this process knows."""
     is_known = name is not None and (name in CLASSIFIERS or name in OWN_MODELS)
     return is_known and model(name or "").objective is not None
 
 
-def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single"]:
+def task_of(name: str | None) -> Literal["gan", "sites", "mixture", "single", "own", "autograd"]:
     """Returns the kind of training step that a model takes."""
     if is_mixture(name):
         return "mixture"
+    if name and name in OWN_MODELS and (step := OWN_MODELS[name].step):
+        return step
     return "single" if is_single(name) else "sites" if is_site_model(name) else "gan"

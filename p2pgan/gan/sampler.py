@@ -102,7 +102,7 @@ class Sampler:
             if label in unknown_classes(self.model, vector_P) and label is not None:
                 raise CheckpointError(
                     expected="a class that the generator has learned",
-                    got=f"`{self.class_names[label]}`, which no site has, or only with too few images",
+                    got=f"`{self.class_names[label]}`, of which no site has enough images",
                     at=f"node `{node}`",
                     hint="ask for the other classes with `--class`",
                 )

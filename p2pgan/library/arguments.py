@@ -9,13 +9,14 @@ import numpy as np
 
 from p2pgan.config.run import RunConfig
 from p2pgan.data.memory import MemoryImages
-from p2pgan.errors import ConfigError, OverlayError
-from p2pgan.gan.models import is_single, model
+from p2pgan.errors import ConfigError, DataError, OverlayError
+from p2pgan.gan.models import is_single, model, task_of
 from p2pgan.library.data import settings_of
 from p2pgan.library.paths import PathLike, absolute, temporary
 from p2pgan.library.remarks import warn
 from p2pgan.library.settings import Settings
 from p2pgan.library.sources import Sources
+from p2pgan.library.streams import is_streamed, streamed
 from p2pgan.overlay import files
 from p2pgan.overlay.resolve import keep, overlay_of_graph
 from p2pgan.run.images import picture_shape
@@ -74,13 +75,31 @@ def read_arguments(
         if "dataset" in tables and not (is_own and tables["dataset"] == "own"):
             raise ConfigError(expected="`data` or `dataset`", got="both", at="arguments")
         name = admit("model", tables.get("model"))
-        is_split = isinstance(data, tuple) and len(data) == 4
-        is_exact = is_single(name) and (is_users(name) or is_split)
-        named, images = settings_of(data, is_own=is_own, is_exact=is_exact)
+        name, named, images = _with_data(name, data, is_own=is_own)
         tables |= {} if name is None else {"model": name}
         tables |= named
     file = None if config is None else absolute(config)
     return Arguments(Sources({}, file, arguments=tables), images)
+
+
+def _with_data(
+    name: Any, data: object, *, is_own: bool
+) -> tuple[Any, dict[str, str], MemoryImages | None]:
+    """Returns the model's name, and what `settings_of` does. A GAN whose generator has no bounds is
+    trained on data that are no images too, as a `Task`."""
+    if task_of(name) == "own" and is_streamed(data):
+        return name, *streamed(data, model(name), is_own=is_own)
+    is_split = isinstance(data, tuple) and len(data) == 4
+    is_exact = is_single(name) and (is_users(name) or is_split)
+    try:
+        return name, *settings_of(data, is_own=is_own, is_exact=is_exact)
+    except DataError as error:
+        others = model(name).others if is_users(name) and is_streamed(data) else ()
+        for other in (register() for register in others):
+            if task_of(other) == "own":
+                warn(f"the data are trained on as they are, since they are no images: {error}")
+                return _with_data(other, data, is_own=is_own)
+        raise
 
 
 def plain(key: str, value: Any) -> Any:

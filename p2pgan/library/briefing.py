@@ -53,6 +53,7 @@ class Forecast(NamedTuple):
         total_s, shape = iterations * self.iteration_s, experiment.model.image_shape
         size = " x ".join(map(str, shape[1:]))
         kind = f" for {size} {'grey' if shape[0] == 1 else 'colour'} images" * (len(shape) == 3)
+        kind *= experiment.model.step != "own" or experiment.model.objective is None
         nodes = count_text(len(experiment.nodes), "node")
         lines = [f"model: {config.model}{kind}, trained by {config.algorithm} on {nodes}"]
         if config.train.conditional and is_site_model(config.model):

@@ -61,7 +61,7 @@ def stack_of(value: object, at: str) -> Stack:
         expected="an array, a tensor, a `Dataset`, `(images, labels)`, a name or a path",
         got=f"`{type(value).__name__}`",
         at=at,
-        hint="pass `loader.dataset`"
+        hint="pass `loader.dataset`, or write a `p2pgan.Task`"
         if isinstance(value, DataLoader)
         else "a list has one of them for each node",
     )
@@ -94,6 +94,12 @@ def _of_dataset(dataset: Any, at: str) -> Stack:
         labels += label
     if not images:
         raise DataError(expected="images", got="an empty data set", at=at)
+    if not isinstance(dataset, IterableDataset):
+        again = (_array(_parts(dataset[place], at)[0]) for place in range(min(8, len(images))))
+        if not all(
+            np.array_equal(*pair, equal_nan=True) for pair in zip(again, images, strict=False)
+        ):
+            warn(f"the random transforms of {at} are drawn once; a `p2pgan.Task` draws them anew")
     if not labels:
         return Stack(np.stack(images))
     return Stack(np.stack(images), np.stack(labels), _class_names(dataset))

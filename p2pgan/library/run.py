@@ -18,8 +18,13 @@ from p2pgan.config.scorers import WITHOUT_CLASSES, titles_of, worded
 from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
-from p2pgan.errors import RecordError
+from p2pgan.errors import ConfigError, RecordError
+from p2pgan.gan.exports import plain_discriminator
 from p2pgan.gan.models import OWN_MODELS
+from p2pgan.gan.modules.game import PlainGan
+from p2pgan.gan.modules.state import seeded
+from p2pgan.gan.modules.task import has
+from p2pgan.gan.modules.task_network import TaskNetwork
 from p2pgan.gan.sampler import Sampler
 from p2pgan.inspect.summary import summarise
 from p2pgan.library import generators
@@ -170,6 +175,8 @@ class Run:
             RecordError: if the run has no such node.
             ConfigError: if the networks are a user's, and `open` was not given them.
         """
+        if self._saved.model.step == "own" and isinstance(task := self.task(node), PlainGan):
+            return task.generator
         self._saved.check_generates()
         return self._saved.module(self._node(node))
 
@@ -186,6 +193,30 @@ class Run:
         for parameter, is_frozen in zip_longest(module.parameters(), frozen):
             parameter.requires_grad_(not is_frozen)
         return module
+
+    def task(self, node: str | int | None = None) -> Any:
+        """A copy of your `Task` with a node's shared tensors, on the CPU and in evaluation mode; by
+        default that of `best`. Its `local` tensors are as they began."""
+        network = self._saved.model.generator
+        if not isinstance(network, TaskNetwork):
+            raise ConfigError(message="this run has trained no `Task`", at="task")
+        return network.task_of(self._saved.checkpoint(self._node(node)).generator)
+
+    def discriminator(self, node: str | int | None = None) -> nn.Module:
+        """A node's discriminator, by default that of `best`: on the CPU, in evaluation mode.
+
+        Of your own networks it is a copy of your module. A built-in one maps images in [-1, 1] to a
+        logit, followed by one for each class.
+        """
+        model, saved = self._saved.model, self._saved.checkpoint(self._node(node))
+        if isinstance(model.generator, TaskNetwork) and isinstance(
+            task := self.task(node), PlainGan
+        ):
+            return task.discriminator
+        if "D" not in saved.vectors or model.objective or model.sites or model.step == "own":
+            message = f"node `{saved.node}` has no discriminator of whole images"
+            raise ConfigError(message=message, at="discriminator")
+        return plain_discriminator(model, saved.vectors["D"])
 
     def personalise(
         self, iterations: int, *, learning_rate: float | None = None, data: Images | None = None
@@ -224,6 +255,21 @@ class Run:
             seed: decides the latents: the same seed gives the same images.
         """
         generators.check_count("count", count := plain("count", count))
+        if (
+            self._saved.is_single
+            and self._saved.model.step
+            and has(task := self.task(node), "sample")
+        ):
+            options = everybody, label, truncation
+            check(
+                options == (False, None, 1),
+                "sample",
+                "only `node` and `seed`, for a `Task`",
+                options,
+            )
+            with seeded(seed), torch.no_grad():
+                made: Tensor = task.sample(count)
+                return made
         sampler, place = self._sampler(
             node=node, everybody=everybody, label=label, truncation=truncation, seed=seed
         )

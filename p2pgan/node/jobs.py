@@ -42,6 +42,7 @@ class NodeScores:
     """The discriminator's results by class, with `score.discriminators`."""
     is_single: bool = False
     """Whether they are the loss and accuracy of a single network."""
+    metrics: dict[str, float | None] | None = None
 
     @property
     def beside(self) -> tuple[SamplesSaved | Recognition, ...]:
@@ -279,6 +280,7 @@ def _judging(work: NodeWork, job: Judging) -> JobDone:
                 fid_all=scores.fid_all,
                 nodes_all=sum(len(total.nodes) for total in job.totals) or None,
                 images_all=scores.images_all,
+                metrics=scores.metrics,
             )
             return JobDone(
                 event=event,

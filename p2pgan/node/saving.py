@@ -199,7 +199,7 @@ NAME: Final = "privacy.json"
 
 def ledger_beside(checkpoint: Path) -> Path:
     """The path of the ledger that belongs to a checkpoint."""
-    return checkpoint.with_name(NAME)
+    return checkpoint.parent / NAME
 
 
 class Ledger:

@@ -213,6 +213,7 @@ class ScoringDone(WorkDone, frozen=True, kw_only=True):
     fid_all: float | None = None
     nodes_all: int | None = None
     images_all: int | None = None
+    metrics: dict[str, float | None] | None = None
     """As `statistics.ScoreStatistics`."""
 
 

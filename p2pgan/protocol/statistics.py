@@ -94,6 +94,7 @@ class ScoreStatistics:
     fid_all: float | None = None
     nodes_all: int | None = None
     images_all: int | None = None
+    metrics: dict[str, float | None] | None = None
 
     @classmethod
     def of(cls, event: ScoringDone, *, round: int, iterations: int) -> "ScoreStatistics":
@@ -112,6 +113,7 @@ class ScoreStatistics:
             fid_all=self.fid_all,
             nodes_all=self.nodes_all,
             images_all=self.images_all,
+            metrics=self.metrics,
         )
 
 

@@ -376,6 +376,8 @@ class Scores(Body, frozen=True, kw_only=True):
     """How many nodes that rests on."""
     images_all: int | None = None
     """How many test images."""
+    metrics: dict[str, float | None] | None = None
+    """The metrics of a user's `Task`, by name."""
 
 
 class Evaluated(Scores, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Set
 from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 
-from p2pgan.config.robust import SAME, rule_text
+from p2pgan.config.robust import DATA_KINDS, SAME, rule_text
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import value_of
 from p2pgan.errors import ConfigError
@@ -53,6 +53,8 @@ _IN_WORDS: Final = {
     "task=single": "a single network",
     "task=sites": "a site model",
     "task=mixture": "a mixture model",
+    "task=own": "a `Task`",
+    "task=autograd": "a discriminator with labels or patches",
 }
 _PARENTS: Final = dict.fromkeys(("apart", "own draw", "own mixer"), "average")
 _PARENTS["asynchronous"] = "federated"
@@ -332,6 +334,12 @@ _WRITTEN: Final = (
     Refusal(ALL, f"train.ema or train.tracking or train.proximal or start_from or {SPARSE} or "
             "robust.score_gate or attack.kind or final=agree & task=mixture",
             "`{default}`, since this model is not trained by steps", beside="model={config.model}"),
+    Refusal(ALL, "train.learning_rate or train.optimizer or train.beta1 or train.beta2 or "
+            "train.ema or train.tracking or train.proximal or exchange.moments or "
+            f"attack.kind={'|'.join(DATA_KINDS)} & task=own",
+            "`{default}`, since a `Task` has its own optimisers and batches", "set it in the task"),
+    Refusal(ALL, "train.augment or robust.score_gate or score.discriminators & task=autograd",
+            "`{default}` with a discriminator that takes labels, or judges patches"),
     Refusal(ALL, "batch_size=1 & task=sites", "2 or more, since images of a batch are compared",
             beside="model={config.model}"),
     Refusal({"federated"}, f"{RULE} & task=sites",

@@ -138,6 +138,8 @@ COMPONENTS: Final = (
        reads="train. privacy. site. model dataset data classes images partition size start_from "
        "batch_size score.scorer score.samples samples."),
     _C("a single network", "task=single", loses="discriminator"),
+    _C("a user's `Task`", "task=own", loses="discriminator explicit_gradients"),
+    _C("a discriminator with labels or patches", "task=autograd", loses="explicit_gradients"),
     _C("a site model", "task=sites", loses="explicit_gradients"),
     # Training.
     _C("a mixture model", "task=mixture", loses="explicit_gradients individual_updates"),
@@ -146,6 +148,7 @@ COMPONENTS: Final = (
     _C("DP-SGD", f"{_PRIVATE} & task!=mixture", needs="explicit_gradients", reads="privacy.clip",
        hint="without a `model`, a private run takes one that supports it"),
     _C("the budget of a fast worker", _PRIVATE, {"asynchronous"}, "common_clock"),
+    _C("the budget of a fast worker", f"{_PRIVATE} & md.asynchronous", {"split"}, "common_clock"),
     _C("the relativistic loss", "train.loss=relativistic", needs="local_discriminator"),
     _C("a gradient penalty (`wgan-gp`, `relativistic`)",
        "train.loss!=hinge|nonsaturating|minimax|lsgan", needs="explicit_gradients",

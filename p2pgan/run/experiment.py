@@ -23,7 +23,7 @@ from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.partition import poisoned
 from p2pgan.errors import CheckpointError
 from p2pgan.gan.checkpoint import about_of, load
-from p2pgan.gan.cohort import Cohort, Inputs
+from p2pgan.gan.cohort import Cohort, Inputs, game_of
 from p2pgan.gan.hardware import Hardware
 from p2pgan.gan.latents import LatentSource, LatentStreams
 from p2pgan.gan.losses import loss
@@ -60,6 +60,8 @@ class Experiment(RunPlan):
     """If set, privacy noise comes from a cryptographic generator, and not from the run's seed."""
     own_classes: tuple[str, ...] = field(default=(), repr=False)
     """Names by label, where images are a node's own or in memory; peers may have others."""
+    streams: Mapping[str, "optional.streams.Stream"] = field(default_factory=dict, repr=False)
+    """The data of each node, if a `Task` reads a program's own."""
 
     @property
     def architecture(self) -> str:
@@ -227,11 +229,15 @@ class Experiment(RunPlan):
             samplers=batches.samplers,
             stores=self._stores(nodes),
             private=batches.streams if isinstance(batches, PrivateBatches) else (),
-            task=self._site_task(nodes),
+            task=self._task(nodes),
         )
 
-    def _site_task(self, nodes: Sequence[str]) -> Task | None:
-        """How these nodes train, if the model is a site model."""
+    def _task(self, nodes: Sequence[str]) -> Task | None:
+        """How these nodes train, unless the cohort has the model's step itself."""
+        if self.model.step == "own":
+            return optional.own_step.step_of(self, nodes)
+        if self.model.step:
+            return optional.module_game.ModuleGame(game_of(self.config.train))
         if (table := self.size_table) is None:
             return None
         if is_mixture(self.model.name):
@@ -368,7 +374,11 @@ class Experiment(RunPlan):
     @cached_property
     def scoring(self) -> Scoring:
         """All measures of the run. The methods below are those that `RunPlan` asks for."""
-        return (optional.single.LossScoring if self.model.objective else Scoring)(
+        kind = optional.single.LossScoring if self.model.objective else Scoring
+        if self.model.step == "own":
+            own = optional.own_step
+            kind = own.MetricScoring if self.model.objective else own.SampleScoring
+        return kind(
             plan=replace(self),  # a copy: a reference cycle would keep the images alive
             dataset=self.dataset,
             whole=self.whole,

@@ -32,6 +32,7 @@ from p2pgan.data.datasets import (
 )
 from p2pgan.data.types import Indices
 from p2pgan.errors import ConfigError, DataError
+from p2pgan.gan.models import task_of
 from p2pgan.overlay.graph import composed
 from p2pgan.seeds import EVERYONE, stream
 from p2pgan.types import SITE_SEPARATOR
@@ -102,8 +103,8 @@ def _split_by_content(data: Dataset, share: float) -> Dataset:
     images = np.concatenate([data.images, data.test_images])
     labels = np.concatenate([data.labels, data.test_labels])
     held = drawn_by_content(images, b"test") < share
-    parts = {"test_images": images[held], "test_labels": labels[held]}
-    return replace(data, images=images[~held], labels=labels[~held], **parts)
+    data = replace(data, test_images=images[held], test_labels=labels[held])
+    return replace(data, images=images[~held], labels=labels[~held])
 
 
 def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
@@ -322,10 +323,10 @@ def by_node(images: RunImages, nodes: tuple[str, ...], *, at: str) -> RunImages:
             at="data" if is_list else at,
             hint="leave out `--nodes`, or take an overlay of as many",
         )
-    return replace(images, sites=_dealt(sites, nodes))
+    return replace(images, sites=dealt(sites, nodes))
 
 
-def _dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
+def dealt(sites: Mapping[str, Site], nodes: tuple[str, ...]) -> dict[str, Site]:
     """Each node's site: by name if all names match, else in order."""
     by_name = {composed(name): site for name, site in sites.items()}
     if by_name.keys() != {*map(composed, nodes)}:
@@ -376,6 +377,8 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
     batch, is_alone = config.batch_size or 1, kind_of(config.dataset) == OWN
     for node, shard in [*shards.items()][: 1 if is_alone else None]:
         whose = "" if is_alone else f" of `{node}`"
+        if task_of(config.model) == "own":  # these are only some of its examples
+            continue
         if len(shard) < BY_HEART and not (config.privacy.is_on or config.scorer in OF_SINGLE):
             say(
                 f"warning: {len(shard)} images{whose} to train on: fewer than {BY_HEART} are "
@@ -432,7 +435,7 @@ def site_names(config: RunConfig, nodes: tuple[str, ...]) -> dict[str, str]:
         if kind == SITES and not optional.memory.is_held(path)
         else []
     )
-    return _dealt({name: name for name in (names if len(names) == len(nodes) else nodes)}, nodes)
+    return dealt({name: name for name in (names if len(names) == len(nodes) else nodes)}, nodes)
 
 
 def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None:
@@ -445,4 +448,4 @@ def place_of(config: RunConfig, nodes: tuple[str, ...], node: str) -> str | None
     kind, _, path = config.dataset.partition(":")
     if kind != SITES or node not in nodes:
         return None
-    return str(_dealt(dict(optional.own_images.site_places(Path(path))), nodes)[node])
+    return str(dealt(dict(optional.own_images.site_places(Path(path))), nodes)[node])

@@ -92,6 +92,7 @@ def prepare(
     gather = _from_own if has_own(config) else _from_shared
     if is_coordinator and chosen.has_coordinator:
         gather = _for_coordinator
+    asked = config
     config, overlay, images = gather(config, chosen, data_dir, say)
     config, chosen = with_schedule(config, chosen, overlay)
     pair = model_of(config)
@@ -119,6 +120,7 @@ def prepare(
         images.whole,
         tests={node: tests for node, (_, tests) in images.sites.items() if tests is not None},
         own_classes=images.classes,
+        streams=optional.own_step.streams_of(asked, overlay.nodes) if pair.step == "own" else {},
         secret=secrets.randbits(256) if has_secrets(config) else None,
     )
     if experiment.scoring.can_score and pair.objective is None:
@@ -130,6 +132,8 @@ def prepare(
 def _resolved_training(config: RunConfig, chosen: Algorithm, pair: Model) -> TrainConfig:
     """Returns the training settings with the rates that the model's name does not tell."""
     train = config.train
+    if pair.step == "own":  # it has optimisers of its own
+        return train
     if pair.objective is not None:
         rate = float(adam_of(train, pair, "G").learning_rate)
         train = msgspec.structs.replace(train, learning_rate=rate)

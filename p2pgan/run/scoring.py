@@ -68,6 +68,7 @@ def scores_record(
         images_all=None if shared is None else shared.real.samples,
         epsilon=epsilon,
         after=after,
+        metrics=None if scores.metrics is None else {**scores.metrics},
     )
 
 

@@ -29,7 +29,7 @@ def check_examples(model: Model, data: Dataset) -> None:
     """Refuses inputs of another shape, and targets that the loss would misread."""
     objective, shape, wanted = model.objective, data.images.shape[1:], model.image_shape
     assert objective is not None
-    if not len(data.images):
+    if not len(data.images) or model.step:
         return
 
     def refuse(expected: str, got: str, hint: str = "") -> None:

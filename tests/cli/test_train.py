@@ -164,7 +164,6 @@ def test_config_shows_what_a_run_gets():
     ("settings", "at"),
     [
         (("model=classifier-mnist",), "model"),
-        (("privacy.epsilon=2",), "privacy"),
         (("privacy.epsilon=2", "model=mlp-digits"), "privacy"),
     ],
 )

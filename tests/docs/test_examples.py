@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("empty_folder", "brief_l
 def test_an_example_runs_as_a_script(path, capfd):
     runpy.run_path(str(path), run_name="__main__")
     printed = capfd.readouterr()
-    assert "FID" in printed.out
+    assert {"masks_to_images": "error", "table_gan": "surgery"}.get(path.stem, "FID") in printed.out
     assert "Traceback" not in printed.err
     assert ("own-exponential-" in printed.out) == (path.stem == "own_algorithm")
 

@@ -127,8 +127,8 @@ def test_a_median_written_by_a_user_is_the_median(name, settings):
 @pytest.mark.parametrize(
     ("algorithm", "settings", "said"),
     [
-        (Algorithm(mix=mean), {"robust": {"generator": "median"}}, "mixer decides alone"),
-        (Algorithm(mix=mean), {"train": {"tracking": True}}, "not known to keep sums"),
+        (Algorithm(mix=mean), {"robust": {"generator": "median"}}, "robust.generator, --algorithm"),
+        (Algorithm(mix=mean), {"train": {"tracking": True}}, "train.tracking, --algorithm"),
         (Algorithm(lambda at: ["9"]), {"clock": "virtual"}, "neighbors from the draw"),
         (
             Algorithm(lambda at: [str((int(at.node) + 1) % 4)]),

@@ -26,7 +26,14 @@ def test_a_condition_has_keys_and_values_of_the_configuration():
     for term in {term for row in (*ROWS, *COMPONENTS) for term in re.split(" & | or ", row.when)}:
         key, values = key_of(term), term.partition("=")[2].split("|")
         if key in ("clock", "task"):
-            assert set(values) <= {*get_args(Clock), "single", "sites"}
+            assert set(values) <= {
+                *get_args(Clock),
+                "single",
+                "sites",
+                "mixture",
+                "own",
+                "autograd",
+            }
             continue
         assert key in keys()
         for value in {*values} - {"", "None", "()"}:

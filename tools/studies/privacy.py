@@ -28,6 +28,7 @@ SETTINGS: Final[Mapping[str, Mapping[str, Any]]] = {
 """Ten nodes with a tenth of the digits each, and one that has them all."""
 
 COMMON: Final[Mapping[str, Any]] = {
+    "model": "mlp-digits",
     "train": {"discriminator_steps": 3},
     "score": {"every": 0},
     "device": "cpu",

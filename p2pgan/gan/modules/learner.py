@@ -4,7 +4,6 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass
-from operator import attrgetter
 from typing import Any, Final
 
 import torch
@@ -15,7 +14,7 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan.modules.adapters import Adapter
 from p2pgan.gan.modules.model import are_sizes
 from p2pgan.gan.modules.state import copied
-from p2pgan.gan.modules.trial import BATCH, Shape, noise
+from p2pgan.gan.modules.trial import Shape, batch, noise
 from p2pgan.user_code import caller
 
 IMAGE_SHAPES: Final = ((1, 8, 8), (1, 28, 28), (3, 32, 32))
@@ -84,7 +83,7 @@ def input_shape(learner: Learner, place: str) -> Shape:
         fitting = []
         for shape in filter(all, shapes):
             with suppress(Exception):
-                if len(copied(learner.module).cpu().float()(noise(BATCH, *shape))) == BATCH:
+                if len(copied(learner.module).cpu().float()(noise(batch(), *shape))) == batch():
                     fitting.append(shape)
         if len(fitting) == 1:
             return fitting[0]
@@ -97,22 +96,32 @@ def input_shape(learner: Learner, place: str) -> Shape:
 
 
 class LearnerAdapter(Adapter):
-    """Puts the gradient hooks of the user's parameters, which no copy has, on a node's tensors."""
+    """Returns several outputs as one row for each input, which `Outputs` splits again."""
 
-    def __init__(self, module: nn.Module, original: nn.Module) -> None:
+    def __init__(self, module: nn.Module, original: nn.Module | None = None) -> None:
         super().__init__(module)
-        self.hooks = {
-            name: [*(parameter._backward_hooks or {}).values()]
-            for name, parameter in original.named_parameters()
-            if parameter._backward_hooks
-        }
+        del original
 
     def forward(self, inputs: Tensor) -> Any:
-        for name, hooks in self.hooks.items():
-            tensor = attrgetter(name)(self.module)
-            for hook in hooks if tensor.requires_grad else ():
-                tensor.register_hook(hook)
-        return self.module(inputs)
+        self.hook()
+        made = self.module(inputs)
+        if isinstance(made, tuple | list) and all(isinstance(one, Tensor) for one in made):
+            return torch.cat([one.reshape(len(inputs), -1).to(inputs) for one in made], 1)
+        is_half = isinstance(made, Tensor) and made.dtype in (torch.bfloat16, torch.float16)
+        return made.float() if is_half else made
+
+
+@dataclass(frozen=True)
+class Outputs:
+    """Calls a loss with the outputs of a module as the module has returned them."""
+
+    loss: Callable[[Any, Tensor], Tensor]
+    shapes: tuple[Shape, ...]
+
+    def __call__(self, rows: Tensor, targets: Tensor) -> Tensor:
+        parts = torch.split(rows, [*map(math.prod, self.shapes)], 1)
+        pairs = zip(parts, self.shapes, strict=True)
+        return self.loss(tuple(one.reshape(len(rows), *shape) for one, shape in pairs), targets)
 
 
 def has_hooks(adapter: Adapter, x: Tensor) -> bool:

@@ -30,11 +30,15 @@ class Model:
     image_shape: tuple[int, int, int] | None = None
     """Channels, height and width; `None`: what the generator makes, a square if that is flat."""
     classes: int = 0
-    """Class outputs of the discriminator."""
+    """Classes that the discriminator has outputs for, or takes as labels."""
     batch_size: int = 32
     """Images per step, unless the run's settings say."""
     learning_rate: float = 2e-4
     """Adam's step size of both, unless the run's settings say."""
+    range: tuple[float, float] | None = None
+    """Black and white, as both networks have them; `None`: -1 and 1, or 0 and 1 after a sigmoid."""
+    images: bool = True
+    """`False`: examples are floats of any shape, and are trained on as they are."""
 
     def __post_init__(self) -> None:
         latent, shape, rate = self.latent, self.image_shape, self.learning_rate
@@ -43,6 +47,7 @@ class Model:
         for name, is_right, expected in (
             ("generator", isinstance(self.generator, nn.Module), "an `nn.Module`"),
             ("discriminator", isinstance(self.discriminator, nn.Module), "an `nn.Module`"),
+            ("range", self.range is None or _is_range(self.range), "two numbers, the lower first"),
             ("latent", is_latent, "a size or a shape"),
             ("image_shape", is_image, "(channels, height, width), with 1 or 3 channels"),
             ("classes", self.classes == 0 or are_sizes([self.classes]), "their number"),
@@ -57,3 +62,8 @@ class Model:
 def are_sizes(values: object) -> bool:
     sizes = values if isinstance(values, tuple | list) else ()
     return bool(sizes) and all(type(size) is int and size > 0 for size in sizes)
+
+
+def _is_range(ends: object) -> bool:
+    numbers = ends if isinstance(ends, tuple | list) and len(ends) == 2 else ("", "")
+    return all(isinstance(end, int | float) for end in numbers) and numbers[0] < numbers[1]

@@ -1,61 +1,173 @@
 """From what a user brings to a pair of networks that nodes train."""
 
 import hashlib
+import itertools
 import math
 import warnings
 from collections.abc import Callable
-from dataclasses import replace
-from typing import Any
+from contextvars import copy_context
+from dataclasses import dataclass, replace
+from typing import Any, Final
 
 import torch
 from torch import Tensor, nn
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan import models
-from p2pgan.gan.modules import trial
-from p2pgan.gan.modules.adapters import Adapter, DiscriminatorAdapter, GeneratorAdapter
-from p2pgan.gan.modules.layer import ModuleTraits
-from p2pgan.gan.modules.learner import Learner, LearnerAdapter, classifies, has_hooks, input_shape
+from p2pgan.gan.modules import task_network, trial
+from p2pgan.gan.modules.adapters import (
+    HOOKS,
+    Adapter,
+    DiscriminatorAdapter,
+    GeneratorAdapter,
+    heads,
+)
+from p2pgan.gan.modules.game import PlainGan
+from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
+from p2pgan.gan.modules.learner import (
+    Learner,
+    LearnerAdapter,
+    Outputs,
+    classifies,
+    has_hooks,
+    input_shape,
+)
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.network import ModuleNetwork as ModuleNetwork
 from p2pgan.gan.modules.outline import outline
-from p2pgan.gan.modules.state import copied, seeded, values_of
+from p2pgan.gan.modules.state import copied, fix_frozen, seeded, values_of
+from p2pgan.gan.modules.task import Task, has
+from p2pgan.gan.modules.task_network import copy_of
 from p2pgan.gan.objective import Objective
 from p2pgan.types import Net
 from p2pgan.user_code import Brought, blamed, own_name
+
+_FROZEN: Final = "frozen weights"
 
 
 def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
     """The own name of a user's networks, by which `p2pgan.gan.models.model` finds them.
 
-    `text_of` describes the loss of a single network, which is a part of its name.
+    `text_of` describes the loss of a single network and the methods of a task, which are a part of
+    the name. A module that fails on the usual trial inputs is tried on positive ones, and at its
+    batch size.
     """
     with torch.inference_mode(False), torch.enable_grad(), seeded(0):
-        is_single = isinstance(_called(code), Learner)
-        pair = _single_of(code, text_of) if is_single else pair_of(code)
-    return models.OWN_MODELS.add(pair.name, pair)
+        value = _called(code)
+    sizes, failures = (trial.BATCH, getattr(value, "batch_size", 32)), []
+    for setting in itertools.product(dict.fromkeys(sizes), (-1.0, 0.0)):
+        try:
+            return _Reading(code, text_of, setting).register()
+        except ConfigError as error:
+            failures.append(error)
+            if error.__cause__ is None:  # the module has not raised, so other inputs cannot help
+                break
+    raise failures[0]
 
 
-def _single_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
+@dataclass(frozen=True)
+class _Reading:
+    """One way to read a user's code."""
+
+    code: Brought
+    text_of: Callable[[object], str]
+    trial: tuple[int, float]
+    sends_frozen: bool = False
+    """As the versions before 0.2.0 do."""
+    has_images: bool = True
+
+    def register(self) -> str:
+        context = copy_context()
+        context.run(trial.TRIAL.set, self.trial)
+        with torch.inference_mode(False), torch.enable_grad(), seeded(0):
+            model = context.run(self._model)
+        return models.OWN_MODELS.add(model.name, model)
+
+    def _model(self) -> models.Model:
+        code, value, others = self.code, _called(self.code), []
+        if isinstance(value, Task):
+            return _task_of(code, self.text_of)
+        if isinstance(value, Learner):
+            model = _single_of(code, self.text_of, sends_frozen=self.sends_frozen)
+        elif not (self.has_images and _made(code).images):
+            return _of_any_shape(code)
+        else:
+            is_free = not trial.is_bounded(trial.latent_of(_made(code), code.place)[2])
+            model = pair_of(code, sends_frozen=self.sends_frozen)
+            others = [replace(self, has_images=False).register] * is_free
+        if any(_FROZEN in line for line in model.outline):
+            others.append(replace(self, sends_frozen=True).register)
+        return replace(model, others=tuple(others))
+
+
+def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
+    """The model of a `Task`, or of a function that returns one."""
+    with blamed("a task that can be copied", code.place, "keep files and locks out of it"):
+        first = copy_of(_called(code)).cpu()
+
+    def made(seed: int) -> Task:
+        with torch.inference_mode(False), seeded(seed):
+            return copy_of(_called(code)).cpu() if seed and _is_function(code.value) else first
+
+    methods = [getattr(type(first), name) for name in ("step", "sample") if has(first, name)]
+    return task_network.model_of(made, code.label, code.place, " ".join(map(text_of, methods)))
+
+
+def _of_any_shape(code: Brought) -> models.Model:
+    """The model of a GAN whose examples are no images."""
+    model = _made(code)
+    latent, labels, made = trial.latent_of(model, code.place)
+    with blamed(f"a discriminator of examples of {tuple(made.shape[1:])}", code.place):
+        judged = heads(model.discriminator(made))[0]
+    if labels or trial.is_bounded(judged):
+        message = "a GAN of other examples than images takes no labels, and returns logits"
+        raise ConfigError(message=message, at=code.place, hint=trial.OWN_STEP)
+
+    def gan(seed: int) -> Task:
+        with torch.inference_mode(False), seeded(seed):
+            return PlainGan(_made(code), latent)
+
+    steps = outline(_AnyGenerator(model.generator), trial.noise(trial.batch(), *latent))
+    return task_network.model_of(
+        gan, code.label or "modules", code.place, repr(steps), may_be_images=False
+    )
+
+
+class _AnyGenerator(Adapter):
+    """Holds a generator for its outline."""
+
+    def forward(self, latents: Tensor) -> Any:
+        return self.module(latents)
+
+
+def _single_of(
+    code: Brought, text_of: Callable[[object], str], *, sends_frozen: bool
+) -> models.Model:
     """The model of a `Learner`, or of a function that returns one."""
     learner, place = _called(code), code.place
     if not any(parameter.requires_grad for parameter in learner.module.parameters()):
         hint = "call its `requires_grad_()`"
         raise ConfigError(expected="parameters to train", got="none", at=place, hint=hint)
-    shape = input_shape(learner, place)
+    shape, function = input_shape(learner, place), learner.loss
+    if isinstance(function, nn.Module) and any(one.requires_grad for one in function.parameters()):
+        line = f"the parameters of the loss at {place} are not trained; {trial.OWN_STEP}"
+        warnings.warn(line, stacklevel=1)
 
     def adapter(seed: int) -> Adapter:
         with torch.inference_mode(False), seeded(seed):
             own = _called(code).module
             with blamed(f"a module that can be copied, for inputs of {shape}", place):
-                return _filled(LearnerAdapter(_for_training(own), own), shape)
+                return _filled(LearnerAdapter(_for_training(own)), shape, sends_frozen=sends_frozen)
 
-    module, x = adapter(0), trial.noise(trial.BATCH, *shape)
+    module, x = adapter(0), trial.noise(trial.batch(), *shape)
     with blamed(f"a module that takes inputs of {shape}", place):
-        y, is_hooked = copied(module)(x.clone()), has_hooks(module, x)
-        lines = tuple(f"network: {line}" for line in (f"takes {shape}", *outline(module, x)))
+        y = copied(module)(x.clone())
+        lines = tuple(
+            f"network: {line}" for line in (f"takes {shape}", *outline(module, x), *_frozen(module))
+        )
+        several = copied(module).module(x.clone())
         steps = "\n".join(outline(module, x, training=True)).encode()
-    is_batch = isinstance(y, Tensor) and y.shape[:1] == (trial.BATCH,)
+    is_batch = isinstance(y, Tensor) and y.shape[:1] == (trial.batch(),)
     if not is_batch or (classifies(learner) and (y.dim() != 2 or y.shape[1] < 2)):
         raise ConfigError(
             expected="a logit for each input and class" if is_batch else "an output for each input",
@@ -65,9 +177,14 @@ def _single_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
             at=place,
             hint="a regressor needs its loss, such as `loss=nn.MSELoss()`" if is_batch else "",
         )
-    layer = trial.tried_layer(module, shape, place)
-    if is_hooked:
-        layer = replace(layer, traits=ModuleTraits(), chain=None)
+    if isinstance(several, tuple | list):
+        if function is None:
+            expected = "a `loss` for the several outputs of the module"
+            raise ConfigError(expected=expected, got="none", at=place)
+        function = Outputs(function, tuple(tuple(one.shape[1:]) for one in several))
+    elif function is None and y.dim() > 2:  # a label for each pixel
+        function = nn.functional.cross_entropy
+    layer = _layer(module, shape, place, "network")
     if layer.trained < len(layer.entries):  # a buffer may switch dropout on later
         layer = replace(layer, traits=replace(layer.traits, is_random=True))
     # A module that came as an object may change in the user's hands: the copy counts.
@@ -76,7 +193,7 @@ def _single_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
     )
     objective = Objective(
         outputs=tuple(y.shape[1:]),
-        function=learner.loss,
+        function=function,
         classifies=classifies(learner),
         place=place,
     )
@@ -95,7 +212,7 @@ def _single_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
     )
 
 
-def pair_of(code: Brought) -> models.Model:
+def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
     """The networks of two modules, a `Model`, or a function that returns either.
 
     Raises:
@@ -116,23 +233,29 @@ def pair_of(code: Brought) -> models.Model:
         def adapter(net: Net, seed: int) -> Adapter:
             with torch.inference_mode(False), seeded(seed):
                 made = _made(source)
-                if net == "G":
-                    return _filled(GeneratorAdapter(made.generator, form_g), shapes[net])
-                return _filled(DiscriminatorAdapter(made.discriminator, form_d), shapes[net])
+                own = (
+                    GeneratorAdapter(made.generator, form_g)
+                    if net == "G"
+                    else DiscriminatorAdapter(made.discriminator, form_d)
+                )
+                return _filled(own, shapes[net], sends_frozen=sends_frozen)
 
         fingerprint = hashlib.blake2b(digest_size=8)
 
         def network(net: Net, title: str) -> ModuleNetwork:
             module = adapter(net, 0)
-            layer = trial.tried_layer(module, shapes[net], code.place)
+            layer = _layer(module, shapes[net], code.place, title)
             with blamed("a module that runs after `eval()`", code.place):
-                lines = outline(module, trial.noise(trial.BATCH, *shapes[net]))
+                lines = outline(module, trial.noise(trial.batch(), *shapes[net]))
             with blamed("a module that runs", code.place):
-                steps = outline(module, trial.noise(trial.BATCH, *shapes[net]), training=True)
+                steps = outline(module, trial.noise(trial.batch(), *shapes[net]), training=True)
             fingerprint.update("\n".join(steps).encode())
             for values in values_of(module, layer.entries):
                 fingerprint.update(values.numpy().tobytes())
-            lines = [f"{title}: {line}" for line in (f"takes {shapes[net]}", *lines)]
+            lines = [
+                f"{title}: {line}" for line in (f"takes {shapes[net]}", *lines, *_frozen(module))
+            ]
+            lines += [f"{title}: in {model.range}"] * bool(model.range)
             return ModuleNetwork((layer,), tuple(lines), lambda seed: adapter(net, seed))
 
         generator, discriminator = network("G", "generator"), network("D", "discriminator")
@@ -145,7 +268,8 @@ def pair_of(code: Brought) -> models.Model:
         discriminator=discriminator,
         batch_size=model.batch_size,
         learning_rate=model.learning_rate,
-        needs_labels=bool(form_g.labels),
+        needs_labels=bool(form_g.labels or form_d.labels),
+        step="autograd" if form_d.logits else "",
         outline=generator.outline + discriminator.outline,
         fingerprint=fingerprint.hexdigest(),
         place=code.place,
@@ -186,7 +310,7 @@ def _made(code: Brought) -> Model:
             expected="a generator and a discriminator, two `nn.Module`s, or a `p2pgan.Model`",
             got=", ".join(f"`{type(part).__name__}`" for part in parts) or "nothing",
             at=code.place,
-            hint="such as `return Generator(), Discriminator()`; one alone: `p2pgan.Learner`",
+            hint="such as `return Generator(), Discriminator()`; else `p2pgan.Learner` or `Task`",
         )
     return _copy(Model(*parts), code.place)
 
@@ -216,12 +340,35 @@ def _for_training(module: nn.Module) -> nn.Module:
     if any(t.is_complex() for t in (*module.parameters(), *module.buffers())):
         raise TypeError("a vector holds no complex numbers; see `torch.view_as_complex`")
     own = copied(module).cpu().float()
-    return own if own.training else own.train()
+    hooks = {
+        k: [*v._backward_hooks.values()] for k, v in module.named_parameters() if v._backward_hooks
+    }
+    vars(own).update({HOOKS: hooks} if hooks else {})
+    resting = [part for part in own.modules() if own.training and not part.training]
+    own.train()  # as any loop does; an override of it may keep parts in evaluation mode
+    for part in resting:
+        part.training = False
+    return own
 
 
-def _filled(adapter: Adapter, shape: trial.Shape) -> Adapter:
-    """Lazy layers get their tensors in a first pass."""
-    if any(map(nn.parameter.is_lazy, (*adapter.parameters(), *adapter.buffers()))):
-        with torch.no_grad():
-            adapter(trial.noise(trial.BATCH, *shape))
+def _filled(adapter: Adapter, shape: trial.Shape, *, sends_frozen: bool) -> Adapter:
+    """Lazy layers get their tensors in a first pass, and frozen ones may stay out of the vector."""
+    x = trial.noise(trial.batch(), *shape)
+    with torch.no_grad():
+        if any(map(nn.parameter.is_lazy, (*adapter.parameters(), *adapter.buffers()))):
+            adapter(x.clone())
+        vars(adapter)["frozen"] = "" if sends_frozen else fix_frozen(adapter, lambda one: one(x))
     return adapter
+
+
+def _frozen(adapter: Adapter) -> list[str]:
+    digest = vars(adapter)["frozen"]
+    return [f"{_FROZEN} {digest}, which are not sent or saved"] * bool(digest)
+
+
+def _layer(module: Adapter, shape: trial.Shape, place: str, title: str) -> ModuleLayer:
+    layer, x = trial.tried_layer(module, shape, place), trial.noise(trial.batch(), *shape)
+    trial.warn_of_idle(module, x, title, place)
+    is_plain = not has_hooks(module, x)
+    layer = layer if is_plain else replace(layer, traits=ModuleTraits(), chain=None)
+    return replace(layer, chain=None) if _frozen(module) else layer

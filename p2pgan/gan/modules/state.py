@@ -2,9 +2,10 @@
 numbers that it draws."""
 
 import copy
+import hashlib
 import os
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final, TypeVar
@@ -21,6 +22,10 @@ from p2pgan.gan.layers import Role, Slot
 Module = TypeVar("Module", bound=nn.Module)
 
 CPU: Final = torch.device("cpu")
+
+_CONSTANTS: Final = "_p2pgan_constants"
+_CONSTANTS_MIN: Final = 50_000
+"""Fewer frozen values travel, so that a checkpoint does not depend on the code's random numbers."""
 
 EXCLUSIVE: Final = threading.RLock()
 """Held while shared state is a node's, such as a module or the global generator: nodes may be
@@ -94,9 +99,31 @@ def entries_of(module: nn.Module) -> tuple[Entry, ...]:
 
 
 def _is_left_out(owner: nn.Module, tensor: Tensor) -> bool:
+    if any(tensor is getattr(owner, name) for name in getattr(owner, _CONSTANTS, ())):
+        return True
     if isinstance(owner, _NormBase) and tensor is owner.num_batches_tracked:
         return owner.momentum is not None
     return not tensor.numel() or (not tensor.requires_grad and bool(tensor.isinf().any()))
+
+
+def fix_frozen(module: nn.Module, run: Callable[[nn.Module], object]) -> str:
+    """Leaves the frozen parameters out of the vector, if they are many and `run` changes none.
+
+    Returns their digest, which nodes must have in common; empty if they stay in the vector.
+    """
+    frozen = {name: one for name, one in module.named_parameters() if not one.requires_grad}
+    if sum(map(Tensor.numel, frozen.values())) < _CONSTANTS_MIN:
+        return ""
+    run(tried := copied(module))
+    if not all(one.equal(tried.get_parameter(name)) for name, one in frozen.items()):
+        return ""
+    digest = hashlib.blake2b(digest_size=8)
+    for part in module.modules():
+        own = {k: v for k, v in part.named_parameters(recurse=False) if not v.requires_grad}
+        vars(part)[_CONSTANTS] = tuple(own)
+        for one in own.values():
+            digest.update(one.detach().numpy().tobytes())
+    return digest.hexdigest()
 
 
 def _role(name: str, tensor: Tensor) -> Role:

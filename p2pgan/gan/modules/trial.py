@@ -5,6 +5,7 @@ import math
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import replace
 from typing import Any, Final
 
@@ -19,6 +20,7 @@ from p2pgan.gan.modules.chain import chain_of
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.state import copied, seeded, tensors_of, values_of
+from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed, defined_at
 
 BATCH: Final = 8
@@ -38,12 +40,26 @@ KEEP_RANGE: Final = (
 BOUNDED: Final = frozenset({"sigmoid", "tanh", "hardsigmoid", "hardtanh", "clamp", "clip"})
 """Functions that give an output its range."""
 
+_LABEL_NAMES: Final = (["y"], ["c"], ["label"], ["labels"], ["classes"])
+
 Shape = tuple[int, ...]
+
+
+TRIAL: Final[ContextVar[tuple[int, float]]] = ContextVar("trial", default=(BATCH, -1.0))
+"""The batch size and the least input of the trials; other ones are tried if these fail."""
+
+OWN_STEP: Final = "a `p2pgan.Task` trains any networks, by a step of your own"
+
+
+def batch() -> int:
+    """The batch size of a trial."""
+    return TRIAL.get()[0]
 
 
 def noise(*shape: int) -> Tensor:
     """Inputs of a trial, the same every time."""
-    return torch.from_numpy(np.random.default_rng(0).uniform(-1, 1, shape).astype(np.float32))
+    values = np.random.default_rng(0).uniform(TRIAL.get()[1], 1, shape)
+    return torch.from_numpy(values.astype(np.float32))
 
 
 def forms(model: Model, place: str) -> tuple[GeneratorForm, DiscriminatorForm]:
@@ -52,36 +68,70 @@ def forms(model: Model, place: str) -> tuple[GeneratorForm, DiscriminatorForm]:
     Raises:
         ConfigError: naming file and line, if they are no generator and discriminator of images.
     """
-    generator, made = _generator(model, _place_of(model.generator, place))
+    generator, made = _generator(model, place)
     flat = (math.prod(made),)
     shapes = list(dict.fromkeys([made, generator.image_shape, flat]))
     at = _place_of(model.discriminator, place)
     return generator, _discriminator(model, shapes, at, is_unit=generator.is_unit)
 
 
-def _generator(model: Model, at: str) -> tuple[GeneratorForm, Shape]:
-    """With the shape in which the module makes an image."""
-    names, required = _arguments(model.generator)
+def latent_of(model: Model, place: str) -> tuple[Shape, list[Tensor], Tensor]:
+    """The shape of a generator's latents, the labels that it takes, and its first output."""
+    (names, required), at = _arguments(model.generator), _place_of(model.generator, place)
     if required > 1 and not model.classes:
-        hint = "if the second is a label, say how many: `p2pgan.Model(G, D, classes=10)`"
+        hint = (
+            f"if the second is a label, say how many: `p2pgan.Model(G, D, classes=10)`; {OWN_STEP}"
+        )
         raise _error("a generator of latents alone", f"`forward({', '.join(names)})`", at, hint)
-    is_label = names[1:2] in (["y"], ["c"], ["label"], ["labels"], ["classes"])
-    labels = model.classes if required > 1 or is_label else 0
-    hint = "say the size or shape of a latent: `p2pgan.Model(G, D, latent=100)`"
+    labels = model.classes if required > 1 or names[1:2] in _LABEL_NAMES else 0
+    first = next((m for m in model.generator.modules() if [*m.parameters(recurse=False)]), None)
+    if isinstance(first, nn.Conv2d) and first.in_channels <= 4 and min(first.kernel_size) > 1:
+        if not isinstance(model.latent, Sequence):
+            raise _error("a generator of latents", "an image-to-image network", at, OWN_STEP)
+        warnings.warn(f"the image-to-image network at {at} gets noise; {OWN_STEP}", stacklevel=1)
+    hint = f"say the size or shape of a latent, `p2pgan.Model(G, D, latent=100)`; else {OWN_STEP}"
     shapes = _latent_shapes(model, labels)
     if not shapes:
         raise _error("a generator whose first layer tells what it takes", "none", at, hint)
-    more = [torch.arange(BATCH) % labels] if labels else []
     with blamed(f"a generator that takes latents of {shapes[0]}", at, hint):
-        shape, made, _ = _first_that_runs(model.generator, shapes, *more)
-    if not isinstance(made, Tensor) or made.shape[:1] != (BATCH,):
-        raise _error(f"a generator that makes {BATCH} images of {BATCH} latents", _told(made), at)
+        more, (shape, made, _) = _with_labels(model.generator, shapes, labels)
+    first_made = heads(made)[0] if heads(made) else made
+    if not isinstance(first_made, Tensor) or first_made.shape[:1] != (batch(),):
+        expected = f"a generator that makes {batch()} images of {batch()} latents"
+        raise _error(expected, _told(made), at, OWN_STEP)
+    return shape, more, first_made
+
+
+def _with_labels(
+    module: nn.Module, shapes: Sequence[Shape], classes: int
+) -> tuple[list[Tensor], tuple[Shape, Any, list[Tensor]]]:
+    """As `_first_that_runs`, with the labels that the module takes: none, numbers or codes."""
+    more = [torch.arange(batch()) % classes] if classes else []
+    try:
+        return more, _first_that_runs(module, shapes, *more)
+    except Exception:
+        with suppress(Exception):
+            codes = [nn.functional.one_hot(more[0], classes).float()]
+            return codes, _first_that_runs(module, shapes, *codes)
+        raise
+
+
+def is_bounded(made: Tensor) -> bool:
+    """Whether a generator ends in a function that gives its outputs a range."""
+    return _ends_with(made, "Sigmoid", "Tanh", "Clamp", "Hardtanh")
+
+
+def _generator(model: Model, place: str) -> tuple[GeneratorForm, Shape]:
+    """With the shape in which the module makes an image."""
+    shape, more, made = latent_of(model, place)
     own = tuple(made.shape[1:])
     form = GeneratorForm(
         latent_shape=shape,
-        labels=labels,
-        image_shape=_image_shape(own, model.image_shape, at),
+        labels=model.classes * bool(more),
+        image_shape=_image_shape(own, model.image_shape, _place_of(model.generator, place)),
         is_unit=_ends_with(made, "Sigmoid") or _spans_unit(model.generator, shape, *more),
+        is_one_hot=bool(more) and more[0].dim() > 1,
+        range=model.range,
     )
     return form, own
 
@@ -118,32 +168,63 @@ def _image_shape(made: Shape, said: Sequence[int] | None, at: str) -> tuple[int,
     wanted = "(channels, height, width), with 1 or 3 channels" if said is None else tuple(said)
     hint = "flat images that are not square need `p2pgan.Model(G, D, image_shape=(1, 6, 10))`"
     is_open = said is None and len(made) == 1
-    raise _error(
-        f"a generator of images of {wanted}", f"one of {made}", at, hint if is_open else ""
-    )
+    hint = f"{hint}; " * is_open + "other data need `p2pgan.Model(G, D, images=False)`"
+    raise _error(f"a generator of images of {wanted}", f"one of {made}", at, hint)
 
 
 def _discriminator(
     model: Model, shapes: Sequence[Shape], at: str, *, is_unit: bool
 ) -> DiscriminatorForm:
     names, required = _arguments(model.discriminator)
-    if required > 1:
-        hint = "with classes it has an output for each, and is not told the label (ACGAN)"
+    if required > 1 and not model.classes:
+        hint = (
+            f"if the second is a label, say how many: `p2pgan.Model(G, D, classes=10)`; {OWN_STEP}"
+        )
         raise _error("a discriminator of images alone", f"`forward({', '.join(names)})`", at, hint)
-    with blamed(f"a discriminator that takes the generator's images of {shapes[0]}", at):
-        shape, made, sigmoids = _first_that_runs(model.discriminator, shapes)
+    labels = model.classes if required > 1 or names[1:2] in _LABEL_NAMES else 0
+    with blamed(f"a discriminator that takes the generator's images of {shapes[0]}", at, OWN_STEP):
+        more, (shape, made, sigmoids) = _with_labels(model.discriminator, shapes, labels)
     parts = heads(made)
-    if not parts or not all(isinstance(p, Tensor) and p.shape[:1] == (BATCH,) for p in parts):
-        raise _error(f"a discriminator with outputs for each of {BATCH} images", _told(made), at)
-    outputs = sum(part.numel() for part in parts) // BATCH
+    if not parts or not all(isinstance(p, Tensor) and p.shape[:1] == (batch(),) for p in parts):
+        raise _error(f"a discriminator with outputs for each of {batch()} images", _told(made), at)
+    outputs, counted = sum(part.numel() for part in parts) // batch(), None
+    steps = [result.grad_fn for result in sigmoids]
+    sizes = [part.numel() // batch() for part in parts]
+    are_logits = [
+        size == 1 or (p.dim() > 2 and p.shape[1] == 1) for size, p in zip(sizes, parts, strict=True)
+    ]
+    places = tuple(place for place in range(len(parts)) if all(are_logits[: place + 1]))
+    is_plain = outputs == 1 + model.classes  # as in ACGAN, where an optional label is not needed
+    if is_plain and labels and required == 1:
+        more, labels = [], 0
+    if places and (labels or (not model.classes and sum(sizes[: len(places)]) > 1)):
+        last_steps = [_last_step(parts[place]) for place in places]
+        return DiscriminatorForm(
+            input_shape=shape,
+            is_unit=is_unit,
+            sigmoid=None,
+            has_softmax=False,
+            labels=labels,
+            is_one_hot=bool(more) and more[0].dim() > 1,
+            range=model.range,
+            logits=places,
+            sigmoids=tuple(steps.index(one) for one in last_steps if one in steps),
+        )
+    if labels:
+        raise _error("one logit from a discriminator that takes labels", _told(made), at, OWN_STEP)
+    if (
+        not is_plain
+        and sizes[0] == 1
+        and (ends := [n for n in (1, 2) if sum(sizes[:n]) == 1 + model.classes])
+    ):
+        counted, parts, outputs = ends[0], parts[: ends[0]], 1 + model.classes  # features follow
     if outputs != 1 + model.classes:
         wanted = f"1 + {model.classes} outputs" if model.classes else "one output"
-        hint = f"if the others are classes: `p2pgan.Model(G, D, classes={outputs - 1})`; of "
-        hint = f"{hint}patches, return the mean" if outputs > 1 else "real or not, then each class"
+        hint = f"if the others are classes: `p2pgan.Model(G, D, classes={outputs - 1})`"
+        hint = f"{hint}; {OWN_STEP}" if outputs > 1 else "real or not, then each class"
         raise _error(f"a discriminator with {wanted} for an image", f"{outputs}", at, hint)
-    if len(parts) > 1 and parts[0].numel() != BATCH:
+    if len(parts) > 1 and parts[0].numel() != batch():
         raise _error("whether an image is real as the first output", _told(made), at)
-    steps = [result.grad_fn for result in sigmoids]
     last = _last_step(parts[0])
     if last is None or _ends_with(parts[0], "Softmax", "LogSoftmax"):
         got = "one without a gradient" if last is None else "a softmax"
@@ -156,6 +237,8 @@ def _discriminator(
         is_unit=is_unit,
         sigmoid=steps.index(last) if last in steps else None,
         has_softmax=_ends_with(parts[-1], "Softmax"),
+        range=model.range,
+        outputs=counted,
     )
 
 
@@ -175,7 +258,7 @@ def _first_that_runs(
             done.clear()
             try:
                 with Sigmoids() as sigmoids:
-                    made = module(noise(BATCH, *shape).requires_grad_().clone(), *more)
+                    made = module(noise(batch(), *shape).requires_grad_().clone(), *more)
                 return shape, made, sigmoids.results
             except Exception as error:  # noqa: BLE001 - one of them is raised below
                 failures.append((len(done), error))
@@ -209,8 +292,8 @@ def _spans_unit(module: nn.Module, shape: Shape, *more: Tensor) -> bool:
     """Whether a module's first output goes from 0 to 1, as `(tanh(x) + 1) / 2` does."""
     # A bounded function within the module may be what keeps a later step from failing.
     with suppress(Exception), torch.no_grad(), _Saturated():
-        made = heads(module(noise(BATCH, *shape), *more))[0]
-        return {round(first, 2) for first in made.reshape(BATCH, -1)[:, 0].tolist()} == {0, 1}
+        made = heads(module(noise(batch(), *shape), *more))[0]
+        return {round(first, 2) for first in made.reshape(batch(), -1)[:, 0].tolist()} == {0, 1}
     return False
 
 
@@ -224,7 +307,7 @@ class _Saturated(TorchFunctionMode):
         args: Sequence[Any] = (),
         kwargs: Mapping[str, Any] | None = None,
     ) -> Any:
-        if getattr(func, "__name__", "").strip("_") in BOUNDED and args[0].shape[:1] == (BATCH,):
+        if getattr(func, "__name__", "").strip("_") in BOUNDED and args[0].shape[:1] == (batch(),):
             far = torch.full_like(args[0], 100)
             far[::2] = -100
             args = (far, *args[1:])
@@ -253,7 +336,7 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
     Raises:
         ConfigError: if it cannot be trained with a node's tensors in the place of its own.
     """
-    layer, x = ModuleLayer(module, place), noise(2, BATCH, *shape)
+    layer, x = ModuleLayer(module, place), noise(2, batch(), *shape)
     try:
         made = layer.apply(_of_two(layer), x, training=True)
     except ConfigError:
@@ -309,3 +392,17 @@ def _draws_and_couples(layer: ModuleLayer, x: Tensor) -> tuple[bool, bool]:
             outputs.append(copied(shaken)(inputs)[0])
             draws = not torch.equal(generator.get_state(), before)
     return draws, not torch.equal(*outputs)
+
+
+def warn_of_idle(adapter: nn.Module, x: Tensor, title: str, place: str) -> None:
+    """Warns of trainable parameters that get no gradient, and so would never change."""
+    tried = copied(adapter)
+    named = {k: v for k, v in tried.get_submodule("module").named_parameters() if v.requires_grad}
+    with seeded(0), suppress(RuntimeError):
+        found = torch.autograd.grad(tried(x.clone()).sum(), [*named.values()], allow_unused=True)
+        if idle := [name for name, gradient in zip(named, found, strict=True) if gradient is None]:
+            warnings.warn(
+                f"{names_text(idle)} of the {title} at {place} got no gradient in a trial. "
+                f"Labels are passed only with `p2pgan.Model(G, D, classes=...)`; {OWN_STEP}",
+                stacklevel=1,
+            )

@@ -123,6 +123,8 @@ class Scores:
     """Generated images that they rest on."""
     fid_all: float | None = None
     """As `fid`, to the real data of all nodes, where those are known."""
+    metrics: dict[str, float] | None = None
+    """What the `evaluate` of a user's task has returned."""
 
 
 def reference(scorer: Scorer, images_KCHW: Tensor, *, batch: int = _BATCH) -> Reference:

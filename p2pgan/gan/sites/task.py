@@ -19,7 +19,6 @@ from torch.nn import functional
 
 from p2pgan import optional
 from p2pgan.gan.losses import Curve, Loss
-from p2pgan.gan.players import Player
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.groups import Groups, SizeTable
 from p2pgan.gan.sites.networks import VIEW, SiteDiscriminator, SiteGenerator, views_of
@@ -43,27 +42,6 @@ def _has_bfloat16() -> bool:
     """Whether the processor multiplies in bfloat16 by itself; emulation is slower than float32."""
     found: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()
     return bool(found.get("avx512_bf16") or found.get("amx_bf16"))
-
-
-class _Bound:
-    """A copy of a network's module that computes with the tensors of the loaded node."""
-
-    def __init__(self, player: Player) -> None:
-        (layer,) = player.network.layers
-        assert isinstance(layer, optional.module_layer.ModuleLayer)
-        self.module = optional.module_state.copied(layer.module).to(player.tensors[0].device)
-        self._player, self._entries = player, layer.entries
-        self._tensors = optional.module_state.tensors_of(self.module, layer.entries)
-        self.trained = self._tensors[: layer.trained]
-        for entry, own, row in zip(self._entries, self._tensors, player.tensors, strict=True):
-            own.data = entry.for_module(optional.module_layer.recordable(row[0]))
-
-    def descend(self, loss: Tensor) -> None:
-        """One step of the node's optimiser along the gradient of a loss."""
-        gradients = torch.autograd.grad(loss, self.trained)
-        pairs = zip(self._entries, gradients, strict=False)
-        with torch.inference_mode():
-            self._player.step([entry.for_vector(g).contiguous()[None] for entry, g in pairs])
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -100,14 +78,22 @@ class SiteTask:
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,) = nodes
         with torch.inference_mode(False), torch.enable_grad():
-            networks = _Bound(block.generator), _Bound(block.critics.player)
+            networks = (
+                optional.module_game.Bound(block.generator),
+                optional.module_game.Bound(block.critics.player),
+            )
             sizes = networks[0].module.get_buffer("sizes")
             self.table.write(sizes, self.nodes[index], self.groups[index].sizes_KJ)
             losses = [self._iterate(block, feed, index, *networks) for _ in range(iterations)]
         return Losses(*np.array(losses, np.float32).mean(0, keepdims=True).T)
 
     def _iterate(
-        self, block: Block, feed: Feed, index: int, made_by: _Bound, judged_by: _Bound
+        self,
+        block: Block,
+        feed: Feed,
+        index: int,
+        made_by: "optional.module_game.Bound",
+        judged_by: "optional.module_game.Bound",
     ) -> tuple[float, float]:
         """One step of each network; the discriminator's and the generator's loss."""
         generator, discriminator = made_by.module, judged_by.module
@@ -148,7 +134,12 @@ class SiteTask:
         return loss_d.item(), loss_g.item()
 
     def _play(
-        self, block: Block, feed: Feed, judge: _Bound, images: tuple[Tensor, Tensor], code: Tensor
+        self,
+        block: Block,
+        feed: Feed,
+        judge: "optional.module_game.Bound",
+        images: tuple[Tensor, Tensor],
+        code: Tensor,
     ) -> tuple[Tensor, Tensor]:
         """Trains the discriminator on real and generated images; its loss, and the generator's."""
         shown, count = torch.stack(images), len(code)

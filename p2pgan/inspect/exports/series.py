@@ -1,6 +1,7 @@
 """Turns a growing log into metric series by iterations: scores, losses, consensus, samples."""
 
 import math
+import re
 from array import array
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
@@ -140,6 +141,7 @@ def _of(node: str) -> str:
 def _scores(body: Scores) -> dict[str, float | None]:
     """A record's scores by the names of their curves; NaN stands for a diverged one."""
     found = {name: getattr(body, name) for name in ("fid", "ms", "fid_all", "epsilon")}
+    found |= {f"own_{re.sub(r'[^A-Za-z0-9_]', '_', k)}": v for k, v in (body.metrics or {}).items()}
     if body.fid is None:
         found |= {"fid": math.nan, "ms": None if isinstance(body, Evaluated) else math.nan}
     if body.fid_all is None and body.nodes_all:

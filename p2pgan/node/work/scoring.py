@@ -48,6 +48,7 @@ class ScoredWork(NodeWork):
             epsilon=scores.epsilon,
             fid_all=scores.fid_all,
             images_all=scores.images_all,
+            metrics=scores.metrics,
             saved=saved,
             is_single=isinstance(scores, Evaluated),
         )

@@ -27,7 +27,7 @@ from p2pgan.errors import CheckpointError, ConfigError, P2PGanError, RecordError
 from p2pgan.gan.checkpoint import Checkpoint, about_of, load
 from p2pgan.gan.exports import plain_generator
 from p2pgan.gan.latents import images
-from p2pgan.gan.models import Model
+from p2pgan.gan.models import Model, as_stored
 from p2pgan.gan.sampler import Sampler
 from p2pgan.gan.scoring.quality import Quality
 from p2pgan.gan.scoring.scores import Scores
@@ -132,7 +132,7 @@ class Run:
             config = msgspec.structs.replace(config, device="auto")
         if model is None:
             return cls(directory, config)
-        run = cls(directory, msgspec.structs.replace(config, model=model))
+        run = cls(directory, msgspec.structs.replace(config, model=as_stored(model, config.model)))
         if identity(run.model.name) != identity(config.model or ""):
             if run.model.outline and is_own(config.model or "") and run.saved_nodes:
                 run.checkpoint(run.saved_nodes[0])  # which says what differs

@@ -157,8 +157,11 @@ class Lockstep(Simulation):
             ]
             figures = [[s.fid, s.ms, s.samples, s.fid_all] for s in own]
             figures_NK = self.rank.gather(np.array(figures, dtype=np.float64))
+            metrics = {nodes[i]: s.metrics for i, s in zip(self.rank.own, own, strict=True)}
             scores = {
-                node: Scores(fid, ms, int(samples), fid_all if is_shared else None)
+                node: Scores(
+                    fid, ms, int(samples), fid_all if is_shared else None, metrics=metrics.get(node)
+                )
                 for node, (fid, ms, samples, fid_all) in zip(
                     nodes, figures_NK.tolist(), strict=True
                 )

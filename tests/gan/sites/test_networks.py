@@ -61,7 +61,7 @@ def test_every_side_has_a_model(side):
         assert pair.generator.made(0)(torch.randn(2, pair.latent)).shape == (2, 3, side, side)
 
 
-@pytest.mark.parametrize("name", ["projected-15", "projected-257", "pixel-064", "projected-"])
+@pytest.mark.parametrize("name", ["projected-7", "projected-257", "pixel-064", "projected-"])
 def test_other_sides_are_refused(name):
     with pytest.raises(ConfigError):
         model(name)

@@ -1,0 +1,79 @@
+"""A program's data set or loader, from which a `Task` reads batches as it needs them."""
+
+import copy
+import itertools
+from collections.abc import Iterable, Iterator, Sequence, Sized
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import numpy as np
+from torch.utils.data import DataLoader, IterableDataset, Subset
+
+from p2pgan.errors import DataError
+
+_HELD_OUT_MAX: Final = 250
+_SIZE_UNKNOWN: Final = 1000
+
+
+@dataclass(frozen=True)
+class Stream:
+    """The examples of one node. Nothing of them is converted or kept."""
+
+    source: Any
+    """A data set with indices, of which some are held out; or a loader or an iterable data set,
+    which is used as it is."""
+    part: tuple[int, int] = (0, 1)
+    """Which of how many nodes takes its share of them."""
+
+    @property
+    def _is_indexed(self) -> bool:
+        return not isinstance(self.source, DataLoader | IterableDataset)
+
+    @property
+    def size(self) -> int:
+        """The number of examples, or a guess."""
+        examples = self.source.dataset if isinstance(self.source, DataLoader) else self.source
+        return len(examples) if isinstance(examples, Sized) else _SIZE_UNKNOWN
+
+    def shared_by(self, nodes: int) -> list["Stream"]:
+        """Returns equal shares, or raises a `DataError` if they cannot be cut."""
+        if nodes > 1 and not self._is_indexed:
+            message = f"one loader or iterable data set cannot be shared by {nodes} nodes"
+            raise DataError(message=message, at="data", hint="pass a list with one for each node")
+        return [replace(self, part=(place, nodes)) for place in range(nodes)]
+
+    def loader(self, batch: int, *, is_held_out: bool = False) -> Iterable[Any]:
+        """Returns the batches of one pass. They are shuffled by PyTorch's global generator."""
+        if not self._is_indexed:
+            is_loader = isinstance(self.source, DataLoader)
+            return _own_copy(self.source) if is_loader else DataLoader(self.source, batch)
+        held = np.arange(self.size)[:: max(10, -(-self.size // _HELD_OUT_MAX))]
+        if is_held_out:
+            return DataLoader(Subset(self.source, _Indices(held)), batch)
+        own = np.delete(np.arange(self.size), held)[self.part[0] :: self.part[1]]
+        examples = Subset(self.source, _Indices(own))
+        return DataLoader(examples, batch, shuffle=True, drop_last=len(own) > batch)
+
+    def some(self, batch: int, count: int, *, is_held_out: bool) -> Iterator[Any]:
+        """Yields the first batches, of about so many examples."""
+        size = getattr(self.source, "batch_size", None) or batch
+        return itertools.islice(self.loader(batch, is_held_out=is_held_out), -(-count // size))
+
+
+def _own_copy(loader: DataLoader[Any]) -> DataLoader[Any]:
+    """Returns a loader of the same data set that shares no random generator and no workers."""
+    kept = {id(one): one for one in (loader.dataset, loader.collate_fn, loader.worker_init_fn)}
+    return copy.deepcopy(loader, kept | {id(loader._iterator): None})
+
+
+class _Indices(Sequence[int]):
+    """Gives a data set Python's whole numbers, without a list of them all."""
+
+    def __init__(self, values: np.ndarray) -> None:
+        self._values = values
+
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def __getitem__(self, place: Any) -> Any:
+        return self._values[place].tolist()

@@ -1,0 +1,90 @@
+"""Saves the attributes of a user's `Task` as plain data, and restores them.
+
+The data names no class and holds no code. It is restored into the attributes of a new task, and
+whatever could not be saved keeps the value that it has there.
+"""
+
+import copy
+import json
+import sys
+from collections import deque
+from types import SimpleNamespace
+from typing import Any, Final
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+
+_OF_MODULES: Final = vars(nn.Module()).keys()
+_DEPTH_MAX: Final = 8
+"""Objects may refer to each other in a circle."""
+
+
+def attributes(task: nn.Module) -> dict[str, Any]:
+    """Returns what a module holds beside its parameters, buffers and submodules."""
+    return {name: value for name, value in vars(task).items() if name not in _OF_MODULES}
+
+
+def saved(value: Any, depth: int = 0) -> tuple[str, Any]:
+    """Returns the kind of a value, and its state as plain values and arrays."""
+    if isinstance(value, Tensor):
+        is_half = value.dtype == torch.bfloat16  # NumPy has no such type
+        return "tensor", (value.view(torch.int16) if is_half else value, is_half, value.is_cpu)
+    if isinstance(value, np.ndarray | np.generic | float | int | str | None):
+        return "plain", value
+    if isinstance(value, torch.Generator):
+        return "generator", value.get_state()
+    if isinstance(value, np.random.Generator):
+        return "numpy", json.dumps(value.bit_generator.state)
+    if depth < _DEPTH_MAX and not isinstance(value, type):
+        if hasattr(value, "state_dict"):
+            return "state", saved(value.state_dict(), depth + 1)
+        if isinstance(value, dict) or type(value) in (list, tuple, deque):
+            items = value.items() if isinstance(value, dict) else enumerate(value)
+            kind = "dict" if isinstance(value, dict) else type(value).__name__
+            return kind, {k: saved(v, depth + 1) for k, v in items if isinstance(k, str | int)}
+        if hasattr(value, "__dict__") and _is_users(type(value)):
+            return "object", saved(vars(value), depth + 1)
+    return "other", None
+
+
+def _is_users(kind: type) -> bool:
+    """The insides of a library's objects, such as loggers, are not a task's state."""
+    is_installed = "-packages" in (getattr(sys.modules.get(kind.__module__), "__file__", "") or "")
+    is_standard = kind.__module__.partition(".")[0] in sys.stdlib_module_names
+    return kind is SimpleNamespace or not (is_installed or is_standard)
+
+
+def restored(value: Any, pair: Any, device: torch.device) -> Any:
+    """Returns a value as it was saved. Objects are changed in place."""
+    kind, state = pair
+    if kind == "plain":
+        return state
+    if kind == "tensor":
+        tensor = (state[0].view(torch.bfloat16) if state[1] else state[0]).to(
+            "cpu" if state[2] else device
+        )
+        if not (isinstance(value, Tensor) and value.requires_grad):
+            return tensor
+        value.data.copy_(tensor)  # an optimiser refers to it
+    elif kind == "dict":
+        value = copy.copy(value) if isinstance(value, dict) else {}
+        for key, one in state.items():
+            value[key] = restored(value.get(key), one, device)
+    elif kind in ("list", "tuple", "deque"):
+        old = dict(enumerate(value or ()))
+        items = [restored(old.get(key), one, device) for key, one in state.items()]
+        if kind == "deque":
+            return deque(items, getattr(value, "maxlen", None))
+        return items if kind == "list" else tuple(items)
+    elif value is None and kind != "other":
+        raise ValueError("an object that `step` has created is missing; create it in `__init__`")
+    elif kind == "state":
+        value.load_state_dict(restored(value.state_dict(), state, device))
+    elif kind == "object":
+        vars(value).update(restored(vars(value), state, device))
+    elif kind == "generator":
+        value.set_state(state)
+    elif kind == "numpy":
+        value.bit_generator.state = json.loads(state)
+    return value

@@ -1,0 +1,138 @@
+"""The training steps, by autograd, of a user's GANs that the explicit gradients do not cover."""
+
+import zlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, cast
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.nn.functional import softplus
+
+from p2pgan.gan.losses import Curve
+from p2pgan.gan.modules.adapters import DiscriminatorAdapter, heads
+from p2pgan.gan.modules.layer import ModuleLayer, recordable
+from p2pgan.gan.modules.model import Model
+from p2pgan.gan.modules.state import copied, seeded, tensors_of
+from p2pgan.gan.modules.task import Task
+from p2pgan.gan.players import Player
+from p2pgan.gan.tasks import Losses
+from p2pgan.gan.training_step import Block, Feed, Game
+from p2pgan.user_code import blamed
+
+
+class Bound:
+    """A copy of a network's module that computes with the tensors of the loaded node."""
+
+    def __init__(self, player: Player) -> None:
+        (layer,) = player.network.layers
+        assert isinstance(layer, ModuleLayer)
+        self.module = copied(layer.module).to(player.tensors[0].device)
+        self._player, self._entries, self.place = player, layer.entries, layer.place
+        self._tensors = tensors_of(self.module, layer.entries)
+        self.trained = self._tensors[: layer.trained]
+        for entry, own, row in zip(self._entries, self._tensors, player.tensors, strict=True):
+            own.data = entry.for_module(recordable(row[0]))
+
+    def descend(self, loss: Tensor) -> None:
+        """One step of the node's optimiser along the gradient of a loss."""
+        gradients = torch.autograd.grad(loss, self.trained, materialize_grads=True)
+        pairs = zip(self._entries, gradients, strict=False)
+        with torch.inference_mode():
+            self._player.step([entry.for_vector(g).contiguous()[None] for entry, g in pairs])
+        for entry, own, row in zip(self._entries, self.trained, self._player.tensors, strict=False):
+            if entry.is_channels_last:  # it is a copy
+                own.data.copy_(row[0])
+
+    def write_back(self) -> None:
+        """Copies the buffers into the node's vector, since some do not share its memory."""
+        own = tensors_of(self.module, self._entries)
+        for entry, tensor, row in zip(self._entries, own, self._player.tensors, strict=True):
+            if entry.slot.is_buffer:
+                row[0].copy_(entry.for_vector(tensor))
+
+
+@dataclass(frozen=True)
+class ModuleGame:
+    """Trains a discriminator that takes labels or has several logits, one node to a block."""
+
+    game: Game
+
+    def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
+        del nodes
+        with torch.inference_mode(False), torch.enable_grad():
+            maker, judge = Bound(block.generator), Bound(block.critics.player)
+            with blamed("modules that train", maker.place):
+                losses = [self._iterate(block, feed, maker, judge) for _ in range(iterations)]
+        maker.write_back()
+        judge.write_back()
+        return Losses(*np.array(losses, np.float32).mean(0, keepdims=True).T)
+
+    def _iterate(self, block: Block, feed: Feed, maker: Bound, judge: Bound) -> tuple[float, float]:
+        curves, loss_d = self.game.loss, torch.zeros(())
+
+        def loss(curve: Curve, images: Tensor, labels: Tensor) -> Tensor:
+            logits = cast(DiscriminatorAdapter, judge.module).logits(images, labels.clone())
+            return torch.stack([curve.value(one).mean() for one in logits]).mean()
+
+        for step in range(self.game.discriminator_steps + 1):
+            latents = next(feed.latents)
+            z_BZ, asked_B = latents.z_NBZ[0].clone(), latents.labels_NB[0]
+            with seeded(zlib.crc32(z_BZ.cpu().numpy().tobytes()), z_BZ.device):
+                if step < self.game.discriminator_steps:
+                    real = next(feed.real)
+                    loss_d = loss(curves.real, real.images[0].clone(), real.labels_NB[0])
+                    loss_d = loss_d + loss(curves.fake, maker.module(z_BZ).detach(), asked_B)
+                    judge.descend(loss_d)
+                else:
+                    maker.descend(loss_g := loss(curves.fooling, maker.module(z_BZ), asked_B))
+        with torch.inference_mode():
+            block.generator.correct()
+            block.critics.player.correct()
+            block.generator.follow()
+        return loss_d.item(), loss_g.item()
+
+
+class PlainGan(Task):
+    """The non-saturating GAN, with Adam, of examples that are no images."""
+
+    def __init__(self, model: Model, latent: tuple[int, ...]) -> None:
+        super().__init__()
+        self.generator, self.discriminator = model.generator, model.discriminator
+        self.latent, self.batch_size = latent, model.batch_size
+        pair = self.generator, self.discriminator
+        self.adams = [
+            torch.optim.Adam(one.parameters(), model.learning_rate, (0.5, 0.999)) for one in pair
+        ]
+
+    def sample(self, count: int) -> Tensor:
+        device = next(self.parameters()).device
+        made: Tensor = heads(self.generator(torch.randn(count, *self.latent, device=device)))[0]
+        return made.float()
+
+    def step(self, batch: Any) -> dict[str, Tensor]:
+        real = heads(batch)[0].float()
+        loss_d = self._loss(real, -1) + self._loss(self.sample(len(real)).detach(), 1)
+        self._descend(self.adams[1], loss_d)
+        self._descend(self.adams[0], loss_g := self._loss(self.sample(len(real)), -1))
+        return {"loss_d": loss_d, "loss_g": loss_g}
+
+    def evaluate(self, batch: Any) -> Tensor:
+        """The energy distance between samples and held-out examples."""
+        real = heads(batch)[0].float().flatten(1)
+        fake = self.sample(len(real)).flatten(1)
+        within = (
+            torch.cdist(one, one).sum() / max(1, len(one) * (len(one) - 1)) for one in (real, fake)
+        )
+        return 2 * torch.cdist(real, fake).mean() - sum(within)
+
+    def _loss(self, examples: Tensor, sign: int) -> Tensor:
+        logits = heads(self.discriminator(examples))
+        return torch.stack([softplus(sign * one.float()).mean() for one in logits]).mean()
+
+    @staticmethod
+    def _descend(adam: torch.optim.Adam, loss: Tensor) -> None:
+        adam.zero_grad()
+        torch.autograd.backward(loss)
+        adam.step()

@@ -1,0 +1,63 @@
+"""A user's own training step: `p2pgan.Task`."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from torch import Tensor, nn
+
+Metrics = Mapping[str, Tensor | float] | Tensor | float | None
+
+
+class Task(nn.Module):
+    """A module that holds networks and their optimisers, and says how they train.
+
+    Every node trains a copy. Its parameters and buffers are exchanged, except those in `local`.
+    Attributes with a `state_dict`, random generators, tensors and numbers are saved for resuming.
+
+    >>> import torch, p2pgan
+    >>> class Line(Task):
+    ...     def __init__(self):
+    ...         super().__init__()
+    ...         self.net = nn.Linear(1, 1)
+    ...         self.sgd = torch.optim.SGD(self.net.parameters(), 0.1)
+    ...
+    ...     def step(self, batch):
+    ...         self.sgd.zero_grad()
+    ...         (loss := (self.net(batch) - 2 * batch).square().mean()).backward()
+    ...         self.sgd.step()
+    ...         return loss
+    >>> run = p2pgan.simulate(model=Line(), data=torch.randn(200, 1), nodes=2, iterations=60)
+    >>> round(run.task().net.weight.item(), 2)
+    2.0
+    """
+
+    local: tuple[str, ...] = ()
+    """The attributes whose parameters and buffers never leave a node."""
+    batch_size: int = 32
+    """Examples per step, unless the run's settings or a `DataLoader` say."""
+    range: tuple[float, float] = (-1, 1)
+    """The values of black and white, in image samples and in the batches of image files."""
+    image_shape: tuple[int, int, int] = (3, 32, 32)
+    """What image files are fitted to, unless `sample` makes images."""
+    node: str = ""
+    """The id of the node that trains this copy."""
+
+    def step(self, batch: Any) -> Metrics:
+        """Trains on one batch, and returns its loss, or several losses by name."""
+        raise NotImplementedError
+
+    def sample(self, count: int) -> Tensor:
+        """Returns new examples, made by the shared networks alone. It is optional."""
+        raise NotImplementedError
+
+    def evaluate(self, batch: Any) -> Metrics:
+        """Returns metrics of the shared networks on a held-out batch. It is optional."""
+        raise NotImplementedError
+
+    def on_round(self, number: int, metrics: dict[str, float]) -> None:
+        """Is called before each exchange, with the means of what `step` has returned."""
+
+
+def has(task: Task, method: str) -> bool:
+    """Returns whether a task defines one of the optional methods."""
+    return getattr(type(task), method) is not getattr(Task, method)

@@ -1,0 +1,92 @@
+"""The argument `data` of a `Task`: it is read as the task trains, and little of it is kept."""
+
+import os
+from collections.abc import Mapping
+from typing import Any, Final, cast
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.utils._pytree import tree_leaves
+from torch.utils.data import DataLoader, Dataset, TensorDataset
+
+from p2pgan.data.datasets import SITES
+from p2pgan.data.examples import Examples
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.memory import MemoryImages, Site, hold, place_of
+from p2pgan.data.streams import Stream
+from p2pgan.errors import DataError
+from p2pgan.gan.models import Model
+from p2pgan.gan.modules.state import CPU
+from p2pgan.gan.modules.stepping import own_randomness
+from p2pgan.gan.modules.task_network import TaskNetwork
+from p2pgan.pixels import to_uint8
+from p2pgan.user_code import blamed
+
+_KEPT: Final = {False: 2000, True: 250}
+"""Training and held-out images that are kept, to score samples against."""
+
+
+def is_streamed(data: object) -> bool:
+    """Returns whether data is a program's own, and not the names or paths of images."""
+    parts = (
+        data.values() if isinstance(data, Mapping) else data if isinstance(data, list) else [data]
+    )
+    return not all(isinstance(part, str | os.PathLike) for part in parts)
+
+
+def streamed(data: object, model: Model, *, is_own: bool) -> tuple[dict[str, str], MemoryImages]:
+    """Returns the settings that a task's data stands for, and what to keep while it is in use."""
+    given: Mapping[Any, Any] = {"": data}
+    if isinstance(data, list | Mapping) and not is_own:
+        given = data if isinstance(data, Mapping) else dict(enumerate(data))
+    streams = {str(node): Stream(_source(one, place_of(str(node)))) for node, one in given.items()}
+    sites = {node: _stand_in(one, model, place_of(node)) for node, one in streams.items()}
+    held = hold(sites, (), streams)
+    name = held.name if "" in streams else f"{SITES}:{held.name}"
+    return {"data" if is_own else "dataset": name}, held
+
+
+def _source(value: Any, at: str) -> Any:
+    if isinstance(value, np.ndarray | Tensor):
+        return torch.as_tensor(value)
+    with blamed("a data set, a loader, a tensor, or a tuple of tensors of one length", at):
+        if isinstance(value, tuple):
+            return TensorDataset(*map(torch.as_tensor, value))
+        is_indexed = hasattr(value, "__len__") and hasattr(value, "__getitem__")
+        if isinstance(value, str) or not (is_indexed or isinstance(value, Dataset | DataLoader)):
+            raise TypeError(f"a `{type(value).__name__}` is none of these")
+    return value
+
+
+def _stand_in(stream: Stream, model: Model, at: str) -> Site:
+    """Returns some images of a task that makes images; else only its number of examples."""
+    if model.objective is not None:
+        zeros = np.zeros((stream.size + 2, 1), np.float32)
+        return Examples(zeros, zeros, tests=2)
+    low, high = cast(TaskNetwork, model.generator).layers[0].task.range
+    parts = []
+    for is_held_out, count in _KEPT.items():
+        with own_randomness(CPU) as seed, blamed("data that can be read", at):
+            seed(is_held_out)
+            batches = stream.some(model.batch_size, count, is_held_out=is_held_out)
+            found = [_images(batch, model.image_shape, at) for batch in batches]
+        if not found:
+            raise DataError(message="there is no example", at=at)
+        images = (2 * (torch.cat(found).float() - low) / (high - low) - 1).numpy(force=True)
+        if np.abs(images).max() > 1.5:
+            message = f"the images are not in the task's `range`, {low:g} to {high:g}"
+            raise DataError(message=message, at=at, hint="set `range` to black and white")
+        parts.append(ArrayPart(to_uint8(images), (), is_test=is_held_out))
+    return parts
+
+
+def _images(batch: Any, shape: tuple[int, ...], at: str) -> Tensor:
+    """Returns the last part of a batch that has the shape of the samples."""
+    alike = [
+        one for one in tree_leaves(batch) if isinstance(one, Tensor) and one.shape[1:] == shape
+    ]
+    if not alike:
+        message = f"no part of a batch has the shape of the task's samples, {shape}"
+        raise DataError(message=message, at=at, hint="samples are scored against that part")
+    return alike[-1]
