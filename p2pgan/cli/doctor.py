@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 AGAIN_S: Final = 1.0
 """Between two attempts to reach a silent neighbor."""
 
+_AGREEMENT_MIN: Final = 0.95
+"""The least cosine between the updates of two devices."""
+
 REACH_S: Final = 3.0
 """A machine that answers at all answers by then."""
 
@@ -40,6 +43,12 @@ def doctor(
         Path | None, typer.Option(help="Folder with the node's key pair, as `node start` takes it.")
     ] = None,
     out: Annotated[Path, typer.Option(help="Where runs will be written.")] = Path("runs"),
+    device: Annotated[
+        str | None,
+        typer.Option(
+            help="Also compare a few training steps on this device, such as cuda, with the CPU."
+        ),
+    ] = None,
     json: JsonOption = False,
 ) -> None:
     """Check versions, limits, disk, data and ports for a node.
@@ -62,9 +71,26 @@ def doctor(
     findings = [*findings_of.machine(out, data_dir(), neighbors), findings_of.keys(place)]
     if place is not None:
         findings += _ports(place, listen)
+    if device is not None:
+        findings += _device(device)
     _print(findings, as_json=json)
     if any(finding.verdict == "failed" for finding in findings):
         raise typer.Exit(1)
+
+
+def _device(device: str) -> Iterator["Finding"]:
+    from p2pgan.daemon.doctor import Finding
+    from p2pgan.run.device_check import trials
+
+    for trial in trials(device):
+        is_right = trial.agreement >= _AGREEMENT_MIN
+        yield Finding(
+            check=trial.name,
+            verdict="ok" if is_right else "failed",
+            found=f"agreement {trial.agreement:.4f}; {trial.per_s:,.1f} iterations a second on "
+            f"{device}, and {trial.cpu_per_s:,.1f} on the CPU",
+            hint="" if is_right else "train with `--device cpu`, and report this as a bug",
+        )
 
 
 def _place(overlay: str | None, id: str | None, keys: Path | None) -> "Place | None":

@@ -67,7 +67,7 @@ RUN_OPTIONS: dict[str, Any] = {
         default="none",
     ),
     "seed": _option(int, "Decides every random draw.", default="0"),
-    "device": _option(Literal["auto", "cpu", "cuda"], "Where to train.", default="auto"),
+    "device": _option(str, "Where to train: auto, cpu, cuda or cuda:N.", default="auto"),
     "keys": _option(
         str,
         "Daemons' keys: a folder of `p2pgan keys new`, none, or auto (`up` makes them).",

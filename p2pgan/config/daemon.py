@@ -28,7 +28,7 @@ class DaemonConfig(Table, frozen=True, kw_only=True):
     """Size of a vector's frames; less on slow links. Large frames delay heartbeats until such a
     link is cut."""
     threads: Annotated[int, SOME] = 1
-    """CPU threads for training."""
+    """CPU threads for training. A new run of a large model takes all that the machine has."""
     checkpoint_every: Annotated[int, COUNT] = 0
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: Annotated[float, AMOUNT] = 60.0

@@ -5,6 +5,7 @@ model of a data set, the learning rate of a model) are left `None` here and reso
 prepared; `run.toml` holds the resolved ones.
 """
 
+import re
 from typing import Annotated, Literal
 
 from p2pgan.config.coordinator import CoordinatorConfig, FederatedConfig, SplitConfig
@@ -22,9 +23,14 @@ from p2pgan.config.training import (
     SiteConfig,
     TrainConfig,
 )
-from p2pgan.config.values import LATER, LOCAL, POSITIVE, SOME, Table, between, check
+from p2pgan.config.values import LATER, LOCAL, POSITIVE, SOME, Range, Table, between, check
 from p2pgan.config.virtual import VirtualConfig
 from p2pgan.errors import ConfigError
+
+_DEVICE = Range(
+    "`auto`, `cpu`, `cuda` or `cuda:NUMBER`",
+    lambda value: re.fullmatch("auto|cpu|cuda(:[0-9]|:[1-9][0-9])?", value) is not None,
+)
 
 
 class RunConfig(Table, frozen=True, kw_only=True):
@@ -74,8 +80,8 @@ class RunConfig(Table, frozen=True, kw_only=True):
     are nearly equal."""
     seed: int = 0
     """Decides every random draw."""
-    device: Annotated[Literal["auto", "cpu", "cuda"], LOCAL] = "auto"
-    """Where to train."""
+    device: Annotated[str, _DEVICE, LOCAL] = "auto"
+    """Where to train: `auto`, `cpu`, `cuda`, or a GPU by its number, such as `cuda:1`."""
     keys: Annotated[str, LOCAL] = "auto"
     """Folder of `p2pgan keys new`, to encrypt and authenticate daemons, or `none`. `auto`: the
     run's folder `keys` if there is one; `up` makes it."""

@@ -107,6 +107,7 @@ def common_settings(config: RunConfig) -> dict[str, Any]:
     for key, name in own_code(config).items():
         tables = merge(tables, nested(key, OWN if key == "model" else identity(name)))
     _drop_unset(tables, config, ADDED)
+    tables["train"].pop("precision", None)
     return {key: value for key, value in tables.items() if key not in LOCAL_KEYS}
 
 
@@ -118,6 +119,8 @@ def told_settings(config: RunConfig) -> str:
     for key in ("defaults", "revision", "site"):
         del tables[key]
     tables.pop("start_from", None)
+    if config.algorithm != "gossip-sites":  # which no version without this key can join
+        tables["train"].pop("precision", None)
     tables["privacy"].pop("budget", None)
     if config.algorithm != "md-gan":
         del tables["md"]["logarithm"]

@@ -188,6 +188,9 @@ class TrainConfig(Table, frozen=True, kw_only=True):
     projection: Annotated[bool, LATER] = False
     """With `conditional`: judge an image within its class instead of classifying it; images vary
     more. For built-in models and losses without gradient penalty."""
+    precision: Annotated[Literal["float32", "bfloat16"], LATER] = "float32"
+    """The arithmetic of products and convolutions; weights stay float32. `bfloat16` applies where
+    the hardware has it, and float32 elsewhere. Nodes may differ in it."""
 
 
 class ScoreConfig(Table, frozen=True, kw_only=True):
@@ -228,7 +231,7 @@ class EngineConfig(Table, frozen=True, kw_only=True):
     seed; equal threads, blocks and processes repeat a run exactly."""
 
     threads: Annotated[int | None, SOME] = None
-    """Processors of a simulation; `None`: PyTorch's choice. Daemons: `daemon.threads`."""
+    """Processors of a simulation; `None`: all that it may use. Daemons: `daemon.threads`."""
     block_nodes: Annotated[int | None, SOME] = None
     """Nodes trained in one computation; `None`: as many as fit the cache."""
     precision: Literal["float32", "tf32"] = "float32"

@@ -12,8 +12,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+import numpy as np
 import torch
 from torch import Tensor
+
+from p2pgan.gan.latents import to_device
 
 TARGET: Final = 0.6
 """Mean sign of the logits of real images that counts as no overfitting."""
@@ -62,6 +65,10 @@ class Augmenter:
         self.places: Sequence[int] = range(nodes)
         """Rows of the nodes that are being trained."""
 
+    @property
+    def _rows(self) -> Tensor:
+        return to_device(np.array(self.places), self.probability_N.device)
+
     def draw(self, images: Tensor, uniforms: Iterator[Tensor]) -> Distortion:
         """A flip, a translation with mirrored edges and a shift of brightness, each by chance.
 
@@ -69,7 +76,7 @@ class Augmenter:
             images: `(N, B, C, H, W)`, for their shape.
             uniforms: the nodes' own random numbers in [0, 1), `(N, B)`.
         """
-        chance_N1 = self.probability_N[list(self.places), None]
+        chance_N1 = self.probability_N[self._rows, None]
         flips, moves, shifts = (next(uniforms) < chance_N1 * share for share in (0.5, 1, 1))
         height, width = images.shape[-2:]
         rows, columns = (_moved(side, next(uniforms), moves) for side in (height, width))
@@ -81,7 +88,7 @@ class Augmenter:
         """Adjusts the probabilities to the logits of a batch of real images."""
         excess_N = logits_NB.nan_to_num().sign().mean(1) - TARGET
         step_N = excess_N.sign() * (logits_NB.shape[1] / RAMP_IMAGES)
-        self.probability_N[list(self.places)] += step_N.to(self.probability_N)
+        self.probability_N[self._rows] += step_N.to(self.probability_N)
         self.probability_N.clamp_(0, PROBABILITY_MAX)
 
 

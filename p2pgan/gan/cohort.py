@@ -8,8 +8,9 @@ trains (`p2pgan.gan.tasks`).
 Shape letters: N nodes, P parameters, B batch, Z latent, C H W image.
 """
 
+import zlib
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
@@ -23,7 +24,14 @@ from p2pgan import optional
 from p2pgan.config.training import TrainConfig
 from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.checkpoint import Memory, ResumableSampler, to_bytes, to_tensor
-from p2pgan.gan.hardware import Hardware, blocks, keep_freed_memory, products_in, threads_of_calls
+from p2pgan.gan.hardware import (
+    Hardware,
+    arithmetic,
+    blocks,
+    keep_freed_memory,
+    products_in,
+    threads_of_calls,
+)
 from p2pgan.gan.latents import LatentSource
 from p2pgan.gan.losses import loss, relative
 from p2pgan.gan.models import Model
@@ -190,6 +198,8 @@ class Cohort:
         keep_freed_memory(model)
         self._rows = rows
         self._precision = machine.precision
+        self._arithmetic = "float32" if inputs.task else config.precision  # a task has its own
+        self._draws = bool(model.outline)
         self._inputs = inputs
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)
         usual = SingleTask(model.objective, model.image_shape) if model.objective else None
@@ -356,7 +366,11 @@ class Cohort:
     ) -> Losses:
         chosen = [nodes[place] for place in places]
         feed = self._feed(chosen, iterations)
-        with block.loaded(places):
+        device, seeding = self.scored.device, ExitStack()
+        if self._draws and device.type == "cuda":  # seeding each pass would wait for the GPU
+            where = position(self._inputs.latents.streams_of(chosen[0])[0])
+            seeding.enter_context(optional.module_state.seeded(zlib.crc32(where.encode()), device))
+        with seeding, block.loaded(places), arithmetic(self._arithmetic, device):
             return self.task.train(block, feed, chosen, iterations)
 
     def _feed(self, nodes: Sequence[int], iterations: int) -> Feed:
@@ -369,6 +383,7 @@ class Cohort:
             real=real,
             latents=inputs.latents.draws(nodes, iterations * batches, inputs.batch),
             proportions=iter(lambda: inputs.latents.proportions(nodes, inputs.batch), None),
+            host_proportions=iter(lambda: inputs.latents.on_host(nodes, inputs.batch), None),
         )
 
 

@@ -176,6 +176,8 @@ class Products:
             )[1]
             return gradient
 
+        if torch.is_autocast_enabled(image.device.type):  # it does not cover this operation
+            image, features, like = (one.bfloat16() for one in (image, features, like))
         return _per_node(differentiate, [image, features], [like], to_weight=True).contiguous()
 
     def _thin_image(self, features: Tensor, weight: Tensor, size: Sequence[int]) -> Tensor:

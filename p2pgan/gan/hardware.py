@@ -1,4 +1,4 @@
-"""Use of the hardware: blocks of nodes, processes, threads, and the precision of a GPU.
+"""Use of the hardware: blocks of nodes, processes, threads, and precision.
 
 Between two exchanges nodes are independent, so a block of nodes can run all its iterations of a
 round before the next block starts. Small networks are bound by the overhead of calls, so blocks
@@ -17,52 +17,94 @@ import ctypes
 import itertools
 import platform
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
 from typing import Literal
 
 import torch
 
 from p2pgan import optional
+from p2pgan.errors import ConfigError
 from p2pgan.gan.models import MIXTURE, Model
 
 # --------------------------------------------------------------------------------------------------
-# How precisely a GPU multiplies.
+# Precision and cores.
 
 Precision = Literal["float32", "tf32"]
 
-_SWITCH = {"float32": "ieee", "tf32": "tf32"}
-
-_entered: list[list[str]] = []
+_entered: list[tuple[str, bool]] = []
 """The switches as each `products_in` has found them. Threads leave in any order, and the last one
 restores what the first has found."""
 
 
 @contextmanager
 def products_in(precision: Precision) -> Iterator[None]:
-    """Sets PyTorch's switches for products and convolutions on CUDA devices, and sets them back.
+    """Sets PyTorch's TF32 switches for CUDA devices, and sets them back.
 
-    They belong to the whole process. Left alone, PyTorch multiplies in float32 and convolves in
-    TF32; we round nothing unless asked to.
+    They belong to the whole process. PyTorch has two sets of them, and code that reads the older
+    set fails once the newer one is changed. So this sets the older ones, and leaves all alone in a
+    program that uses the newer ones.
+
+    Raises:
+        ConfigError: if the GPU runs out of memory meanwhile.
     """
-    if not torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
-        yield  # no tensor is on a GPU
-        return
-    switches = (torch.backends.cuda.matmul, torch.backends.cudnn.conv)  # type: ignore[attr-defined]
-    with optional.module_state.EXCLUSIVE:
-        _entered.append([switch.fp32_precision for switch in switches])
-        for switch in switches:
-            switch.fp32_precision = _SWITCH[precision]
+    before = None
+    if torch.cuda.is_initialized():  # type: ignore[no-untyped-call]
+        with optional.module_state.EXCLUSIVE, suppress(RuntimeError):
+            before = torch.get_float32_matmul_precision(), torch.backends.cudnn.allow_tf32
+            _entered.append(before)
+            _switch("high" if precision == "tf32" else "highest", precision == "tf32")
     try:
         yield
+    except torch.OutOfMemoryError as error:
+        message = f"the GPU has run out of memory ({'. '.join(str(error).split('. ')[1:2])})"
+        hint = "lower `--batch-size` or `engine.block_nodes`, or use `--device cpu`"
+        raise ConfigError(message=message, at="--device", hint=hint) from None
     finally:
-        with optional.module_state.EXCLUSIVE:
-            for switch, value in zip(switches, _entered.pop(), strict=True):
-                switch.fp32_precision = value
+        if before is not None:
+            with optional.module_state.EXCLUSIVE:
+                _switch(*_entered.pop())
+
+
+def _switch(products: str, rounds_convolutions: bool) -> None:
+    torch.set_float32_matmul_precision(products)
+    torch.backends.cudnn.allow_tf32 = rounds_convolutions
+
+
+@cache
+def has_bfloat16(device: torch.device) -> bool:
+    """Returns whether a device multiplies in bfloat16 itself. Emulation is slower than float32."""
+    if device.type == "cuda":
+        return bool(torch.cuda.is_bf16_supported(including_emulation=False))
+    found: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()
+    return bool(found.get("avx512_bf16") or found.get("amx_bf16"))
+
+
+def arithmetic(precision: str, device: torch.device) -> AbstractContextManager[object]:
+    """Returns the context in which products and convolutions follow `train.precision`."""
+    if precision == "bfloat16" and has_bfloat16(device):
+        return torch.autocast(device.type, torch.bfloat16, cache_enabled=False)
+    return nullcontext()
+
+
+def cores(limits: Path = Path("/sys/fs/cgroup")) -> int:
+    """Returns the cores that PyTorch would use, or fewer if a container's quota allows no more."""
+    for names in (["cpu.max"], ["cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us"]):
+        with suppress(OSError, ValueError):  # there is no such file, or it says `max`
+            quota, period = map(int, " ".join((limits / n).read_text() for n in names).split())
+            if quota > 0:
+                return min(torch.get_num_threads(), max(1, quota // period))
+    return torch.get_num_threads()
 
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 """From glibc's `malloc.h`."""
+
+
+def _has_kernels(model: Model) -> bool:
+    return any(len(slot.shape) == 4 for net in model.networks.values() for slot in net.slots)
 
 
 def keep_freed_memory(model: Model) -> None:
@@ -71,9 +113,7 @@ def keep_freed_memory(model: Model) -> None:
     glibc hands their activations back to the kernel after every step, and the next step pays a
     page fault for each 4 KiB of them.
     """
-    network = model.generator if model.objective else model.discriminator
-    has_kernels = any(len(slot.shape) == 4 for slot in network.slots)
-    if has_kernels and platform.libc_ver()[0] == "glibc":
+    if _has_kernels(model) and platform.libc_ver()[0] == "glibc":
         libc = ctypes.CDLL(None)
         libc.mallopt(M_MMAP_THRESHOLD, 32 << 20)
         libc.mallopt(M_TRIM_THRESHOLD, 256 << 20)
@@ -142,8 +182,9 @@ def workers(model: Model, nodes: int, machine: Hardware) -> int:
 
 def threads_of_calls(model: Model, batch: int, machine: Hardware) -> int:
     """Threads that share the work of single calls, where there is one process."""
-    parameters = sum(network.size for network in model.networks.values())
-    return machine.threads if model.sites or batch * parameters >= SHARED_WORK_MIN else 1
+    work = batch * sum(network.size for network in model.networks.values())
+    is_large = _has_kernels(model) and (bool(model.step) or min(model.image_shape[1:]) >= 64)
+    return machine.threads if is_large or model.sites or work >= SHARED_WORK_MIN else 1
 
 
 def even(nodes: int, count: int) -> tuple[range, ...]:

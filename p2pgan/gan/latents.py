@@ -69,8 +69,12 @@ class LatentSource:
 
     def proportions(self, nodes: Sequence[int], batch: int) -> Tensor:
         """Uniform numbers in [0, 1), `(N, B)`: where the gradient penalty looks."""
+        return to_device(self.on_host(nodes, batch), self._device).to(self._dtype)
+
+    def on_host(self, nodes: Sequence[int], batch: int) -> Tensor:
+        """The same on the CPU."""
         rows = [self._streams[node].proportions.random(batch, "f") for node in nodes]
-        return to_device(np.stack(rows), self._device).to(self._dtype)
+        return torch.from_numpy(np.stack(rows))
 
     def streams_of(self, node: int) -> list[np.random.Generator]:
         """The streams of one node, to save their positions."""
@@ -105,10 +109,10 @@ def ask_for(labels: Tensor, z: Tensor, classes: int) -> None:
         z[..., -classes:] = functional.one_hot(labels, classes)
 
 
-def to_device(values: np.ndarray, device: torch.device) -> Tensor:
+def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
     """The values on a device; the copy to a GPU does not block."""
-    tensor = torch.from_numpy(values)
-    if device.type == "cuda":
+    tensor = values if isinstance(values, Tensor) else torch.from_numpy(values)
+    if device.type == "cuda" and tensor.is_cpu:
         return tensor.pin_memory().to(device, non_blocking=True)
     return tensor.to(device)
 

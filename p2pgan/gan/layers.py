@@ -229,7 +229,7 @@ class BatchNorm(Layer):
         ) -> tuple[Tensor | None, Sequence[Tensor]]:
             channels = _nodes_to_channels(x)
             gradient_x, *gradients = torch.ops.aten.native_batch_norm_backward(
-                _laid_out_as(channels, _nodes_to_channels(gradient)),
+                _laid_out_as(channels, _nodes_to_channels(gradient.to(x.dtype))),
                 channels,
                 scale_NC.flatten(),
                 mean_NC.flatten(),
@@ -319,7 +319,7 @@ class Activation(Layer):
         def pullback(
             gradient: Tensor, *, inputs: bool, parameters: bool
         ) -> tuple[Tensor | None, Sequence[Tensor]]:
-            return self.pull(gradient, y), ()
+            return self.pull(gradient if gradient.dtype == y.dtype else gradient.to(y.dtype), y), ()
 
         return y, pullback
 
@@ -377,6 +377,11 @@ class MinibatchDiscrimination(Layer):
     @property
     def couples_samples(self) -> bool:
         return True
+
+
+def widened(tensor: Tensor) -> Tensor:
+    """Converts bfloat16 to float32, as losses and optimisers need it. Other types stay."""
+    return tensor.float() if tensor.dtype == torch.bfloat16 else tensor
 
 
 def _laid_out_as(model: Tensor, values: Tensor) -> Tensor:

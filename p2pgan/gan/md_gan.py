@@ -155,8 +155,7 @@ def combined(
             the place of their mean. It counts as M, so that the gradient keeps its size; `None`:
             the mean.
     """
-    total = torch.zeros(batches, *feedback_NBCHW[0].shape, dtype=feedback_NBCHW[0].dtype)
-    total = total.to(feedback_NBCHW[0].device)
+    total = feedback_NBCHW[0].new_zeros(batches, *feedback_NBCHW[0].shape)
     if merge is not None:
         for batch in sorted(set(batch_of_N)):
             judges = [f for f, its in zip(feedback_NBCHW, batch_of_N, strict=True) if its == batch]

@@ -15,7 +15,7 @@ from typing import Literal
 import torch
 from torch import Tensor
 
-from p2pgan.gan.layers import Layer, Pullback
+from p2pgan.gan.layers import Layer, Pullback, widened
 from p2pgan.gan.networks import Network
 
 # --------------------------------------------------------------------------------------------------
@@ -415,7 +415,7 @@ class Player:
                 inputs.append(x)
             x, pullback = placed.layer.vjp(placed.tensors, x)
             tape.append(pullback)
-        return x, tape
+        return widened(x), tape
 
     def lengths(self, tape: Tape, inputs: Sequence[Tensor], gradient: Tensor) -> Tensor:
         """Norm of every sample's own gradient over all trained tensors, `(N, B)`.
@@ -484,7 +484,7 @@ class Player:
             self._step(placed, [gradients[i] for i in placed.positions[: placed.trained]], None)
 
     def _step(self, placed: Placed, gradients: list[Tensor], staleness: Staleness | None) -> None:
-        tensors = placed.tensors[: placed.trained]
+        tensors, gradients = placed.tensors[: placed.trained], [*map(widened, gradients)]
         counts = [clock.steps for clock in self._running]
 
         def take() -> None:

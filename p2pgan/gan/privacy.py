@@ -24,6 +24,7 @@ import torch
 from torch import Tensor
 
 from p2pgan.errors import ConfigError
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.networks import Network
 from p2pgan.seeds import NoiseSource, SecretStream
 
@@ -213,5 +214,5 @@ class PrivacyTerms:
             else:
                 stream.standard_normal(dtype=np.float32, out=row_P)
         values_NP *= self.noise * self.clip / self.batch
-        noise = torch.from_numpy(values_NP).to(self.present_NB)
+        noise = to_device(values_NP, self.present_NB.device).to(self.present_NB.dtype)
         return [view.contiguous() for view in network.views(noise)[: network.trained]]

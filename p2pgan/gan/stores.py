@@ -32,7 +32,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from p2pgan.gan.latents import ask_for
+from p2pgan.gan.latents import ask_for, to_device
 from p2pgan.gan.models import Model
 from p2pgan.gan.training_step import Batch
 from p2pgan.pixels import scaled, to_uint8
@@ -71,10 +71,10 @@ class Drawn(NamedTuple):
         """One of the batches, in which these nodes have a place."""
         device, is_used_NB = real.images.device, self.is_used_SNB[step]
         rows_R, columns_R = is_used_NB.nonzero(as_tuple=True)
-        where = (torch.tensor(places)[rows_R].to(device), columns_R.to(device))
-        images = self.images[step][is_used_NB].to(device)
+        where = (to_device(torch.tensor(places)[rows_R], device), to_device(columns_R, device))
+        images = to_device(self.images[step][is_used_NB], device)
         real.images[where] = scaled(images.to(real.images.dtype))
-        real.labels_NB[where] = self.labels_SNB[step][is_used_NB].to(device)
+        real.labels_NB[where] = to_device(self.labels_SNB[step][is_used_NB], device)
         return real
 
 

@@ -13,6 +13,7 @@ from typing import Protocol
 
 import numpy as np
 import torch
+from torch import Tensor
 
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.training_step import Block, DiscriminatorStep, Feed, Game, Logits
@@ -29,6 +30,11 @@ class Losses:
     def missing(cls, nodes: int) -> "Losses":
         """NaN losses, for nodes that did not train."""
         return cls(*np.full((2, nodes), np.nan, np.float32))
+
+    @classmethod
+    def mean_of(cls, steps: Sequence[tuple[Tensor, Tensor]]) -> "Losses":
+        """One node's means over the discriminator's and the generator's loss of each step."""
+        return cls(*torch.stack([*map(torch.stack, steps)]).float().mean(0)[:, None].cpu().numpy())
 
     @classmethod
     def joined(cls, parts: Sequence["Losses"]) -> "Losses":

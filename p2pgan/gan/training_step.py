@@ -19,6 +19,7 @@ from torch.nn import functional
 from p2pgan import optional
 from p2pgan.gan.augmentation import Augmenter
 from p2pgan.gan.latents import Latents
+from p2pgan.gan.layers import widened
 from p2pgan.gan.losses import Curve, Loss, zero_centred_penalty
 from p2pgan.gan.objective import Objective
 from p2pgan.gan.players import Player, Tape
@@ -48,6 +49,8 @@ class Feed:
     real: Iterator[Batch]
     latents: Iterator[Latents]
     proportions: Iterator[Tensor]
+    host_proportions: Iterator[Tensor] | None = None
+    """Draws of the same streams that stay on the CPU, for code that branches on them."""
 
 
 @dataclass(frozen=True)
@@ -141,7 +144,7 @@ class Critics:
         if self._is_traced:
             trace = Trace(player.network.layers, player.tensors, torch.cat([real.images, fake], 1))
             extra, penalty_N = trace.penalty(self.game.penalty_weight / fake.shape[1])
-            passes = [(trace.y, trace.tape)]
+            passes = [(widened(trace.y), trace.tape)]
         else:
             extra, penalty_N = self._penalty(real.images, fake, proportions)
             both = [real.images, fake]

@@ -9,6 +9,7 @@ from p2pgan.config.scorers import DINO, RANDOM
 from p2pgan.config.toml import RUN_TABLE, config_from, flat, read_tables, to_tables, value_of
 from p2pgan.config.training import SamplesConfig
 from p2pgan.errors import ConfigError
+from p2pgan.gan.hardware import Hardware, cores, threads_of_calls
 from p2pgan.gan.models import PIXEL, PROJECTED, model
 from p2pgan.gan.scoring import dino, resnet
 from p2pgan.gan.scoring.resnet import fetched
@@ -40,9 +41,16 @@ def open_settings(
     """
     if sources.file is not None and RUN_TABLE in read_tables(sources.file):
         return {}
-    best = _with_weights(best_settings(config, flat(sources.given()), shell, data_dir()), say)
+    given = flat(sources.given())
+    best = _with_weights(best_settings(config, given, shell, data_dir()), say)
     if (config.model or "").startswith(PROJECTED):
         fetched(resnet.WEIGHTS, config.model or "")
+    if shell == "one node" and config.defaults == "best" and "daemon.threads" not in given:
+        chosen = model(with_model(with_settings(config, best)).model or "")
+        threads = threads_of_calls(
+            chosen, config.batch_size or chosen.batch_size, Hardware(cores())
+        )
+        best |= {"daemon.threads": threads} if threads > 1 else {}
     return best
 
 

@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple
 
-import torch
 from msgspec.structs import replace
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import CODE_KEYS, RUN_TABLE, flat, value_of
 from p2pgan.daemon.directory import resumed_config
 from p2pgan.errors import ConfigError
+from p2pgan.gan.hardware import cores
 from p2pgan.library.sources import check_clock
 from p2pgan.mixing.algorithms import algorithm
 from p2pgan.overlay.resolve import is_family
@@ -19,7 +19,13 @@ from p2pgan.run.resume import stored_config
 from p2pgan.run.start import versions
 
 LENGTH: Final = ("iterations", "score.patience", "virtual.duration_s")
-ROUNDING: Final = ("device", "engine.threads", "engine.block_nodes", "engine.precision")
+ROUNDING: Final = (
+    "device",
+    "engine.threads",
+    "engine.block_nodes",
+    "engine.precision",
+    "train.precision",
+)
 FREE: Final = (
     *("privacy.budget", "engine.checkpoint_every", "engine.rank_timeout_s", "log.part_bytes"),
     *("data", "dataset", "start_from", *CODE_KEYS),  # images and code may lie elsewhere
@@ -83,7 +89,7 @@ def resumed(
         config = replace(config, overlay=str(directory.overlay_json))
     others = sorted(changed.intersection(ROUNDING))
     others += [name for name, now in versions().items() if directory.made_by().get(name) != now]
-    if config.engine.threads is None and about.get("threads") != torch.get_num_threads():
+    if config.engine.threads is None and about.get("threads") != cores():
         others.append("threads")
     notes = (
         [f"not as before: {', '.join(others)}; results may differ by rounding"] if others else []

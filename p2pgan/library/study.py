@@ -40,6 +40,7 @@ from p2pgan.errors import (
     unknown_name,
 )
 from p2pgan.files import write_atomic
+from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import MIXTURE_SITES_MAX, is_mixture, is_site_model, model
 from p2pgan.gan.sites.groups import SizeTable
 from p2pgan.inspect.progress import left_text
@@ -342,7 +343,8 @@ def _name(name: str, at: str) -> str:
 
 
 def _is_local(key: str) -> bool:
-    return key.partition(".")[0] in (*_OF_MACHINES, "privacy") and key != "data"
+    is_of_site = key.partition(".")[0] in (*_OF_MACHINES, "privacy") or key == "train.precision"
+    return is_of_site and key != "data"
 
 
 def _checked(site: SiteFile, local: Mapping[str, Any]) -> SiteFile:
@@ -392,7 +394,7 @@ def _prepared(
     overlay_files.write(overlay_files.from_node_link(tables, "study"), file)
     own: dict[str, Any] = {"data": site.data, "overlay": str(file), "nodes": None}
     if "daemon.threads" not in flat(site.settings):
-        own |= {"daemon.threads": torch.get_num_threads()}
+        own |= {"daemon.threads": cores()}
     plan = prepare(with_settings(config, own), data_dir(), say, clock="study")
     networks = [plan.model.networks[net] for net in plan.algorithm.mixed]
     has_statistics = not plan.model.sites and any(one.size > one.parameters for one in networks)

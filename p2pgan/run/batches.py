@@ -70,7 +70,7 @@ class PrivateBatches:
             index_NB = np.full((len(drawn), max(map(len, drawn))), -1)
             for row_B, own in zip(index_NB, drawn, strict=True):
                 row_B[: len(own)] = own
-            yield self._gather(torch.from_numpy(index_NB).to(self._images.device), nodes)
+            yield self._gather(to_device(index_NB, self._images.device), nodes)
 
     def _gather(self, index_NB: torch.Tensor, nodes: Sequence[int]) -> Batch:
         somewhere = index_NB.clamp(min=0)  # where there is no image, any will do

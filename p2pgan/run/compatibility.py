@@ -340,6 +340,9 @@ _WRITTEN: Final = (
             "`{default}`, since a `Task` has its own optimisers and batches", "set it in the task"),
     Refusal(ALL, "train.augment or robust.score_gate or score.discriminators & task=autograd",
             "`{default}` with a discriminator that takes labels, or judges patches"),
+    Refusal(ALL, "train.precision & model=own-*|mixture-* or privacy.noise or privacy.epsilon or "
+            "algorithm=md-gan|gossip-feedback", "`float32`, in which this run computes",
+            "your own networks can use `torch.autocast` themselves"),
     Refusal(ALL, "batch_size=1 & task=sites", "2 or more, since images of a batch are compared",
             beside="model={config.model}"),
     Refusal({"federated"}, f"{RULE} & task=sites",

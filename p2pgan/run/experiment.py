@@ -254,7 +254,14 @@ class Experiment(RunPlan):
             for node in nodes
         ]
         curves = loss(self.config.train.loss)
-        return SiteTask(nodes=nodes, groups=groups, table=table, loss=curves, backbone=backbone)
+        return SiteTask(
+            nodes=nodes,
+            groups=[one.to(self.device) for one in groups],
+            table=table,
+            loss=curves,
+            backbone=backbone,
+            precision=self.config.train.precision,
+        )
 
     def _release(self, node: str) -> Tensor:
         """Fits a node's mixture to its images, with noise."""

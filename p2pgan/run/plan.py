@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 import numpy as np
-import torch
 from torch import Tensor
 
 from p2pgan import optional
@@ -20,6 +19,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import DISTANCE as DISTANCE
 from p2pgan.data.datasets import OWN, SITES
 from p2pgan.errors import OverlayError
+from p2pgan.gan.hardware import cores
 from p2pgan.gan.models import Model, model
 from p2pgan.gan.scoring.scores import Reference, Scores
 from p2pgan.gan.sites.groups import SizeTable
@@ -238,7 +238,7 @@ class RunPlan(ABC):
     @property
     def threads(self) -> int:
         """Processors that a simulation trains on."""
-        return self.config.engine.threads or torch.get_num_threads()
+        return self.config.engine.threads or cores()
 
     def moments(self, net: Net) -> str:
         """What becomes of Adam's moments of a network; they stay if it is not exchanged."""

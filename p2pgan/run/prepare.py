@@ -365,8 +365,11 @@ def _exchange_every(config: RunConfig, batch_size: int, shards: Sequence[np.ndar
 
 
 def device_of(config: RunConfig) -> str:
-    if config.device == "cuda" and not torch.cuda.is_available():
-        raise ConfigError(
-            expected="a CUDA device", got="none", at="--device", hint="`--device cpu` runs anywhere"
-        )
-    return "cuda" if config.device != "cpu" and torch.cuda.is_available() else "cpu"
+    count = torch.cuda.device_count() if config.device != "cpu" and torch.cuda.is_available() else 0
+    if config.device.startswith("cuda"):
+        if int(config.device.partition(":")[2] or 0) >= count:
+            message = f"PyTorch finds {count or 'no'} CUDA GPU{'s' * (count > 1)} on this machine"
+            hint = "GPUs are numbered from 0; " * bool(count) + "`--device cpu` runs anywhere"
+            raise ConfigError(message=message, at=f"--device {config.device}", hint=hint)
+        return config.device
+    return "cuda" if count else "cpu"

@@ -273,7 +273,7 @@ def _check(cluster: Cluster, planned: Sequence[PlannedRun], directory: Compariso
     place = str(directory.path.absolute())
     if {*place} & {*"%'\\"} or not place.isprintable():  # patterns and quotes to Slurm
         raise ConfigError(expected="a path without `%`, `'` or `\\`", got=f"`{place}`", at="--out")
-    devices = {one.config.device for one in planned}
+    devices = {one.config.device.partition(":")[0] for one in planned}
     if cluster.engine == "local" and "cuda" in devices:
         hint = "local jobs use the CPU; leave out `--cluster` for this machine's GPU"
         raise ConfigError(expected="`cpu` or `auto`", got="`cuda`", at="--device", hint=hint)

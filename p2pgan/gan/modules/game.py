@@ -2,10 +2,10 @@
 
 import zlib
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any, cast
 
-import numpy as np
 import torch
 from torch import Tensor
 from torch.nn.functional import softplus
@@ -67,9 +67,11 @@ class ModuleGame:
                 losses = [self._iterate(block, feed, maker, judge) for _ in range(iterations)]
         maker.write_back()
         judge.write_back()
-        return Losses(*np.array(losses, np.float32).mean(0, keepdims=True).T)
+        return Losses.mean_of(losses)
 
-    def _iterate(self, block: Block, feed: Feed, maker: Bound, judge: Bound) -> tuple[float, float]:
+    def _iterate(
+        self, block: Block, feed: Feed, maker: Bound, judge: Bound
+    ) -> tuple[Tensor, Tensor]:
         curves, loss_d = self.game.loss, torch.zeros(())
 
         def loss(curve: Curve, images: Tensor, labels: Tensor) -> Tensor:
@@ -79,7 +81,7 @@ class ModuleGame:
         for step in range(self.game.discriminator_steps + 1):
             latents = next(feed.latents)
             z_BZ, asked_B = latents.z_NBZ[0].clone(), latents.labels_NB[0]
-            with seeded(zlib.crc32(z_BZ.cpu().numpy().tobytes()), z_BZ.device):
+            with seeded(zlib.crc32(z_BZ.numpy().tobytes())) if z_BZ.is_cpu else nullcontext():
                 if step < self.game.discriminator_steps:
                     real = next(feed.real)
                     loss_d = loss(curves.real, real.images[0].clone(), real.labels_NB[0])
@@ -91,7 +93,7 @@ class ModuleGame:
             block.generator.correct()
             block.critics.player.correct()
             block.generator.follow()
-        return loss_d.item(), loss_g.item()
+        return loss_d.detach(), loss_g.detach()
 
 
 class PlainGan(Task):

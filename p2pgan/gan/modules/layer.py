@@ -135,7 +135,8 @@ class ModuleLayer(Layer):
         """The outputs; in training, buffers are brought up to date."""
         call = partial(self._call, self._pattern(x.device, training))
         run = partial(_vmapped, call) if batched else call
-        alone = seeded(self.seed(tensors, x), x.device) if self.is_random else EXCLUSIVE
+        is_seeded = self.is_random and (x.is_cpu or not training)  # the cohort seeds a GPU's round
+        alone = seeded(self.seed(tensors, x), x.device) if is_seeded else EXCLUSIVE
         with alone, blamed("a module that runs", self.place):
             y, *buffers = run(x, *tensors)
         if training:

@@ -13,6 +13,7 @@ from torch import Tensor
 from torch.utils._pytree import tree_map_only
 
 from p2pgan.errors import ConfigError
+from p2pgan.gan.latents import to_device
 from p2pgan.gan.modules.attributes import attributes, restored, saved
 from p2pgan.gan.modules.state import CPU, seeded, values_of
 from p2pgan.gan.modules.task import Task
@@ -48,7 +49,11 @@ def own_randomness(device: torch.device) -> Iterator[Any]:
 
 def on_device(batch: Any, device: torch.device) -> Any:
     """Returns a batch with all its tensors on a device."""
-    return batch if device.type == "cpu" else tree_map_only(Tensor, lambda t: t.to(device), batch)
+    return (
+        batch
+        if device.type == "cpu"
+        else tree_map_only(Tensor, lambda t: to_device(t, device), batch)
+    )
 
 
 def in_range(task: Task, images: Tensor) -> Tensor:

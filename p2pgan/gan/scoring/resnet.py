@@ -14,6 +14,7 @@ import hashlib
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 import numpy as np
@@ -174,9 +175,17 @@ class ResNetFeatures(nn.Module):
 
 def normalised(images_BCHW: Tensor) -> Tensor:
     """Grey or colour images in [-1, 1] as networks trained on ImageNet take them."""
-    mean, deviation = (images_BCHW.new_tensor(row)[:, None, None] for row in (_MEAN, _DEVIATION))
+    mean, deviation = _colours(images_BCHW.device).to(images_BCHW.dtype)
     scaled: Tensor = ((images_BCHW + 1) / 2 - mean) / deviation
     return scaled.contiguous(memory_format=torch.channels_last)
+
+
+@cache
+def _colours(device: torch.device) -> Tensor:
+    with torch.inference_mode(False):
+        return torch.tensor([_MEAN, _DEVIATION], dtype=torch.float64, device=device)[
+            ..., None, None
+        ]
 
 
 class _Block(nn.Module):

@@ -32,7 +32,7 @@ _SIZE_UNIT: Final = 10_000
 
 
 def _thumbnails(images_MCHW: Tensor) -> Tensor:
-    return functional.adaptive_avg_pool2d(images_MCHW, 16).flatten(1).double().cpu()
+    return functional.adaptive_avg_pool2d(images_MCHW, 16).flatten(1).double()
 
 
 @dataclass(frozen=True)
@@ -72,15 +72,18 @@ class Groups:
                 axes[label, cluster, :, :count] = rows[:count].T * scale
         return cls(centres, axes, (4 * sizes.log2()).round().div(4).exp2())
 
+    def to(self, device: torch.device) -> "Groups":
+        """Returns the same on a device."""
+        return Groups(*(tensor.to(device) for tensor in vars(self).values()))
+
     def locate(self, images_BCHW: Tensor, labels_B: Tensor) -> tuple[Tensor, Tensor]:
         """Each image's cluster `(B,)` and its standardised place in it `(B, A)`."""
-        labels_B = labels_B.cpu()
         offsets_BJD = _thumbnails(images_BCHW)[:, None] - self.centres_KJD[labels_B]
         distances_BJ = offsets_BJD.norm(dim=2).masked_fill(self.sizes_KJ[labels_B] == 0, torch.inf)
         clusters_B = distances_BJ.argmin(1)
-        offsets_BD = offsets_BJD[torch.arange(len(labels_B)), clusters_B]
+        offsets_BD = offsets_BJD[torch.arange(len(labels_B), device=labels_B.device), clusters_B]
         places_BA = torch.einsum("bd,bda->ba", offsets_BD, self.axes_KJDA[labels_B, clusters_B])
-        return clusters_B.to(images_BCHW.device), places_BA.to(images_BCHW)
+        return clusters_B, places_BA.to(images_BCHW)
 
 
 def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:

@@ -121,7 +121,7 @@ class _UnitConv(nn.Module):
         self.bias = usual.bias
 
     def forward(self, maps: Tensor) -> Tensor:
-        weight = self.weight / torch.linalg.vector_norm(self.weight, dim=(1, 2, 3), keepdim=True)
+        weight = self.weight * (self.weight * self.weight).sum((1, 2, 3), keepdim=True).rsqrt()
         return functional.conv2d(maps, weight.permute(0, 3, 1, 2), self.bias, *self.steps)
 
 

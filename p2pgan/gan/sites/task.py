@@ -9,8 +9,7 @@ Shape letters: B batch, C H W image, A axes of a cluster.
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import cache
-from typing import Final
+from typing import Final, cast
 
 import numpy as np
 import torch
@@ -18,6 +17,7 @@ from torch import Tensor, nn
 from torch.nn import functional
 
 from p2pgan import optional
+from p2pgan.gan.hardware import arithmetic, has_bfloat16
 from p2pgan.gan.losses import Curve, Loss
 from p2pgan.gan.scoring import resnet
 from p2pgan.gan.sites.groups import Groups, SizeTable
@@ -37,13 +37,6 @@ _FEATURE_SCALES: Final = (0.29, 0.39, 0.4)
 """They bring the three stages of the pretrained network to a mean square of about 1."""
 
 
-@cache
-def _has_bfloat16() -> bool:
-    """Whether the processor multiplies in bfloat16 by itself; emulation is slower than float32."""
-    found: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()
-    return bool(found.get("avx512_bf16") or found.get("amx_bf16"))
-
-
 @dataclass(frozen=True, kw_only=True)
 class SiteTask:
     """Trains the nodes of a site model, one to a block."""
@@ -54,8 +47,14 @@ class SiteTask:
     loss: Loss
     backbone: resnet.ResNetFeatures | None
     """The frozen network that the discriminator looks through; `None`: it looks at pixels."""
+    precision: str = "float32"
     lessons: list[tuple[Tensor, Tensor, Tensor, float]] = field(default_factory=list)
     """For each coming iteration: noise, codes, the images that they should give, and a weight."""
+
+    def __post_init__(self) -> None:
+        weight = self.backbone and self.backbone.first.weight
+        if weight is not None and self.precision == "bfloat16" and has_bfloat16(weight.device):
+            cast(nn.Module, self.backbone).bfloat16()  # once, and not in every pass
 
     @torch.no_grad()
     def rehearse(
@@ -84,18 +83,24 @@ class SiteTask:
             )
             sizes = networks[0].module.get_buffer("sizes")
             self.table.write(sizes, self.nodes[index], self.groups[index].sizes_KJ)
-            losses = [self._iterate(block, feed, index, *networks) for _ in range(iterations)]
-        return Losses(*np.array(losses, np.float32).mean(0, keepdims=True).T)
+            warming = (1 - float(networks[1].module.get_buffer("warmth"))) * _WARM_UP
+            losses = [
+                self._iterate(block, feed, index, networks, is_warming=step < warming)
+                for step in range(iterations)
+            ]
+        return Losses.mean_of(losses)
 
     def _iterate(
         self,
         block: Block,
         feed: Feed,
         index: int,
-        made_by: "optional.module_game.Bound",
-        judged_by: "optional.module_game.Bound",
-    ) -> tuple[float, float]:
+        networks: "tuple[optional.module_game.Bound, optional.module_game.Bound]",
+        *,
+        is_warming: bool,
+    ) -> tuple[Tensor, Tensor]:
         """One step of each network; the discriminator's and the generator's loss."""
+        made_by, judged_by = networks
         generator, discriminator = made_by.module, judged_by.module
         assert isinstance(generator, SiteGenerator)
         assert isinstance(discriminator, SiteDiscriminator)
@@ -106,23 +111,23 @@ class SiteTask:
         _, slots, per_slot = self.table.shape
         slot = self.table.slot(self.nodes[index])
         code = generator.code((labels * slots + slot) * per_slot + clusters)
-        if discriminator.warmth < 1:
+        if is_warming:
             discriminator.warmth.add_(1 / _WARM_UP)
             # The first latents tell roughly where the image lies in its cluster.
             share_BA, along_BA = _PLACE_SHARE * (places_BA != 0), noise[:, : places_BA.shape[1]]
             along_BA.mul_((1 - share_BA**2).sqrt()).add_(share_BA * places_BA)
-            with _arithmetic(real):
+            with arithmetic(self.precision, real.device):
                 loss_g = _PIXEL_WEIGHT * (generator.decode(noise, code) - real).abs().mean()
-            loss_d = torch.zeros(())
+            loss_d = real.new_zeros(())
         else:
-            with _arithmetic(real):
+            with arithmetic(self.precision, real.device):
                 fake = generator.decode(noise, code)
             loss_d, loss_g = self._play(block, feed, judged_by, (real, fake), code)
-        kept = torch.zeros(())
+        kept = real.new_zeros(())
         if self.lessons:
             *lesson, weight = self.lessons.pop()
-            noise, code, wanted = (part.clone().to(real) for part in lesson)
-            with _arithmetic(real):
+            noise, code, wanted = (part.clone().to(real, non_blocking=True) for part in lesson)
+            with arithmetic(self.precision, real.device):
                 kept = (
                     _LESSON_WEIGHT * weight * (generator.decode(noise, code) - wanted).abs().mean()
                 )
@@ -131,7 +136,7 @@ class SiteTask:
             block.generator.correct()
             block.critics.player.correct()
             block.generator.follow()
-        return loss_d.item(), loss_g.item()
+        return loss_d.detach(), loss_g.detach()
 
     def _play(
         self,
@@ -145,8 +150,8 @@ class SiteTask:
         shown, count = torch.stack(images), len(code)
         if (ada := block.augmenter) is not None:
             shown = torch.cat([ada.draw(one, feed.proportions)(one) for one in shown[:, None]])
-        with _arithmetic(code):
-            views = _augmented(shown, feed.proportions)
+        with arithmetic(self.precision, code.device):
+            views = _augmented(shown, feed.host_proportions or feed.proportions)
             real = self._features([view[0].detach() for view in views])
             fake = self._features([view[1] for view in views])
             both = [torch.cat([one, other.detach()]) for one, other in zip(real, fake, strict=True)]
@@ -156,7 +161,7 @@ class SiteTask:
         judge.descend(loss_d)
         if ada is not None:
             ada.adapt(torch.cat(logits, 1)[:count].detach().mean(1)[None])
-        with _arithmetic(code):
+        with arithmetic(self.precision, code.device):
             loss_g = _total(self.loss.fooling, judge.module(fake, code))
         loss_g = loss_g + _ENERGY_WEIGHT * _energy_distance(*images, 16)
         for pair in zip(real, fake, strict=True) if self.backbone else ():
@@ -172,11 +177,6 @@ class SiteTask:
             for view in views
             for maps, scale in zip(self.backbone.stages(view), _FEATURE_SCALES, strict=True)
         ]
-
-
-def _arithmetic(like: Tensor) -> torch.autocast:
-    is_on = like.is_cpu and _has_bfloat16()
-    return torch.autocast("cpu", torch.bfloat16, enabled=is_on, cache_enabled=False)
 
 
 def _total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:

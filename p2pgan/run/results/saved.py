@@ -128,7 +128,7 @@ class Run:
         directory = RunDirectory.open(path)
         tables = read_settings(directory.run_toml)
         config = config_from(tables, at=str(directory.run_toml))
-        if config.device == "cuda":
+        if config.device.startswith("cuda"):
             config = msgspec.structs.replace(config, device="auto")
         if model is None:
             return cls(directory, config)

@@ -5,9 +5,9 @@ from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import numpy as np
-import torch
 
 from p2pgan import optional
+from p2pgan.gan.latents import to_device
 from p2pgan.mixing.averaging import DIFFERENCE_SHARE, Rows, arrival_weight
 from p2pgan.mixing.peer_selection import Arrivals, in_turns
 from p2pgan.record import schema
@@ -183,8 +183,8 @@ class FeedbackRequests:
         represented_N = self._degrees_N / np.maximum(1, is_other_TN.sum(0))
         weights_TN = is_other_TN * represented_N * self._sizes_N[asked_TN]
         return optional.judges.Turns(
-            torch.from_numpy(np.vstack([own_N, asked_TN])).to(self._device),
-            torch.from_numpy(np.vstack([self._sizes_N, weights_TN])).float().to(self._device),
+            to_device(np.vstack([own_N, asked_TN]), self._device),
+            to_device(np.vstack([self._sizes_N, weights_TN]), self._device).float(),
         )
 
     def traffic(self, round_: int) -> Iterator[tuple[str, schema.Traffic]]:

@@ -342,6 +342,6 @@ class Simulation(ABC):
         start_s = self.time_s()
         yield
         if self.experiment.device.type == "cuda":
-            torch.cuda.synchronize()  # queued GPU work belongs to this part
+            torch.cuda.synchronize(self.experiment.device)  # queued GPU work belongs to this part
         parts = asdict(self.costs)
         self.costs = Costs(**parts | {part: parts[part] + self.time_s() - start_s})

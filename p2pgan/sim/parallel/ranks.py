@@ -246,7 +246,8 @@ def joined(place: Place | None, device: str, timeout_s: float) -> Iterator[Ranks
         return
     gpu = None
     if device != "cpu" and torch.cuda.is_available():
-        gpu = torch.device("cuda", place.local_rank % torch.cuda.device_count())
+        number = int(device.partition(":")[2] or place.local_rank)
+        gpu = torch.device("cuda", number % torch.cuda.device_count())
         torch.cuda.set_device(gpu)
     try:
         distributed.init_process_group(

@@ -1,0 +1,63 @@
+"""Trains a few steps on a device and on the CPU, to see that they agree and how fast they are."""
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from p2pgan.config.run import RunConfig
+from p2pgan.data.images.arrays import ArrayPart
+from p2pgan.data.memory import hold
+from p2pgan.gan.models import model
+from p2pgan.run.defaults import with_settings
+from p2pgan.run.prepare import prepare
+
+_TRIALS: Final = (
+    ("mlp-digits", "float32"),
+    ("cnn-mnist-small", "float32"),
+    ("pixel-64", "float32"),
+    ("pixel-64", "bfloat16"),
+)
+_STEPS: Final = 3
+
+
+class Trial(NamedTuple):
+    """The result of one model."""
+
+    name: str
+    agreement: float
+    """The cosine between the generator's change on the device, and in float32 on the CPU."""
+    per_s: float
+    cpu_per_s: float
+
+
+def trials(device: str) -> Iterator[Trial]:
+    """Yields the result of each model; raises a `ConfigError` if there is no such device."""
+    for name, precision in _TRIALS:
+        change_P, per_s = _trained(name, device, precision)
+        wanted_P, cpu_per_s = _trained(name, "cpu", "float32")
+        agreement = float(torch.cosine_similarity(change_P, wanted_P, dim=0))
+        yield Trial(f"{name}, {precision}", agreement, per_s, cpu_per_s)
+
+
+def _trained(name: str, device: str, precision: str) -> tuple[Tensor, float]:
+    """Returns the generator's change in the first steps, and the iterations a second after them."""
+    pair = model(name)
+    images = np.random.default_rng(0).integers(256, size=(200, *pair.image_shape), dtype=np.uint8)
+    held = hold({"": [ArrayPart(images, ())]})
+    settings = {"model": name, "dataset": held.name, "algorithm": "centralised", "device": device}
+    # Adam would turn the rounding of a tiny gradient into a whole step.
+    settings |= {"train.optimizer": "sgd", "train.precision": precision, "score.scorer": "random"}
+    plan = prepare(with_settings(RunConfig(), settings), Path())
+    cohort, trained = plan.cohort(plan.nodes), pair.generator.parameters
+    if pair.sites:  # its warm-up would leave the discriminator out
+        cohort.vectors["D"][:, pair.discriminator.parameters] = 1
+    before_P = cohort.vectors["G"][0, :trained].clone()
+    cohort.train(_STEPS)
+    change_P, start_s = (cohort.vectors["G"][0, :trained] - before_P).cpu(), time.perf_counter()
+    cohort.train(_STEPS)  # it returns losses, and so waits for the device
+    return change_P, _STEPS / (time.perf_counter() - start_s)
