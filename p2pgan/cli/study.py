@@ -33,7 +33,7 @@ Scores = Annotated[
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"seed", "device", "start_from"})
+@with_sources(*RUN_OPTIONS.keys() - {"seed", "device", "start_from", "model"})
 def new(
     sources: Sources,
     path: Folder,
@@ -104,7 +104,7 @@ def invite(
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"device"})
+@with_sources(*RUN_OPTIONS.keys() - {"device", "model"})
 def join(
     sources: Sources,
     path: Folder,
@@ -152,7 +152,7 @@ def join(
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"device"})
+@with_sources(*RUN_OPTIONS.keys() - {"device", "model"})
 def run(
     sources: Sources,
     path: Folder,
@@ -182,6 +182,7 @@ def _run(
         changes = {key: value for key, value in changes.items() if value is not None}
         folder, plan = study.resumed(path, sources, changes, unheard if is_read else _say)
     stop, word = threading.Event(), shell_word(path)
+    word += f" --model {shell_word(own)}" if (own := sources.options.get("model")) else ""
 
     def on_signal(number: int, _: object) -> None:
         if stop.is_set() and number == signal.SIGINT:

@@ -18,7 +18,7 @@ from p2pgan.cli.options import (
 from p2pgan.cli.runs import run_option
 from p2pgan.text.escaping import printable, shell_word
 
-_OFFERED = {"seed", "device", "start_from"}
+_OFFERED = {"seed", "device", "start_from", "model"}
 """The shared options that it has; `--set` reaches all other settings."""
 
 
@@ -56,6 +56,7 @@ def train(
     from p2pgan.library.tracking import Tracking
     from p2pgan.library.training import train_sites
     from p2pgan.run.results.sheets import COMPARISON
+    from p2pgan.user_code import is_own
 
     options = {**sources.options, "size": size, "iterations": iterations}
     sources = replace(sources, options=options).with_sites(paths or ())
@@ -64,6 +65,8 @@ def train(
     summary, run = directory.read_summary(), shell_word(directory.path)
     print_results(directory, summary, as_json=json, with_pictures=False)
     more = "" if summary["interrupted"] else " --minutes 20"
+    if is_own(summary["model"]):
+        run += f" --model {shell_word(sources.options.get('model') or 'FILE.py:NAME')}"
     lines = [
         f"{directory.path / COMPARISON}  (shows real images)",
         "",

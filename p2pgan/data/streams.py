@@ -49,7 +49,7 @@ class Stream:
             return _own_copy(self.source) if is_loader else DataLoader(self.source, batch)
         held = np.arange(self.size)[:: max(10, -(-self.size // _HELD_OUT_MAX))]
         if is_held_out:
-            return DataLoader(Subset(self.source, _Indices(held)), batch)
+            return DataLoader(Subset(self.source, _Indices(whole_batches(held, batch))), batch)
         own = np.delete(np.arange(self.size), held)[self.part[0] :: self.part[1]]
         examples = Subset(self.source, _Indices(own))
         return DataLoader(examples, batch, shuffle=True, drop_last=len(own) > batch)
@@ -58,6 +58,11 @@ class Stream:
         """Yields the first batches, of about so many examples."""
         size = getattr(self.source, "batch_size", None) or batch
         return itertools.islice(self.loader(batch, is_held_out=is_held_out), -(-count // size))
+
+
+def whole_batches(indices: np.ndarray, batch: int) -> np.ndarray:
+    """Cuts indices to whole batches, or repeats them to fill one. A step may rely on its size."""
+    return np.resize(indices, max(batch, len(indices) // batch * batch))
 
 
 def _own_copy(loader: DataLoader[Any]) -> DataLoader[Any]:

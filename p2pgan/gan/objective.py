@@ -30,6 +30,8 @@ class Objective:
         if self.function is None:
             return torch.nn.functional.cross_entropy(outputs, targets)
         with blamed("a `loss(outputs, targets)` that runs", self.place):
+            if isinstance(self.function, torch.nn.Module):
+                self.function.to(outputs.device)  # such as the weights of its classes
             made: object = self.function(outputs.clone(), targets.clone())
         if not isinstance(made, Tensor):
             got = f"`{type(made).__name__}`"

@@ -1,6 +1,7 @@
 """The argument `data` of a `Task`: it is read as the task trains, and little of it is kept."""
 
 import os
+import warnings
 from collections.abc import Mapping
 from typing import Any, Final, cast
 
@@ -76,7 +77,9 @@ def _stand_in(stream: Stream, model: Model, at: str) -> Site:
         images = (2 * (torch.cat(found).float() - low) / (high - low) - 1).numpy(force=True)
         if np.abs(images).max() > 1.5:
             message = f"the images are not in the task's `range`, {low:g} to {high:g}"
-            raise DataError(message=message, at=at, hint="set `range` to black and white")
+            raise DataError(
+                message=message, at=at, hint="set `range` to black and white, or `images = False`"
+            )
         parts.append(ArrayPart(to_uint8(images), (), is_test=is_held_out))
     return parts
 
@@ -89,4 +92,7 @@ def _images(batch: Any, shape: tuple[int, ...], at: str) -> Tensor:
     if not alike:
         message = f"no part of a batch has the shape of the task's samples, {shape}"
         raise DataError(message=message, at=at, hint="samples are scored against that part")
+    if len(alike) > 1:
+        line = "several parts of a batch have the shape of the samples; FID is taken to the last"
+        warnings.warn(line, stacklevel=1)
     return alike[-1]

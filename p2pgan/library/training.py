@@ -98,7 +98,7 @@ def train_sites(
         minutes = minutes or (None if "iterations" in given else _MINUTES)
     if is_mixture(config.model):  # it takes seconds, whatever time there is
         minutes = None
-    hint = "a single network makes no images: train it with `p2pgan simulate`"
+    hint = "this model makes no images: train it with `p2pgan simulate`"
     if is_single(config.model):
         raise ConfigError(expected="a GAN", got=f"`{config.model}`", at="model", hint=hint)
     if config.privacy.is_on and (minutes or config.model is None):

@@ -38,20 +38,20 @@ class Trial(NamedTuple):
 def trials(device: str) -> Iterator[Trial]:
     """Yields the result of each model; raises a `ConfigError` if there is no such device."""
     for name, precision in _TRIALS:
-        change_P, per_s = _trained(name, device, precision)
-        wanted_P, cpu_per_s = _trained(name, "cpu", "float32")
+        change_P, per_s = _trained(name, device, {"train.precision": precision})
+        wanted_P, cpu_per_s = _trained(name, "cpu", {})
         agreement = float(torch.cosine_similarity(change_P, wanted_P, dim=0))
         yield Trial(f"{name}, {precision}", agreement, per_s, cpu_per_s)
 
 
-def _trained(name: str, device: str, precision: str) -> tuple[Tensor, float]:
+def _trained(name: str, device: str, more: dict[str, str]) -> tuple[Tensor, float]:
     """Returns the generator's change in the first steps, and the iterations a second after them."""
     pair = model(name)
     images = np.random.default_rng(0).integers(256, size=(200, *pair.image_shape), dtype=np.uint8)
     held = hold({"": [ArrayPart(images, ())]})
     settings = {"model": name, "dataset": held.name, "algorithm": "centralised", "device": device}
     # Adam would turn the rounding of a tiny gradient into a whole step.
-    settings |= {"train.optimizer": "sgd", "train.precision": precision, "score.scorer": "random"}
+    settings |= {"train.optimizer": "sgd", "score.scorer": "random", **more}
     plan = prepare(with_settings(RunConfig(), settings), Path())
     cohort, trained = plan.cohort(plan.nodes), pair.generator.parameters
     if pair.sites:  # its warm-up would leave the discriminator out

@@ -6,12 +6,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, cast
 
+import numpy as np
 import torch
 from torch import Tensor
 
 from p2pgan.config.run import RunConfig
 from p2pgan.config.values import check
-from p2pgan.data.streams import Stream
+from p2pgan.data.streams import Stream, whole_batches
 from p2pgan.gan.modules.stepping import OwnStep, in_range, on_device, own_randomness
 from p2pgan.gan.modules.task import Task, has
 from p2pgan.gan.modules.task_network import TaskNetwork, numbers_of
@@ -42,7 +43,9 @@ def step_of(plan: Experiment, nodes: Sequence[str]) -> OwnStep:
     """Returns what trains these nodes."""
     (layer,), batch = cast(TaskNetwork, plan.model.generator).layers, plan.config.batch_size or 1
     loaders = {node: plan.streams[node].loader(batch) if plan.streams else None for node in nodes}
-    return OwnStep(layer, plan.config.seed, loaders, plan.exchange_every, plan.device)
+    return OwnStep(
+        layer, plan.config.seed, loaders, plan.exchange_every, plan.config.iterations, plan.device
+    )
 
 
 def _batches(scoring: Scoring, task: Task, node: str, *, is_held_out: bool) -> Iterator[Any]:
@@ -55,8 +58,9 @@ def _batches(scoring: Scoring, task: Task, node: str, *, is_held_out: bool) -> I
     chosen, arrays = scoring.shards.get(node), (data.images, data.training_targets)
     if is_held_out or chosen is None:
         chosen, arrays = scoring.tests.get(node), (data.test_images, data.held_out_targets)
+    chosen = np.arange(len(arrays[0])) if chosen is None else chosen
     inputs, targets = (
-        torch.from_numpy((one if chosen is None else one[chosen])[:count]) for one in arrays
+        torch.from_numpy(one[whole_batches(chosen[:count], batch)]) for one in arrays
     )
     inputs = in_range(task, as_inputs(inputs)) if inputs.dtype == torch.uint8 else inputs
     yield from zip(torch.split(inputs, batch), torch.split(targets, batch), strict=True)

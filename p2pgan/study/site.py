@@ -357,7 +357,8 @@ class _Site:
         measured, round_ = plan.score(generator_P, self._name), -(-made // plan.exchange_every)
         spent = plan.epsilon(made, self._name)
         self._record(scores_record(measured, None, iterations=made, epsilon=spent, round_=round_))
-        self._say(f"FID for this site's images: {figure_text(measured.fid)}")
+        name = "loss on this site's data" if plan.model.objective else "FID for this site's images"
+        self._say(f"{name}: {figure_text(measured.fid)}")
         if self._replica.status.shares_scores:
             with self._lock:
                 self._replica.declare(score=(number, max(0, min(1e15, measured.fid))))

@@ -1,23 +1,31 @@
-"""The switches of a GPU's products: set while we train, and only then."""
+"""Precision, the switches of a GPU, and the cores that a node takes."""
 
 import pytest
 import torch
 
-from p2pgan.gan.hardware import Precision, products_in
+import p2pgan
+from p2pgan.config.run import RunConfig
+from p2pgan.config.toml import common_settings, told_settings
+from p2pgan.gan import hardware
+from p2pgan.gan.hardware import Precision, cores, products_in
+from p2pgan.gan.sites import task
+from p2pgan.run import device_check
+from p2pgan.run.defaults import with_settings
+from tools.studies.precision import Bfloat16ByRounding
 
 
 @pytest.fixture(autouse=True)
-def gpu_in_use(monkeypatch):
-    monkeypatch.setattr(torch.cuda, "is_initialized", lambda: True)
+def gpu_in_use(monkeypatch, request):
+    if "switches" in request.node.name:
+        monkeypatch.setattr(torch.cuda, "is_initialized", lambda: True)
 
 
-def switches() -> list[str]:
-    conv = torch.backends.cudnn.conv  # type: ignore[attr-defined]
-    return [torch.backends.cuda.matmul.fp32_precision, conv.fp32_precision]
+def switches() -> list[bool]:
+    return [torch.backends.cuda.matmul.allow_tf32, torch.backends.cudnn.allow_tf32]
 
 
-@pytest.mark.parametrize(("precision", "value"), [("float32", "ieee"), ("tf32", "tf32")])
-def test_switches_are_set_and_set_back(precision: Precision, value: str) -> None:
+@pytest.mark.parametrize(("precision", "value"), [("float32", False), ("tf32", True)])
+def test_switches_are_set_and_set_back(precision: Precision, value: bool) -> None:
     """By default convolutions would be rounded too; and others in the process keep their own."""
     before = switches()
     with products_in(precision):
@@ -37,7 +45,7 @@ def test_switches_are_set_back_when_the_last_thread_leaves():
     first.__enter__()
     second.__enter__()
     first.__exit__(None, None, None)
-    assert switches() == ["ieee", "ieee"]
+    assert switches() == [False, False]
     second.__exit__(None, None, None)
     assert switches() == before
 
@@ -47,3 +55,58 @@ def test_switches_are_left_alone_where_no_gpu_is_in_use(monkeypatch):
     before = switches()
     with products_in("float32"):
         assert switches() == before
+
+
+def test_a_gpu_without_room_is_one_clear_error():
+    with pytest.raises(p2pgan.ConfigError, match="allocate 2 GiB"), products_in("float32"):
+        raise torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 2 GiB. GPU 0 has")
+
+
+@pytest.mark.parametrize(
+    ("name", "loss"),
+    [
+        ("mlp-digits", "wgan-gp"),
+        ("cnn-mnist-small", "nonsaturating"),
+        ("cnn-cifar10-small", "hinge"),
+        ("res-28-gray", "relativistic"),
+        ("pixel-32-gray", "hinge"),
+    ],
+)
+def test_bfloat16_takes_nearly_the_steps_of_float32(monkeypatch, name, loss):
+    def change(precision):
+        settings = {"train.loss": loss, "batch_size": 4, "train.learning_rate": 1e-4}
+        return device_check._trained(name, "cpu", settings | {"train.precision": precision})[0]
+
+    exact = change("float32")
+    for has_it in (False, True):
+        for module in (hardware, task):
+            monkeypatch.setattr(module, "has_bfloat16", lambda _, has_it=has_it: has_it)
+        with Bfloat16ByRounding():
+            rounded = change("bfloat16")
+        assert torch.cosine_similarity(rounded, exact, dim=0) > 0.97
+        assert rounded.equal(exact) != has_it
+
+
+def test_nodes_of_different_precision_have_the_same_common_settings():
+    rounded = with_settings(RunConfig(), {"train.precision": "bfloat16"})
+    assert common_settings(rounded) == common_settings(RunConfig())
+    assert told_settings(rounded) == told_settings(RunConfig())
+
+
+@pytest.mark.parametrize(
+    ("files", "count"),
+    [
+        ({}, 8),
+        ({"cpu.max": "max 100000"}, 8),
+        ({"cpu.max": "250000 100000"}, 2),
+        ({"cpu.max": "50000 100000"}, 1),
+        ({"cpu/cpu.cfs_quota_us": "300000\n", "cpu/cpu.cfs_period_us": "100000\n"}, 3),
+        ({"cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n"}, 8),
+    ],
+)
+def test_cores_follow_a_containers_quota(tmp_path, monkeypatch, files, count):
+    monkeypatch.setattr(torch, "get_num_threads", lambda: 8)
+    (tmp_path / "cpu").mkdir()
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    assert cores(tmp_path) == count

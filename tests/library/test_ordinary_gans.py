@@ -95,6 +95,18 @@ def halved(body, x):
 
 
 FORMS = {
+    "a dictionary": lambda: (
+        maker(nn.Tanh()),
+        Wrapped(judge(), lambda f, x: {"logit": f(x), "more": None, "all": [x]}),
+    ),
+    "features first": lambda: (
+        maker(nn.Tanh()),
+        Wrapped(judge(), lambda f, x: (x.flatten(1), f(x))),
+    ),
+    "scales with features": lambda: (
+        maker(nn.Tanh()),
+        Wrapped(nn.Conv2d(1, 1, 3), lambda f, x: [[x, f(x)], [x, f(x[..., ::2, ::2])]]),
+    ),
     "patches": lambda: (maker(nn.Tanh()), nn.Conv2d(1, 1, 3)),
     "scales": lambda: (
         maker(nn.Tanh()),

@@ -126,6 +126,7 @@ class Method(p2pgan.Task):
         return self.method(self, *batch)
 
 
+@pytest.mark.filterwarnings("ignore:.*got no gradient")
 @pytest.mark.parametrize("method", METHODS, ids=lambda method: method.__name__)
 def test_one_node_trains_as_the_plain_loop_does(method):
     task, loader = Method(method), DataLoader(TensorDataset(X, Y, LABELS), 16)
@@ -308,3 +309,45 @@ def test_an_error_in_a_step_names_the_users_line_and_a_local_sampler_is_warned_o
     task.local = ("g",)
     with pytest.warns(UserWarning, match="seems to use a network in `local`"):
         p2pgan.simulate(model=task, data=X, iterations=5, **ALONE)
+
+
+class Intricate(p2pgan.Task):
+    """Hooks, closures, a resting part, and state that lies in submodules and gradients."""
+
+    def __init__(self):
+        super().__init__()
+        self.net, self.features = net(4, 4), net(4, 4).requires_grad_(False).eval()
+        self.net.gain, self.rng, self.count = 1.0, np.random.RandomState(0), 0
+        self.sgd = torch.optim.SGD(self.net.parameters(), 0.05)
+        self.schedule = torch.optim.lr_scheduler.LambdaLR(self.sgd, lambda _: 1 / (1 + self.count))
+        self.sgd.register_step_post_hook(lambda *_: self.net[3].bias.data.mul_(0.5))
+        self.net[0].weight.register_hook(lambda gradient: gradient * self.count)
+        self.made = lambda x: self.net(x) * self.net.gain
+
+    def step(self, x):
+        self.count, self.net.gain = self.count + 1, self.net.gain * 0.95
+        (loss := mse_loss(self.made(x), self.features(x) + self.rng.rand())).backward()
+        if self.count % 3 == 0:
+            self.sgd.step(), self.sgd.zero_grad(), self.schedule.step()
+        if self.count == 4:
+            self.net[1].eval(), self.net[3].weight.requires_grad_(False)
+        return loss
+
+
+def test_hooks_closures_and_modes_hold_in_a_node_and_after_resuming(tmp_path):
+    task, loader = Intricate(), DataLoader(X, 16)
+    both = {"model": task, "data": [loader, loader], "progress": False}
+    p2pgan.simulate(iterations=10, out=tmp_path / "run", **QUICK | both)
+    run = p2pgan.simulate(resume=tmp_path / "run", iterations=20, **both)
+    for batch in [*loader] * 5:
+        task.step(batch)
+    for found, wanted in zip(run.task().net.parameters(), task.net.parameters(), strict=True):
+        torch.testing.assert_close(found, wanted, atol=1e-5, rtol=0)
+
+
+def test_an_idle_parameter_is_named_and_a_task_without_samples_exports_no_program(tmp_path):
+    task = Method(vae)
+    with pytest.warns(UserWarning, match="`more.0.0.weight`"):
+        run = p2pgan.simulate(model=task, data=(X, Y, LABELS), iterations=2, **ALONE)
+    with pytest.raises(ConfigError, match="no `sample`"):
+        run.export(tmp_path / "g.pt2")

@@ -18,8 +18,9 @@ from typing import Final
 import torch
 
 import p2pgan
+from p2pgan.gan.hardware import arithmetic
 from p2pgan.gan.models import model
-from tools.benches.plain import PlainNode, train_plain
+from tools.benches.plain import PlainNode, module, train_plain
 
 NODES: Final = 4
 ROUND: Final = 20
@@ -34,6 +35,7 @@ def simulated(name: str, threads: int = 2) -> float:
         data=torch.rand(600, *model(name).image_shape),
         iterations=ROUND * ROUNDS,
         defaults="plain",
+        train={"precision": "bfloat16"},
         engine={"threads": threads},
         score={"every": 0, "samples": 2},
         progress=False,
@@ -41,13 +43,24 @@ def simulated(name: str, threads: int = 2) -> float:
     return NODES * ROUND * ROUNDS / float(run.summary["speed"]["train_s"])
 
 
-def plain(name: str) -> float:
-    """The same of a plain loop with two threads."""
+def plain(name: str, is_tuned: bool = False) -> float:
+    """The same of a plain loop with two threads. A tuned one has autocast and channels-last."""
     torch.set_num_threads(2)
     pair = model(name)
     images = torch.rand(600, *pair.image_shape)
-    turns = train_plain([PlainNode(pair, images, pair.batch_size) for _ in range(NODES)], ROUND)
-    times = [time.perf_counter() for _ in itertools.islice(turns, NODES * (ROUNDS + 1))]
+    layout = torch.channels_last if is_tuned else torch.contiguous_format
+    nodes = [
+        PlainNode(
+            pair,
+            images,
+            pair.batch_size,
+            [module(net).to(memory_format=layout) for net in pair.networks.values()],
+        )  # type: ignore[call-overload]
+        for _ in range(NODES)
+    ]
+    with arithmetic("bfloat16" if is_tuned else "float32", torch.device("cpu")):
+        turns = itertools.islice(train_plain(nodes, ROUND), NODES * (ROUNDS + 1))
+        times = [time.perf_counter() for _ in turns]
     return NODES * ROUND * ROUNDS / (times[-1] - times[NODES - 1])
 
 
@@ -66,13 +79,16 @@ def apart(measure: Callable[..., float], *arguments: object) -> float:
 
 
 def main() -> None:
-    """Reads the options, and prints two lines."""
+    """Reads the options, and prints three lines."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--model", default="cnn-mnist-small")
     name = parser.parse_args().model
-    pairs = [(apart(simulated, name), apart(plain, name)) for _ in range(3)]
-    told = ", ".join(f"{ours:.0f} : {theirs:.0f}" for ours, theirs in pairs)
-    print(f"{median(ours / theirs for ours, theirs in pairs):.2f} times a plain loop ({told})")
+    rates = [
+        (apart(simulated, name), apart(plain, name), apart(plain, name, True)) for _ in range(3)
+    ]
+    for place, kind in ((1, "usual"), (2, "tuned")):
+        told = ", ".join(f"{row[0]:.0f} : {row[place]:.0f}" for row in rates)
+        print(f"{median(row[0] / row[place] for row in rates):.2f} times the {kind} loop ({told})")
     ours, kernels = apart(simulated, name, 1), apart(kernel_rate, name)
     print(f"{ours / kernels:.2f} of the kernels alone ({ours:.0f} : {kernels:.0f} on one core)")
 

@@ -220,9 +220,21 @@ def ceilings(seconds: float) -> Ceilings:
     copy_s = _quickest(lambda: target.copy_(source), seconds)
     return Ceilings(
         threads=torch.get_num_threads(),
-        gflops=2 * PRODUCT_SIDE**3 / product_s / 1e9,
+        gflops=max(
+            2 * PRODUCT_SIDE**3 / product_s / 1e9, convolution_gflops(torch.float32, seconds)
+        ),
         gbytes_per_s=2 * COPY_BYTES / copy_s / 1e9,
     )
+
+
+def convolution_gflops(dtype: torch.dtype, seconds: float) -> float:
+    """The rate of a channels-last convolution. On some processors it is twice that of a product."""
+    x, weight = (
+        torch.randn(shape).to(dtype, memory_format=torch.channels_last)
+        for shape in ((16, 128, 16, 16), (128, 128, 3, 3))
+    )
+    spent_s = _quickest(lambda: torch.conv2d(x, weight, padding=1), seconds)
+    return 2 * x.numel() * 128 * 9 / spent_s / 1e9
 
 
 def _quickest(work: Callable[[], object], seconds: float) -> float:

@@ -53,6 +53,8 @@ class DiscriminatorForm:
     """The outputs that are logits of labels, patches or scales; empty: it has one logit."""
     sigmoids: tuple[int, ...] = ()
     """As `sigmoid`, for those."""
+    is_reversed: bool = False
+    """Whether its features come first, and its logit last."""
     outputs: int | None = None
     """How many of its outputs count, if features follow."""
 
@@ -133,6 +135,7 @@ class DiscriminatorAdapter(Adapter):
         self.hook()
         with nullcontext() if skipped is None else Sigmoids(skipped):
             made = heads(self.module(_shaped(inputs, form.input_shape), *more))
+        made = made[::-1] if form.is_reversed else made
         parts = [
             one.reshape(len(images), -1) for one in made[: None if form.logits else form.outputs]
         ]
@@ -140,8 +143,16 @@ class DiscriminatorAdapter(Adapter):
 
 
 def heads(made: Any) -> list[Any]:
-    """The outputs of a module that has one or several."""
-    return list(made) if isinstance(made, tuple | list) else [made]
+    """Returns the outputs of a module that has one or several.
+
+    Of a list of lists it takes each last entry: those are scales, with features before the logits.
+    """
+    parts = [*made.values()] if isinstance(made, Mapping) else made
+    if not isinstance(parts, tuple | list):
+        return [made]
+    if all(isinstance(one, tuple | list) and one for one in parts):
+        return [one[-1] for one in parts]
+    return [part for one in parts if one is not None for part in heads(one)]
 
 
 def _shaped(batch: Tensor, shape: tuple[int, ...]) -> Tensor:

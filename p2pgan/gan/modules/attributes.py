@@ -8,6 +8,7 @@ import copy
 import json
 import sys
 from collections import deque
+from collections.abc import Collection, Mapping
 from types import SimpleNamespace
 from typing import Any, Final
 
@@ -16,13 +17,46 @@ import torch
 from torch import Tensor, nn
 
 _OF_MODULES: Final = vars(nn.Module()).keys()
-_DEPTH_MAX: Final = 8
+_TABLES: Final = ("_parameters", "_buffers")
+_DEPTH_MAX: Final = 10
 """Objects may refer to each other in a circle."""
 
 
-def attributes(task: nn.Module) -> dict[str, Any]:
-    """Returns what a module holds beside its parameters, buffers and submodules."""
-    return {name: value for name, value in vars(task).items() if name not in _OF_MODULES}
+def saved_module(module: nn.Module, skipped: Collection[str]) -> dict[str, Any]:
+    """Returns all of a module and its parts that training may change, but the `skipped` tensors."""
+    return {
+        name: [saved(_state(part, name, skipped)), saved(_gradients(part))]
+        for name, part in module.named_modules()
+    }
+
+
+def restore_module(module: nn.Module, states: Mapping[str, Any], device: torch.device) -> None:
+    """Restores what `saved_module` has returned."""
+    for name, (state, gradients) in states.items():
+        part = module.get_submodule(name)
+        own = restored(_state(part, name, ()), state, device)
+        for table in _TABLES:
+            getattr(part, table).update(own.pop(table))
+        vars(part).update(own)
+        for key, (is_trained, gradient) in restored({}, gradients, device).items():
+            part.get_parameter(key).requires_grad_(is_trained).grad = gradient
+
+
+def _state(part: nn.Module, prefix: str, skipped: Collection[str]) -> dict[str, Any]:
+    is_own = _is_users(type(part)) or not prefix
+    state = {
+        name: value
+        for name, value in vars(part).items()
+        if name == "training" or (name not in _OF_MODULES and (is_own or name[0] != "_"))
+    }
+    for table in _TABLES:
+        tensors = getattr(part, table).items()
+        state[table] = {k: v for k, v in tensors if f"{prefix}.{k}".lstrip(".") not in skipped}
+    return state
+
+
+def _gradients(part: nn.Module) -> dict[str, Any]:
+    return {k: (v.requires_grad, v.grad) for k, v in part.named_parameters(recurse=False)}
 
 
 def saved(value: Any, depth: int = 0) -> tuple[str, Any]:
@@ -36,6 +70,10 @@ def saved(value: Any, depth: int = 0) -> tuple[str, Any]:
         return "generator", value.get_state()
     if isinstance(value, np.random.Generator):
         return "numpy", json.dumps(value.bit_generator.state)
+    if isinstance(value, np.random.RandomState):
+        return "numpy legacy", saved(value.get_state())
+    if type(value).__module__ == "random":
+        return "python", saved(value.getstate())
     if depth < _DEPTH_MAX and not isinstance(value, type):
         if hasattr(value, "state_dict"):
             return "state", saved(value.state_dict(), depth + 1)
@@ -64,7 +102,7 @@ def restored(value: Any, pair: Any, device: torch.device) -> Any:
         tensor = (state[0].view(torch.bfloat16) if state[1] else state[0]).to(
             "cpu" if state[2] else device
         )
-        if not (isinstance(value, Tensor) and value.requires_grad):
+        if not (isinstance(value, nn.Parameter) or getattr(value, "requires_grad", False)):
             return tensor
         value.data.copy_(tensor)  # an optimiser refers to it
     elif kind == "dict":
@@ -85,6 +123,8 @@ def restored(value: Any, pair: Any, device: torch.device) -> Any:
         vars(value).update(restored(vars(value), state, device))
     elif kind == "generator":
         value.set_state(state)
+    elif kind in ("numpy legacy", "python"):
+        (value.setstate if kind == "python" else value.set_state)(restored(None, state, device))
     elif kind == "numpy":
         value.bit_generator.state = json.loads(state)
     return value

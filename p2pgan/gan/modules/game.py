@@ -11,7 +11,7 @@ from torch import Tensor
 from torch.nn.functional import softplus
 
 from p2pgan.gan.losses import Curve
-from p2pgan.gan.modules.adapters import DiscriminatorAdapter, heads
+from p2pgan.gan.modules.adapters import HOOKS, DiscriminatorAdapter, heads
 from p2pgan.gan.modules.layer import ModuleLayer, recordable
 from p2pgan.gan.modules.model import Model
 from p2pgan.gan.modules.state import copied, seeded, tensors_of
@@ -99,11 +99,17 @@ class ModuleGame:
 class PlainGan(Task):
     """The non-saturating GAN, with Adam, of examples that are no images."""
 
+    images = False
+
     def __init__(self, model: Model, latent: tuple[int, ...]) -> None:
         super().__init__()
         self.generator, self.discriminator = model.generator, model.discriminator
         self.latent, self.batch_size = latent, model.batch_size
         pair = self.generator, self.discriminator
+        for network in pair:
+            for name, hooks in getattr(network, HOOKS, {}).items():
+                for hook in hooks:
+                    network.get_parameter(name).register_hook(hook)  # type: ignore[no-untyped-call]
         self.adams = [
             torch.optim.Adam(one.parameters(), model.learning_rate, (0.5, 0.999)) for one in pair
         ]

@@ -22,6 +22,7 @@ from p2pgan.gan.modules.adapters import (
     GeneratorAdapter,
     heads,
 )
+from p2pgan.gan.modules.copies import copy_of, in_training
 from p2pgan.gan.modules.game import PlainGan
 from p2pgan.gan.modules.layer import ModuleLayer, ModuleTraits
 from p2pgan.gan.modules.learner import (
@@ -37,7 +38,6 @@ from p2pgan.gan.modules.network import ModuleNetwork as ModuleNetwork
 from p2pgan.gan.modules.outline import outline
 from p2pgan.gan.modules.state import copied, fix_frozen, seeded, values_of
 from p2pgan.gan.modules.task import Task, has
-from p2pgan.gan.modules.task_network import copy_of
 from p2pgan.gan.objective import Objective
 from p2pgan.types import Net
 from p2pgan.user_code import Brought, blamed, own_name
@@ -103,14 +103,16 @@ class _Reading:
 def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
     """The model of a `Task`, or of a function that returns one."""
     with blamed("a task that can be copied", code.place, "keep files and locks out of it"):
-        first = copy_of(_called(code)).cpu()
+        first: Task = copy_of(_called(code)).cpu()
 
     def made(seed: int) -> Task:
         with torch.inference_mode(False), seeded(seed):
             return copy_of(_called(code)).cpu() if seed and _is_function(code.value) else first
 
     methods = [getattr(type(first), name) for name in ("step", "sample") if has(first, name)]
-    return task_network.model_of(made, code.label, code.place, " ".join(map(text_of, methods)))
+    layers = sorted({type(part).__name__ for part in first.modules() if part is not first})
+    text = " ".join([*map(text_of, methods), *(name for name in layers if hasattr(nn, name))])
+    return task_network.model_of(made, code.label, code.place, text)
 
 
 def _of_any_shape(code: Brought) -> models.Model:
@@ -128,9 +130,7 @@ def _of_any_shape(code: Brought) -> models.Model:
             return PlainGan(_made(code), latent)
 
     steps = outline(_AnyGenerator(model.generator), trial.noise(trial.batch(), *latent))
-    return task_network.model_of(
-        gan, code.label or "modules", code.place, repr(steps), may_be_images=False
-    )
+    return task_network.model_of(gan, code.label or "modules", code.place, repr(steps))
 
 
 class _AnyGenerator(Adapter):
@@ -344,11 +344,7 @@ def _for_training(module: nn.Module) -> nn.Module:
         k: [*v._backward_hooks.values()] for k, v in module.named_parameters() if v._backward_hooks
     }
     vars(own).update({HOOKS: hooks} if hooks else {})
-    resting = [part for part in own.modules() if own.training and not part.training]
-    own.train()  # as any loop does; an override of it may keep parts in evaluation mode
-    for part in resting:
-        part.training = False
-    return own
+    return in_training(own)
 
 
 def _filled(adapter: Adapter, shape: trial.Shape, *, sends_frozen: bool) -> Adapter:

@@ -1,11 +1,13 @@
 """Trains the copies of a user's `Task`, one for each node of a cohort."""
 
 import random
+import warnings
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
+from functools import partial
+from typing import Any, Final
 
 import numpy as np
 import torch
@@ -14,14 +16,19 @@ from torch.utils._pytree import tree_map_only
 
 from p2pgan.errors import ConfigError
 from p2pgan.gan.latents import to_device
-from p2pgan.gan.modules.attributes import attributes, restored, saved
+from p2pgan.gan.modules.attributes import restore_module, restored, saved, saved_module
+from p2pgan.gan.modules.copies import copy_of, in_training
 from p2pgan.gan.modules.state import CPU, seeded, values_of
-from p2pgan.gan.modules.task import Task
-from p2pgan.gan.modules.task_network import TaskLayer, copy_of, numbers_of, put
+from p2pgan.gan.modules.task import Task, has
+from p2pgan.gan.modules.task_network import TaskLayer, numbers_of, put
 from p2pgan.gan.serialisation import packed, unpacked
 from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
+from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed
+
+_WATCHED: Final = 32
+"""Steps after which every trainable parameter should have had a gradient."""
 
 
 @contextmanager
@@ -95,13 +102,11 @@ class _Node:
             self._pass_began = saved(self._generators)
 
     def state(self, shared: set[str]) -> dict[str, Any]:
-        tensors = {k: v for k, v in self.task.state_dict().items() if k not in shared}
         counts = self.iterations, self._passes, self._taken, self._pass_began, dict(self.sums)
-        return {"tensors": saved(tensors), "own": saved(attributes(self.task)), "counts": counts}
+        return {"modules": saved_module(self.task, shared), "counts": counts}
 
     def restore(self, state: dict[str, Any], device: torch.device) -> None:
-        self.task.load_state_dict(restored({}, state["tensors"], device), strict=False)
-        vars(self.task).update(restored(attributes(self.task), state["own"], device))
+        restore_module(self.task, state["modules"], device)
         self.iterations, self._passes, self._taken, self._pass_began, sums = state["counts"]
         self.sums, self._batches = defaultdict(list, sums), None
 
@@ -112,6 +117,7 @@ class OwnStep:
     Args:
         loaders: each node's batches; `None`: the run's images and labels.
         every: the iterations of a round.
+        total: the iterations of the run.
     """
 
     def __init__(
@@ -120,21 +126,33 @@ class OwnStep:
         seed: int,
         loaders: Mapping[str, Iterable[Any] | None],
         every: int,
+        total: int,
         device: torch.device,
     ) -> None:
         self._layer, self._every, self._device = layer, every, device
         self._nodes: list[_Node] = []
         with torch.inference_mode(False):
             for node, loader in loaders.items():
-                task = copy_of(layer.task).to(device).train()
+                task = in_training(copy_of(layer.task).to(device))
                 task.node = node
                 self._nodes.append(_Node(task, (seed, node), loader))
+        self._idle: dict[str, Any] = {}
+        self._busy: set[str] = set()
+        self._watched, self._watched_max = 0, min(total, _WATCHED)
+        if self._nodes:
+            self._watch_gradients(self._nodes[0].task)
 
     def train(self, block: Block, feed: Feed, nodes: Sequence[int], iterations: int) -> Losses:
         (index,), layer = nodes, self._layer
         node, rows = self._nodes[index], [tensor[0] for tensor in block.generator.tensors]
         real = [] if node.loader is not None else feed.real
         told = self._steps(node, rows, iterations, iter(real))
+        if not (told or layer.is_image or has(node.task, "evaluate")):
+            message = "`step` returns no loss, and there is no `evaluate` to score the task by"
+            raise ConfigError(message=message, at=layer.place, hint="return the loss from `step`")
+        self._watched += iterations * (index == 0)
+        if self._idle and self._watched >= self._watched_max:
+            self._warn_of_idle(self._watched)
         for row, values in zip(rows, values_of(node.task, layer.entries), strict=True):
             row.copy_(values)
         loss_g = next((told[k] for k in ("loss_g", "loss", *told) if k in told), np.nan)
@@ -144,29 +162,53 @@ class OwnStep:
         self, node: _Node, rows: list[Tensor], iterations: int, real: Iterator[Any]
     ) -> dict[str, float]:
         task, place, told = node.task, self._layer.place, defaultdict[str, list[float]](list)
+        returned: list[Any] = []  # it is read late, since that waits for a GPU
         with torch.inference_mode(False), torch.enable_grad(), own_randomness(self._device) as seed:
             put(task, self._layer.entries, rows)
-            for _ in range(iterations):
+            for left in reversed(range(iterations)):
                 with blamed("data that can be read, and a `step` that runs", place):
-                    if node.loader is None:
-                        own = next(real)
-                        images = own.images[0].clone()
-                        is_image = images.dim() == 4 and task.range != (-1, 1)
-                        batch = (
-                            in_range(task, images) if is_image else images,
-                            own.labels_NB[0].clone(),
-                        )
-                    else:
-                        batch = on_device(node.next(seed, place), self._device)
+                    batch = self._batch(node, seed, real)
                     seed(*node.name, node.iterations)
-                    for name, value in numbers_of(task.step(batch), place).items():
+                    returned.append(tree_map_only(Tensor, _value, task.step(batch)))
+                    node.iterations += 1
+                    if left and node.iterations % self._every:
+                        continue
+                    for name, value in (p for r in returned for p in numbers_of(r, place).items()):
                         told[name].append(value)
                         node.sums[name].append(value)
-                    node.iterations += 1
+                    returned.clear()
                     if node.iterations % self._every == 0:
                         task.on_round(node.iterations // self._every, _means(node.sums))
                         node.sums.clear()
         return _means(told)
+
+    def _batch(self, node: _Node, seed: Any, real: Iterator[Any]) -> Any:
+        if node.loader is not None:
+            return on_device(node.next(seed, self._layer.place), self._device)
+        own = next(real)
+        images = own.images[0].clone()
+        is_image = images.dim() == 4 and node.task.range != (-1, 1)
+        return in_range(node.task, images) if is_image else images, own.labels_NB[0].clone()
+
+    def _watch_gradients(self, task: Task) -> None:
+        """Notes which parameters of a task get a gradient, until `_warn_of_idle`."""
+        for name, parameter in task.named_parameters():
+            if parameter.requires_grad:
+                self._idle[name] = parameter.register_hook(partial(self._got_gradient, name))  # type: ignore[no-untyped-call]
+
+    def _got_gradient(self, name: str, _: Tensor) -> None:
+        self._busy.add(name)
+
+    def _warn_of_idle(self, steps: int) -> None:
+        for handle in self._idle.values():
+            handle.remove()
+        if idle := [name for name in self._idle if name not in self._busy]:
+            at, hint = self._layer.place, "freeze what `step` is not meant to train"
+            line = (
+                f"{names_text(idle)} of the task at {at} got no gradient in {steps} steps; {hint}"
+            )
+            warnings.warn(line, stacklevel=1)
+        self._idle.clear()
 
     def remember(self, node: int) -> bytes:
         """Returns a node's local tensors, optimisers and place in its data."""
@@ -181,6 +223,10 @@ class OwnStep:
         ):
             if state:
                 self._nodes[node].restore(unpacked(state, CPU), self._device)
+
+
+def _value(tensor: Tensor) -> Tensor:
+    return tensor.detach().clone()
 
 
 def _means(values: Mapping[str, list[float]]) -> dict[str, float]:

@@ -39,6 +39,8 @@ class Task(nn.Module):
     """The values of black and white, in image samples and in the batches of image files."""
     image_shape: tuple[int, int, int] = (3, 32, 32)
     """What image files are fitted to, unless `sample` makes images."""
+    images: bool = True
+    """`False`: samples are not scored as images, even if they have the shape of one."""
     node: str = ""
     """The id of the node that trains this copy."""
 
@@ -51,7 +53,10 @@ class Task(nn.Module):
         raise NotImplementedError
 
     def evaluate(self, batch: Any) -> Metrics:
-        """Returns metrics of the shared networks on a held-out batch. It is optional."""
+        """Returns metrics of the shared networks on a held-out batch. It is optional.
+
+        Unless the task makes images, `loss` or else the first metric ranks it; lower is better.
+        """
         raise NotImplementedError
 
     def on_round(self, number: int, metrics: dict[str, float]) -> None:

@@ -16,9 +16,9 @@ from p2pgan.errors import ConfigError
 from p2pgan.gan import models
 from p2pgan.gan.layers import Layer, Linear, Slot
 from p2pgan.gan.modules.adapters import Adapter
+from p2pgan.gan.modules.copies import copy_of
 from p2pgan.gan.modules.state import (
     Entry,
-    copied,
     entries_of,
     renewed,
     seeded,
@@ -42,27 +42,6 @@ def put(task: Task, entries: Sequence[Entry], values: Sequence[Tensor]) -> None:
     with torch.no_grad():
         for entry, own, new in zip(entries, tensors_of(task, entries), values, strict=True):
             own.copy_(entry.for_module(new))
-
-
-def copy_of(task: Task) -> Task:
-    """Returns a deep copy. A schedule watches its optimiser by a wrapper, which no copy has."""
-    own = copied(task)
-    for value in vars(own).values():
-        for part in value if isinstance(value, list | tuple) else [value]:
-            if isinstance(part, torch.optim.lr_scheduler.LRScheduler):
-                vars(part.optimizer)["step"] = _Stepper(part.optimizer)
-    return own
-
-
-class _Stepper:
-    _wrapped_by_lr_sched = True
-
-    def __init__(self, optimiser: Any) -> None:
-        self._optimiser = optimiser
-
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        self._optimiser._opt_called = True
-        return type(self._optimiser).step(self._optimiser, *args, **kwargs)
 
 
 def numbers_of(metrics: Any, place: str) -> dict[str, float]:
@@ -160,9 +139,7 @@ class TaskNetwork(Network):
         return samples.eval().requires_grad_(False)
 
 
-def model_of(
-    made: Callable[[int], Task], label: str, place: str, code: str, *, may_be_images: bool = True
-) -> models.Model:
+def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> models.Model:
     """Returns the model of a task, whose methods `code` describes.
 
     Raises:
@@ -186,7 +163,7 @@ def model_of(
     if reason := next((text for text, holds in reasons.items() if holds), None):
         raise ConfigError(message=reason, at=place)
     shape = _sample_shape(task, place) if has(task, "sample") else ()
-    is_image = may_be_images and len(shape) == 3 and shape[0] in (1, 3) and min(shape[1:]) >= 4
+    is_image = task.images and len(shape) == 3 and shape[0] in (1, 3) and min(shape[1:]) >= 4
     lines = (
         f"task: code {hashlib.sha256(code.encode()).hexdigest()[:16]}",
         *(f"task: {e.names[0]} of {e.shape}" for e in entries),

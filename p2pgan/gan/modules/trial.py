@@ -40,7 +40,7 @@ KEEP_RANGE: Final = (
 BOUNDED: Final = frozenset({"sigmoid", "tanh", "hardsigmoid", "hardtanh", "clamp", "clip"})
 """Functions that give an output its range."""
 
-_LABEL_NAMES: Final = (["y"], ["c"], ["label"], ["labels"], ["classes"])
+_LABEL_NAMES: Final = (["y"], ["c"], ["cond"], ["condition"], ["label"], ["labels"], ["classes"])
 
 Shape = tuple[int, ...]
 
@@ -185,13 +185,20 @@ def _discriminator(
     with blamed(f"a discriminator that takes the generator's images of {shapes[0]}", at, OWN_STEP):
         more, (shape, made, sigmoids) = _with_labels(model.discriminator, shapes, labels)
     parts = heads(made)
+    if not model.classes and names[1:2] in _LABEL_NAMES:
+        line = f"the discriminator at {at} gets no labels without `p2pgan.Model(G, D, classes=...)`"
+        warnings.warn(line, stacklevel=1)
     if not parts or not all(isinstance(p, Tensor) and p.shape[:1] == (batch(),) for p in parts):
         raise _error(f"a discriminator with outputs for each of {batch()} images", _told(made), at)
     outputs, counted = sum(part.numel() for part in parts) // batch(), None
+    is_reversed = not _is_logit(parts[0]) and parts[-1].numel() == batch() and not model.classes
+    parts = parts[::-1] if is_reversed else parts
     steps = [result.grad_fn for result in sigmoids]
     sizes = [part.numel() // batch() for part in parts]
+    # Scales are alike. A map after one logit, or a second number in a tuple, is another head.
     are_logits = [
-        size == 1 or (p.dim() > 2 and p.shape[1] == 1) for size, p in zip(sizes, parts, strict=True)
+        _is_logit(part) and (sizes[0] > 1 or place == 0 or (isinstance(made, list) and size == 1))
+        for place, (size, part) in enumerate(zip(sizes, parts, strict=True))
     ]
     places = tuple(place for place in range(len(parts)) if all(are_logits[: place + 1]))
     is_plain = outputs == 1 + model.classes  # as in ACGAN, where an optional label is not needed
@@ -208,6 +215,7 @@ def _discriminator(
             is_one_hot=bool(more) and more[0].dim() > 1,
             range=model.range,
             logits=places,
+            is_reversed=is_reversed,
             sigmoids=tuple(steps.index(one) for one in last_steps if one in steps),
         )
     if labels:
@@ -220,7 +228,7 @@ def _discriminator(
         counted, parts, outputs = ends[0], parts[: ends[0]], 1 + model.classes  # features follow
     if outputs != 1 + model.classes:
         wanted = f"1 + {model.classes} outputs" if model.classes else "one output"
-        hint = f"if the others are classes: `p2pgan.Model(G, D, classes={outputs - 1})`"
+        hint = "return patches as `(B, 1, H, W)`; only outputs for classes need `classes=`"
         hint = f"{hint}; {OWN_STEP}" if outputs > 1 else "real or not, then each class"
         raise _error(f"a discriminator with {wanted} for an image", f"{outputs}", at, hint)
     if len(parts) > 1 and parts[0].numel() != batch():
@@ -239,7 +247,13 @@ def _discriminator(
         has_softmax=_ends_with(parts[-1], "Softmax"),
         range=model.range,
         outputs=counted,
+        is_reversed=is_reversed,
     )
+
+
+def _is_logit(part: Tensor) -> bool:
+    """Whether an output is one number for each image, or a map of patches."""
+    return part.numel() == batch() or part.dim() == 3 or (part.dim() > 2 and part.shape[1] == 1)
 
 
 def _first_that_runs(
@@ -326,7 +340,7 @@ def _told(made: object) -> str:
     )
 
 
-def _error(expected: str, got: str, at: str, hint: str = "") -> ConfigError:
+def _error(expected: str, got: str, at: str, hint: str = OWN_STEP) -> ConfigError:
     return ConfigError(expected=expected, got=got, at=at, hint=hint)
 
 

@@ -20,9 +20,10 @@ from p2pgan.config.scorers import worded
 from p2pgan.data.datasets import DATASETS, OWN, Dataset, kind_of
 from p2pgan.data.images.cache import remembered
 from p2pgan.data.sheets import png_sheet
-from p2pgan.errors import DataError, RecordError
+from p2pgan.errors import ConfigError, DataError, RecordError
 from p2pgan.files import made_whole
 from p2pgan.gan.exports import encode, plain_generator, usage
+from p2pgan.gan.modules.task import has
 from p2pgan.gan.privacy import Spending, epsilon
 from p2pgan.gan.sampler import Sampler, Shares, even_shares, unknown_classes
 from p2pgan.gan.scoring.quality import Copies
@@ -120,6 +121,10 @@ def export(run: Run, taken: ChosenNode, out: Path, found: Copies | None) -> Expo
         ConfigError: if a package is missing.
     """
     checkpoint, config = run.checkpoint(taken.node), run.config
+    task = getattr(run.model.generator.layers[0], "task", None)
+    if task is not None and out.suffix != ".safetensors" and not has(task, "sample"):
+        message, hint = "the task has no `sample` to export", "`.safetensors` holds its weights"
+        raise ConfigError(message=message, at=str(out), hint=hint)
     generator = plain_generator(
         run.model, checkpoint.generator, conditional=config.train.conditional
     )

@@ -29,6 +29,7 @@ from p2pgan.errors import ConfigError, RankLostError
 from p2pgan.gan.checkpoint import Memory
 from p2pgan.gan.cohort import Cohort, Losses, RowViews
 from p2pgan.gan.hardware import even, workers
+from p2pgan.gan.layers import Layer
 from p2pgan.run.experiment import Experiment
 from p2pgan.types import NETS, Net
 
@@ -50,9 +51,18 @@ RESTORE: Final = -9
 second message."""
 
 
+_EXPLICIT: Final = ("nonsaturating", "minimax", "hinge", "lsgan")
+
+
 def trainees(experiment: Experiment, nodes: Sequence[str]) -> "Cohort | WorkerPool":
     """A cohort of these nodes, or a pool where several processes are faster."""
     count = workers(experiment.model, len(nodes), experiment.machine)
+    layers = (layer for net in experiment.model.networks.values() for layer in net.layers)
+    needs_autograd = experiment.config.train.loss not in _EXPLICIT or any(
+        type(layer).vjp is Layer.vjp for layer in layers
+    )
+    if needs_autograd and torch.accelerator.device_count():  # it then refuses to work in a fork
+        count = 1
     if count == 1 or not sys.platform.startswith("linux"):
         return experiment.cohort(nodes)
     return WorkerPool(experiment, nodes, count)

@@ -108,7 +108,7 @@ class Masses(Invariant):
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
         super().__init__(ground)
         (self._nets,) = ground.design.algorithm.groups
-        self._vectors = {net: cohort.exchanged[net].numpy() for net in self._nets}
+        self._vectors = {net: cohort.exchanged[net] for net in self._nets}
         self._is_weighed = ground.design.config.virtual.train == "none"
         self._rows = {node: index for index, node in enumerate(ground.design.nodes)}
         nothing = self._numbers(ground.design.nodes[0]) * 0.0
@@ -154,7 +154,11 @@ class Masses(Invariant):
     def _numbers(self, node: str) -> Amount:
         """A node's amount per unit of weight."""
         row = self._rows[node]
-        parts = [self._vectors[net][row] for net in self._nets] if self._is_weighed else []
+        parts = (
+            [self._vectors[net][row].numpy(force=True) for net in self._nets]
+            if self._is_weighed
+            else []
+        )
         return np.concatenate([[1.0], *parts]).astype(np.float64)
 
     def _begins(self, step: MachineStep) -> None:
@@ -335,7 +339,7 @@ class Mixtures(Invariant):
     def __init__(self, ground: Ground, cohort: Trainees) -> None:
         super().__init__(ground)
         self._rows = {node: index for index, node in enumerate(ground.design.nodes)}
-        self._vectors = {net: cohort.exchanged[net].numpy() for net in NETS}
+        self._vectors = {net: cohort.exchanged[net] for net in NETS}
         self._begun: dict[str, Begun] = {}
 
     def events(self) -> Mapping[type[ev.Event], See]:
@@ -348,7 +352,10 @@ class Mixtures(Invariant):
         host = self.ground.member(step.node).host
         assert host is not None, "a machine without a host"
         row = self._rows[step.node]
-        before = {net: vectors[row].astype(np.float64) for net, vectors in self._vectors.items()}
+        before = {
+            net: vectors[row].numpy(force=True).astype(np.float64)
+            for net, vectors in self._vectors.items()
+        }
         # Completed now, since the next instruction makes the host forget those vectors.
         self._begun[step.node] = Begun(host.complete(order), before)
 
@@ -399,7 +406,7 @@ class Mixtures(Invariant):
     def _check(
         self, node: str, net: Net, inputs: list[Exact], weights: list[float], moved: Exact
     ) -> None:
-        after = self._vectors[net][self._rows[node]] - moved
+        after = self._vectors[net][self._rows[node]].numpy(force=True) - moved
         stack = np.array(inputs)
         stated = np.asarray(weights) @ stack
         error = float(np.abs(after - stated).max())

@@ -1,0 +1,99 @@
+"""Copies a user's `Task` so that the copy trains as the original would.
+
+`copy.deepcopy` drops gradient hooks and the hooks of optimisers, and leaves closures such as
+`lambda x: self.net(x)` with the original.
+"""
+
+import copy
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from types import CellType, FunctionType, ModuleType
+from typing import Any, TypeVar
+
+from torch import Tensor, nn
+from torch.optim import Optimizer
+
+Module = TypeVar("Module", bound=nn.Module)
+
+_HOOKS: dict[str, Callable[..., Any]] = {
+    "_backward_hooks": Tensor.register_hook,
+    "_post_accumulate_grad_hooks": Tensor.register_post_accumulate_grad_hook,
+}
+
+
+def copy_of(task: Module) -> Module:
+    """Returns a deep copy whose hooks and closures refer to the copy."""
+    parts = [*_parts(task, set())]
+    functions = [one for one in parts if isinstance(one, FunctionType)]
+    memo: dict[int, Any] = {id(one): _with_empty_cells(one) for one in functions}
+    for one in parts:
+        if isinstance(one, Tensor) and not one.is_leaf:  # such as the weight of a spectral norm
+            memo[id(one)] = one.detach().clone()
+    own = copy.deepcopy(task, memo)
+    for one in parts:
+        if isinstance(one, Optimizer) and id(one) in memo:
+            rest = {k: v for k, v in vars(one).items() if k != "step"}
+            vars(memo[id(one)]).update(copy.deepcopy(rest, memo), step=_Stepper(memo[id(one)]))
+        elif isinstance(one, Tensor) and id(one) in memo:
+            for name, register in _HOOKS.items():
+                for hook in (getattr(one, name, None) or {}).values():
+                    register(memo[id(one)], copy.deepcopy(hook, memo))
+    for one in functions:
+        new = memo[id(one)]
+        new.__defaults__ = tuple(memo.get(id(value), value) for value in one.__defaults__ or ())
+        for cell, old in zip(new.__closure__ or (), one.__closure__ or (), strict=True):
+            with suppress(ValueError):  # the cell is empty
+                cell.cell_contents = memo.get(id(old.cell_contents), old.cell_contents)
+    return own
+
+
+def _parts(value: Any, seen: set[int]) -> Iterator[Any]:
+    """Yields all that can be reached by attributes, containers, hooks and closures."""
+    if id(value) in seen or isinstance(value, type | ModuleType | str | float | int):
+        return
+    seen.add(id(value))
+    yield value
+    inner: list[Any] = []
+    if isinstance(value, FunctionType):
+        for cell in value.__closure__ or ():
+            with suppress(ValueError):
+                inner += [cell.cell_contents] * isinstance(cell.cell_contents, FunctionType)
+    elif isinstance(value, Tensor):
+        inner = [hook for name in _HOOKS for hook in (getattr(value, name, None) or {}).values()]
+    elif isinstance(value, dict | list | tuple):
+        inner = [*(value.values() if isinstance(value, dict) else value)]
+    elif type(value).__module__ != "logging":
+        inner = [*getattr(value, "__dict__", {}).values()]
+    for one in inner:
+        yield from _parts(one, seen)
+
+
+def _with_empty_cells(function: FunctionType) -> FunctionType:
+    cells = tuple(CellType() for _ in function.__closure__ or ())
+    new = FunctionType(function.__code__, function.__globals__, function.__name__, None, cells)
+    new.__kwdefaults__ = function.__kwdefaults__
+    vars(new).update(vars(function))
+    return new
+
+
+class _Stepper:
+    """Takes the place of the wrapper by which a scheduler watches its optimiser."""
+
+    _wrapped_by_lr_sched = True
+
+    def __init__(self, optimiser: Any) -> None:
+        self._optimiser = optimiser
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        self._optimiser._opt_called = True
+        return type(self._optimiser).step(self._optimiser, *args, **kwargs)
+
+
+def in_training(module: Module) -> Module:
+    """Calls `train()`, as any loop does. Parts that the author has put into evaluation mode, within
+    a module that trains, stay so."""
+    resting = [part for part in module.modules() if module.training and not part.training]
+    module.train()
+    for part in resting:
+        part.training = False
+    return module

@@ -1,0 +1,147 @@
+"""The GPU path, on a stand-in for a GPU."""
+
+import json
+
+import pytest
+import torch
+from torch import nn
+from typer.testing import CliRunner
+
+import p2pgan
+from p2pgan.cli.app import app
+from p2pgan.mixing.algorithms import ALGORITHMS
+from tests.gpu import DeviceError, stand_in
+
+SMALL = {"nodes": 2, "iterations": 2, "batch_size": 4, "progress": False, "device": "cuda:0"}
+SMALL |= {"score": {"samples": 8, "times": 1}, "exchange_every": 1}
+UNTRAINED = SMALL["score"] | {"scorer": "random"}
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
+
+
+@pytest.fixture
+def gpu():
+    with stand_in() as own:
+        yield own
+    assert not own.faults, own.faults[0]
+
+
+def images(side=16):
+    return torch.rand(120, 1, side, side, generator=torch.Generator().manual_seed(0))
+
+
+class Line(p2pgan.Task):
+    def __init__(self):
+        super().__init__()
+        self.net = nn.Linear(4, 4)
+        self.sgd = torch.optim.SGD(self.parameters(), 0.1, 0.9, foreach=False)
+
+    def step(self, batch):
+        self.sgd.zero_grad()
+        self.evaluate(batch).backward()
+        self.sgd.step()
+
+    def evaluate(self, batch):
+        return self.net(batch).square().mean()
+
+    def sample(self, count):
+        return self.net(torch.randn(count, 4, device=self.net.weight.device))
+
+
+def with_dropout():
+    return nn.Sequential(nn.Linear(8, 64), nn.Tanh()), nn.Sequential(nn.Dropout(), nn.Linear(64, 1))
+
+
+def weighted():
+    return p2pgan.Learner(nn.Linear(64, 10), loss=nn.CrossEntropyLoss(torch.arange(1.0, 11)))
+
+
+FEATURES = {
+    "default": {},
+    "site model": {"model": "pixel-16-gray", "data": images(), "score": UNTRAINED},
+    "convolutions": {
+        "model": "res-28-gray",
+        "data": images(28),
+        "score": UNTRAINED,
+        "train": {"augment": True},
+    },
+    "DP-SGD": {"privacy": {"noise": 1.0}},
+    "replay": {"replay": {"share": 0.5}},
+    "md-gan": {"algorithm": "md-gan"},
+    "feedback": {"algorithm": "gossip-feedback"},
+    "task": {"model": Line, "data": torch.ones(99, 4)},
+    "own modules": {"model": with_dropout},
+    "own loss": {"model": weighted},
+}
+
+FAULTS = {
+    "sum": lambda x: x + torch.ones(3),
+    "product": lambda x: torch.eye(3) @ x,
+    "concatenation": lambda x: torch.cat([x, torch.ones(1)]),
+    "stacked scalar": lambda x: torch.stack([x.sum(), torch.zeros(())]),
+    "NumPy": lambda x: x.numpy(),
+    "generator": lambda x: torch.randn(3, device=x.device, generator=torch.Generator()),
+    "index": lambda x: torch.arange(9)[x.long()],
+    "accumulator": lambda x: torch.zeros(()).add_(x.sum()),
+    "module": lambda x: nn.Linear(3, 1)(x),
+    "assignment": lambda x: x.__setitem__(x.long(), torch.ones(3)),
+}
+
+
+@pytest.mark.parametrize("name", FAULTS)
+def test_the_stand_in_finds_a_planted_fault(name):
+    with stand_in():
+        x = 2 * torch.ones(3).to("cuda")
+        assert (x + torch.ones(()) + x.cpu().cuda()).device.type == "cuda"
+        with pytest.raises(DeviceError):
+            FAULTS[name](x)
+
+
+@pytest.mark.parametrize(
+    ("name", "clock"),
+    [(name, "lockstep") for name in ALGORITHMS]
+    + [(name, "virtual") for name in ALGORITHMS if name not in ("centralised", "gossip-feedback")],
+)
+def test_every_algorithm_trains(gpu, name, clock):
+    run = p2pgan.simulate(algorithm=name, clock=clock, **SMALL)
+    assert gpu.waits
+    assert run.sample(2).isfinite().all()
+
+
+@pytest.mark.parametrize("name", FEATURES)
+def test_an_iteration_never_waits_for_the_gpu(gpu, name):
+    waits = []
+    for every in (1, 1, 4):
+        before = gpu.waits
+        p2pgan.simulate(**SMALL | FEATURES[name] | {"iterations": every, "exchange_every": every})
+        waits.append(gpu.waits - before)
+    assert waits[1] >= waits[2] > 0
+
+
+@pytest.mark.parametrize("name", ["default", "site model", "task"])
+def test_a_run_resumes_exports_and_opens_without_the_gpu(tmp_path, name):
+    given = FEATURES[name]
+    with stand_in() as gpu:
+        p2pgan.simulate(out=tmp_path / "run", **SMALL | given)
+        run = p2pgan.simulate(resume=tmp_path / "run", iterations=3, progress=False, **given)
+        run.export(tmp_path / "g.safetensors")
+        there = run.sample(2)
+    assert not gpu.faults, gpu.faults[0]
+    model = given.get("model") if name == "task" else None
+    torch.testing.assert_close(p2pgan.open(tmp_path / "run", model=model).sample(2), there)
+
+
+def test_a_private_mixture_is_released_and_scored(gpu):
+    run = p2pgan.simulate(nodes=2, privacy={"epsilon": 8}, score=SMALL["score"], progress=False)
+    assert run.scores[-1]["fid"] > 0
+
+
+def test_a_gpu_that_is_not_there_is_refused(gpu):
+    with pytest.raises(p2pgan.ConfigError) as caught:
+        p2pgan.simulate(**SMALL | {"device": "cuda:1"})
+    assert caught.value.at == "--device cuda:1"
+
+
+def test_the_doctor_compares_the_gpu_with_the_cpu(gpu, tmp_path):
+    result = CliRunner().invoke(app, ["doctor", "--device", "cuda", "--json", "--out", tmp_path])
+    trials = [one for one in json.loads(result.stdout)["findings"] if "agreement" in one["found"]]
+    assert [one["verdict"] for one in trials] == ["ok"] * 4
