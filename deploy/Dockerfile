@@ -1,6 +1,6 @@
 # One image for every node. Build it from the root of the repository:
 #
-#   $ docker build -f deploy/Dockerfile -t p2pgan .
+#   $ docker build -f deploy/Dockerfile -t p2pgan:local .
 #
 # Tested (tests/tools/test_deploy.py): the files that it copies are there, and its health check asks
 # for what a node answers. UNTESTED: the build itself.
@@ -15,7 +15,7 @@ COPY docs docs
 COPY deploy deploy
 COPY examples examples
 RUN pip install --no-cache-dir -c constraints/py311-cpu.txt torch --index-url https://download.pytorch.org/whl/cpu \
-    && pip install --no-cache-dir -c constraints/py311-cpu.txt . \
+    && pip install --no-cache-dir -c constraints/py311-cpu.txt '.[privacy,dicom,nifti]' \
     && useradd --create-home --uid 10001 p2pgan \
     && install -d -o p2pgan /var/lib/p2pgan /var/lib/p2pgan-keys
 COPY deploy/start-node.sh deploy/start-study.sh /usr/local/bin/
@@ -23,6 +23,6 @@ COPY deploy/start-node.sh deploy/start-study.sh /usr/local/bin/
 USER p2pgan
 EXPOSE 5550 9464
 VOLUME /var/lib/p2pgan
-HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=12 \
+HEALTHCHECK --interval=10s --timeout=5s --start-period=12h --retries=12 \
     CMD ["python", "-c", "import urllib.request as r; r.urlopen('http://127.0.0.1:9464/healthz', timeout=3)"]
 ENTRYPOINT ["start-node.sh"]

@@ -11,7 +11,7 @@
 name: p2pgan
 
 x-node: &node
-  image: p2pgan
+  image: p2pgan:local
   build:
     context: ..
     dockerfile: deploy/Dockerfile

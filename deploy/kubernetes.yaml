@@ -74,7 +74,9 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001}
       containers:
         - name: node
-          image: p2pgan
+          # Load this image into the cluster, or push it to your registry and name that here.
+          image: p2pgan:local
+          imagePullPolicy: IfNotPresent
           command: ["/bin/sh", "-c"]
           args:
             - >-
@@ -83,13 +85,16 @@ spec:
               --address tcp://0.0.0.0:5550 --http 0.0.0.0:9464
           env:
             - {name: P2PGAN_KEYS, value: /etc/p2pgan-keys}
+            # Fitted images and pretrained weights outlive the pod.
+            - {name: XDG_CACHE_HOME, value: /var/lib/p2pgan/cache}
           ports:
             - {name: peers, containerPort: 5550}
             - {name: health, containerPort: 9464}
+          # The first reading of many images can take hours, so it is given twelve.
           startupProbe:
             httpGet: {path: /healthz, port: health}
             periodSeconds: 5
-            failureThreshold: 24
+            failureThreshold: 8640
           livenessProbe:
             httpGet: {path: /healthz, port: health}
             periodSeconds: 10

@@ -7,7 +7,7 @@ name: p2pgan-study
 
 services:
   site:
-    image: p2pgan
+    image: p2pgan:local
     build: {context: ., dockerfile: deploy/Dockerfile}
     init: true
     entrypoint: [start-study.sh, /var/lib/p2pgan/study]

@@ -6,10 +6,12 @@ import os
 import re
 import shutil
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from p2pgan.errors import P2PGanError
 
@@ -25,6 +27,41 @@ WITHOUT_LINKS: Final = (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS, errno.EMLIN
 
 def unwatched(point: str) -> None:
     """Nobody wants to know."""
+
+
+NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
+
+_ROOM_PATIENCE_S, _ROOM_AGAIN_S = 1800.0, 1.0
+_waiting: Final[ContextVar[Callable[[str], None] | None]] = ContextVar("waiting", default=None)
+_Result = TypeVar("_Result")
+
+
+@contextmanager
+def waiting_for_room(say: Callable[[str], None]) -> Iterator[None]:
+    """While entered, a write that meets a full disk tells `say` and waits for room."""
+    token = _waiting.set(say)
+    try:
+        yield
+    finally:
+        _waiting.reset(token)
+
+
+def with_room(write: Callable[[], _Result]) -> _Result:
+    """Calls `write`. Within `waiting_for_room`, it calls it again while the disk is full."""
+    say, reasons, waited_s = _waiting.get(), [*map(os.strerror, NO_ROOM)], 0.0
+    while True:
+        try:
+            return write()
+        except (OSError, P2PGanError) as error:
+            reason = error.strerror if isinstance(error, OSError) else error.got
+            if say is None or reason not in reasons or waited_s >= _ROOM_PATIENCE_S:
+                raise
+            if not waited_s:
+                say(
+                    f"warning: the disk is full; waiting {_ROOM_PATIENCE_S / 60:g} minutes for room"
+                )
+        time.sleep(_ROOM_AGAIN_S)
+        waited_s += _ROOM_AGAIN_S
 
 
 def write_atomic(
@@ -47,6 +84,12 @@ def write_atomic(
     Raises:
         error: if the disk refuses; the file that was there stays.
     """
+    with_room(lambda: _write_atomic(path, data, error, previous, reached))
+
+
+def _write_atomic(
+    path: Path, data: bytes, error: type[P2PGanError], previous: Path | None, reached: Reached
+) -> None:
     part = path.with_name(f".{path.name}.{os.getpid()}.part")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

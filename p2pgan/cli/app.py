@@ -7,8 +7,9 @@ import errno
 import io
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -94,6 +95,15 @@ def _options(
     """The options before a command."""
 
 
+class _Remarks(io.FileIO):
+    """Drops what cannot be written, so that a closed terminal or pipe does not end a run."""
+
+    def write(self, data: Any) -> int:
+        with suppress(OSError):
+            super().write(data)
+        return len(data)
+
+
 def main() -> None:
     """Runs the command line; our errors become one line on stderr and exit status 1."""
     # Threads of OpenMP that wait by spinning slow small models down up to a hundredfold beside
@@ -102,12 +112,20 @@ def main() -> None:
     os.environ.update(rejoined(os.environ))
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
         sys.stdout.reconfigure(errors="backslashreplace")  # a pipe on Windows has no ε
+    if isinstance(sys.stderr, io.TextIOWrapper) and sys.stderr is sys.__stderr__:
+        raw, encoding = _Remarks(2, "w", closefd=False), sys.stderr.encoding
+        sys.stderr = io.TextIOWrapper(raw, encoding, "backslashreplace", write_through=True)
     try:
         app(prog_name="p2pgan")  # also when it runs as `python -m p2pgan`
     except P2PGanError as error:
         if isinstance(error, CheckFailed):
             say(error.story)
         say(f"p2pgan: {error}")
+        sys.exit(EXIT_FAILED)
+    except UnicodeEncodeError as error:
+        say(
+            f"p2pgan: this system's locale cannot write {error.object!a} (hint: set `PYTHONUTF8=1`)"
+        )
         sys.exit(EXIT_FAILED)
     except BrokenPipeError:
         # The reader of our output has gone, as `head` does; nothing is left to say.

@@ -173,7 +173,7 @@ def sample(
             generators.write_array(np.stack([*animation]), out)
     elif kind:
         write = generators.write_array if kind == ".npy" else image_grid
-        write(sampler.images(count, label), out)
+        write(sampler.finite_images(count, label), out)
     else:
         _write_folder(sampler, count, label, out)
     typer.echo(f"{made} of {choice.text}: {out}")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import msgspec
 import typer
 
-from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.ending import exit_unless_well, second_interrupt_exits
 from p2pgan.cli.options import (
     RESUME_HELP,
     DataOption,
@@ -25,7 +25,6 @@ from p2pgan.cli.terminal import say
 from p2pgan.config.run import RunConfig
 from p2pgan.config.toml import config_from, keys_without_code, merge, nested
 from p2pgan.errors import ConfigError, P2PGanError, RankLostError
-from p2pgan.text.escaping import shell_word
 
 if TYPE_CHECKING:
     from p2pgan.library.resuming import Resumed
@@ -159,7 +158,8 @@ def _play(
 
     with joined(place, config.device, config.engine.rank_timeout_s) as ranks:
         try:
-            finished = run_lockstep(config, out, tracking, ranks.is_first, ranks)
+            with second_interrupt_exits("simulate"):
+                finished = run_lockstep(config, out, tracking, ranks.is_first, ranks)
         except P2PGanError as error:
             if ranks.is_first or isinstance(error, RankLostError):
                 raise
@@ -169,10 +169,8 @@ def _play(
             print_results(directory, summary, as_json=json, with_pictures=pictures)
         # A process that exits early would have `torchrun` end the one that still draws.
         ranks.agree(False)
-    if summary["interrupted"]:
-        if ranks.is_first and not json and directory.state.is_file():
-            typer.echo(f"go on with: p2pgan simulate --resume {shell_word(directory.path)}")
-        raise typer.Exit(EXIT_INTERRUPTED)
+    is_told = ranks.is_first and directory.state.is_file()
+    exit_unless_well(summary, "simulate", directory.path, is_told=is_told)
 
 
 def _trained(config: RunConfig, clock: str, train: str | None) -> RunConfig:

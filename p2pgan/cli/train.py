@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from p2pgan.cli.ending import second_interrupt_exits
 from p2pgan.cli.interrupts import EXIT_INTERRUPTED
 from p2pgan.cli.options import (
     RUN_OPTIONS,
@@ -60,7 +61,7 @@ def train(
 
     options = {**sources.options, "size": size, "iterations": iterations}
     sources = replace(sources, options=options).with_sites(paths or ())
-    with Tracking(track, "--track", resume) as tracking:
+    with Tracking(track, "--track", resume) as tracking, second_interrupt_exits("train"):
         directory = train_sites(sources, minutes, out, resume, tracking)
     summary, run = directory.read_summary(), shell_word(directory.path)
     print_results(directory, summary, as_json=json, with_pictures=False)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.ending import exit_unless_well
 from p2pgan.cli.options import (
     RESUME_HELP,
     DataOption,
@@ -88,12 +88,12 @@ def up(
         )
     with_pictures = pictures and not ended.aborted
     print_results(ended.directory, ended.summary, as_json=json, with_pictures=with_pictures)
-    if ended.interrupted:
-        raise typer.Exit(EXIT_INTERRUPTED)
-    if ended.failed:
+    if ended.failed and not ended.interrupted:
         names, count = ", ".join(f"`{node}`" for node in ended.failed), ended.summary["nodes"]
         typer.echo(f"p2pgan: {len(ended.failed)} of {count} nodes failed: {names}", err=True)
         raise typer.Exit(1)
+    summary = ended.summary | {"interrupted": ended.interrupted}
+    exit_unless_well(summary, "up", ended.directory.path, is_told=True)
 
 
 def _config_and_directory(

@@ -6,7 +6,7 @@ from tempfile import TemporaryDirectory
 import typer
 from rich.console import Console
 
-from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.ending import exit_unless_well
 from p2pgan.cli.show import print_results
 from p2pgan.config.run import RunConfig
 from p2pgan.errors import ConfigError
@@ -38,8 +38,7 @@ def run_virtual(
     finished = starting.run_virtual(config, out, tracking, name=name)
     pictures = with_pictures and config.virtual.train == "networks"
     print_results(finished.directory, finished.summary, as_json=as_json, with_pictures=pictures)
-    if finished.summary["interrupted"]:
-        raise typer.Exit(EXIT_INTERRUPTED)
+    exit_unless_well(finished.summary, "simulate", finished.directory.path, is_told=True)
     return finished.directory
 
 

@@ -238,8 +238,11 @@ class EngineConfig(Table, frozen=True, kw_only=True):
     """On GPUs only, `tf32` rounds factors to 10 bits and should be several times faster (not
     measured)."""
     checkpoint_every: Annotated[int, COUNT] = 0
-    """Rounds between a simulation's checkpoints; 0: only at the end. Daemons:
+    """Rounds between a simulation's checkpoints; 0: by time alone. Daemons:
     `daemon.checkpoint_every`."""
+    checkpoint_s: Annotated[float, AMOUNT, LATER] = 60.0
+    """Seconds between the checkpoints of a resumable simulation, or more if saving would take over
+    5 % of the time; 0: never."""
     resumable: Annotated[bool, LATER] = True
     """Save `state.zip` in lockstep, for `--resume`; about three times the size of all networks."""
     rank_timeout_s: Annotated[float, DAY] = 300.0

@@ -5,7 +5,6 @@ Each check yields a `Finding`. Findings are advice and never stop a node.
 
 import os
 import platform
-import resource
 import shutil
 import tempfile
 import threading
@@ -132,6 +131,8 @@ def _threads() -> Finding:
 
 def _files(neighbors: int) -> Finding:
     """A node raises the limit as far as it may."""
+    import resource
+
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     needed = FILES + FILES_PER_NEIGHBOR * neighbors
     return _judged(

@@ -4,6 +4,7 @@ The loop publishes a `Health` about once a second. Totals are counted from log r
 never decrease when peers leave.
 """
 
+import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -127,6 +128,7 @@ class Health:
     entrance: Entrance = OPEN
     gaps: tuple[Gap, ...] = ()
     """Links that lack a direction."""
+    is_diverged: bool = False
     scorer: str = ""
     """Says what the scores are called."""
 
@@ -135,6 +137,8 @@ class Health:
         silent_s = now - self.at_s
         if silent_s > LOOP_SILENCE_S:
             return f"the loop has not turned for {silent_s:.0f} s"
+        if self.is_diverged:
+            return "the training has diverged"
         return "the training hangs" if self.statistics.is_degraded else ""
 
     @property
@@ -155,6 +159,7 @@ class Observed:
     vector_bytes: Counter[str] = field(default_factory=Counter)
     dropped: Counter[str] = field(default_factory=Counter)
     saved_s: float | None = None
+    is_diverged: bool = False
 
     def note(self, record: Record, now: float) -> None:
         self.records[record.kind] += 1
@@ -164,6 +169,11 @@ class Observed:
                 self.dropped[reason_of(record.fields["reason"])] += 1
         elif record.kind == "checkpoint_saved":
             self.saved_s = now
+        elif record.kind == "round_finished":
+            self.is_diverged = record.fields.get("loss_g") == math.inf
+        elif record.kind == "scores" and record.fields.get("samples"):
+            fid = record.fields.get("fid")
+            self.is_diverged = fid is None or not math.isfinite(fid)
 
     def health(
         self,
@@ -183,4 +193,5 @@ class Observed:
             dropped=dict(self.dropped),
             saved_s=self.saved_s,
             entrance=entrance,
+            is_diverged=self.is_diverged,
         )

@@ -141,6 +141,7 @@ def _gauges(health: Health) -> Iterator[Metric]:
         ("iterations_wanted", "Iterations of the whole run.", told.iterations_total),
         ("uptime_seconds", "Since the loop began.", health.uptime_s),
         ("degraded", "1: the training shows no sign of life.", told.is_degraded),
+        ("diverged", "1: the generator is no longer finite.", health.is_diverged),
         ("paused", "1: the training is paused.", told.is_paused),
         (
             "encrypted",

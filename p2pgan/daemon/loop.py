@@ -176,7 +176,8 @@ class NodeLoop:
         if not self._watchers:
             return
         stands = standing(self._machine.phase.value)
-        if told is not None and told.standing == stands and now < told.at_s + HEALTH_S:
+        state = stands, self._observed.is_diverged
+        if told and (told.standing, told.is_diverged) == state and now < told.at_s + HEALTH_S:
             return
         statistics = self._machine.statistics()
         entrance = self._transport.entrance

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from types import FrameType
 from typing import Final, NoReturn, TypeVar
 
@@ -17,6 +18,7 @@ import torch
 
 from p2pgan import optional
 from p2pgan.daemon.directory import node_lock
+from p2pgan.daemon.health import Health
 from p2pgan.daemon.log import Log, had_met
 from p2pgan.daemon.loop import NodeLoop
 from p2pgan.daemon.network.transport import Transport
@@ -46,6 +48,8 @@ from p2pgan.types import COORDINATOR
 EXIT_DONE: Final = 0
 EXIT_INTERRUPTED: Final = 130
 """Status of an aborted node; a graceful stop is `EXIT_DONE`."""
+
+_DIVERGED: Final = "diverged"
 
 EXIT_ALONE: Final = 3
 """Status of a node that finished without a neighbor whose images it needs, or without any."""
@@ -144,6 +148,7 @@ def _run_locked(
             loop.overhear(tape.through)
             loop.lend(log_server)
             loop.count_lost(lambda: writer.lost)
+            loop.watch(partial(_stop_if_diverged, plan, experiment, loop))
             for watcher in told:
                 loop.watch(watcher)
             say(_ready_line(plan, transport))
@@ -158,6 +163,15 @@ def _run_locked(
     if parts.neighbors and ended.reason == "finished" and _lacks_others(plan, log, say):
         return EXIT_ALONE
     return _status(ended, plan, say)
+
+
+def _stop_if_diverged(
+    plan: NodePlan, experiment: Experiment, loop: NodeLoop, health: Health
+) -> None:
+    """A worker may recover with its coordinator's next model. No other node can."""
+    is_worker = experiment.algorithm.has_coordinator and plan.node != COORDINATOR
+    if health.is_diverged and not is_worker and health.standing != "ending":
+        loop.wish(ev.StopRequested(reason=_DIVERGED))
 
 
 def _lacks_others(plan: NodePlan, log: Log, say: Say) -> bool:
@@ -223,7 +237,7 @@ def ignoring_os_errors(tell: Callable[[Told], None]) -> Callable[[Told], None]:
 
 @contextmanager
 def _signals(loop: NodeLoop) -> Iterator[None]:
-    """SIGINT and SIGTERM stop the node gracefully; a SIGINT after either aborts it."""
+    """SIGINT, SIGTERM and SIGHUP stop the node gracefully; a SIGINT after one aborts it."""
     stopping = False
 
     def on_signal(number: int, frame: FrameType | None) -> None:
@@ -236,9 +250,9 @@ def _signals(loop: NodeLoop) -> Iterator[None]:
             loop.wish(ev.StopRequested(reason="interrupted" if interrupted else "terminated"))
         stopping = True
 
-    before = {
-        number: signal.signal(number, on_signal) for number in (signal.SIGINT, signal.SIGTERM)
-    }
+    numbers = [signal.SIGINT, signal.SIGTERM]
+    numbers += [signal.SIGHUP] * (signal.getsignal(signal.SIGHUP) != signal.SIG_IGN)  # by `nohup`
+    before = {number: signal.signal(number, on_signal) for number in numbers}
     try:
         yield
     finally:
@@ -269,4 +283,9 @@ def _status(ended: Ended, plan: NodePlan, say: Say) -> int:
     if ended.failure:  # nothing broke here; the others are gone
         error = TransportError(expected="a run that goes on", got=ended.failure, at=at)
         raise error.changed(message=ended.failure, hint=ended.hint)
+    if ended.reason == _DIVERGED:
+        hint = "start again with a lower `train.learning_rate`; `--checkpoint best` still samples"
+        raise P2PGanError(message="the training has diverged", at=at, hint=hint)
+    if ended.reason in ("interrupted", "terminated"):
+        say("continue with the same command and `--resume`")
     return EXIT_INTERRUPTED if ended.reason == ABORTED else EXIT_DONE

@@ -51,6 +51,10 @@ class Sampler:
         """`(K, C, H, W)`, node after node; without a `label`, each has a class that is drawn."""
         return np.concatenate([part for _, part in self._parts(count, label)])
 
+    def finite_images(self, count: int, label: int | None = None) -> Floats:
+        """As `images`, but raises a `CheckpointError` if a generator has diverged."""
+        return np.concatenate([_finite(part, node) for node, part in self._parts(count, label)])
+
     def labelled(self, shares: Shares) -> Iterator[tuple[int | None, Floats]]:
         """So many images of each class, some hundred at a time, with their label.
 

@@ -6,6 +6,7 @@ import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import asdict
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -16,6 +17,7 @@ from rich.text import Text
 
 from p2pgan.config.scorers import OF_SINGLE, WITHOUT_CLASSES
 from p2pgan.data.images.fitting import reading_progress
+from p2pgan.files import waiting_for_room
 from p2pgan.gan.scoring.scores import Scores
 from p2pgan.inspect.progress import left_text, time_left_s
 from p2pgan.library.tracking import Tracking
@@ -30,6 +32,16 @@ if TYPE_CHECKING:
 
 NOTEBOOK_EVERY_S = 0.2
 """Seconds between two updates of a notebook, whose server drops output that comes too fast."""
+
+
+on_first_interrupt: ContextVar[Callable[[], None]] = ContextVar("interrupt", default=lambda: None)
+"""Lets the command line decide what a second Ctrl-C does."""
+
+
+class _Console(Console):
+    def on_broken_pipe(self) -> None:
+        """A reader that has gone does not stop the training."""
+        self.quiet = True
 
 
 class Bar(Progress):
@@ -200,7 +212,7 @@ def _joined(*figures: str) -> str:
 
 
 STOPPING = "Stopping after this round; Ctrl-C again stops at once."
-KEPT = "What it has so far is saved, and it can be resumed from the end of the round."
+KEPT = "It is saved at the end of the round, and can then be resumed."
 STOPPING_ALL = "Stopping all nodes; Ctrl-C again stops at once."
 
 
@@ -209,9 +221,10 @@ def round_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[[Simulation], None], Callable[[], None]]]:
     """Yields the callbacks of a lockstep bar: after a round, and at an interrupt."""
-    console = Console(stderr=True, quiet=not is_shown)
+    console = _Console(stderr=True, quiet=not is_shown)
 
     def on_interrupt() -> None:
+        on_first_interrupt.get()()
         console.print(f"{STOPPING}\n{KEPT}")
 
     def on_round(simulation: Simulation) -> None:
@@ -219,7 +232,8 @@ def round_progress(
             tracking.follow(simulation.directory.path)
         bar.show(simulation)
 
-    with RoundBar(console) as bar, reading_progress(partial(print_line, console)):
+    say = partial(print_line, console)
+    with RoundBar(console) as bar, reading_progress(say), waiting_for_room(stderr_lines()):
         yield on_round, on_interrupt
 
 
@@ -228,7 +242,7 @@ def virtual_progress(
     *, is_shown: bool = True, tracking: Tracking | None = None
 ) -> Iterator[tuple[Callable[["virtual.Progress"], None], Callable[[], None]]]:
     """Yields the callbacks of a bar over virtual time: on progress, and at an interrupt."""
-    console = Console(stderr=True, quiet=not is_shown)
+    console = _Console(stderr=True, quiet=not is_shown)
     bar = VirtualBar(console)
 
     def show(now: "virtual.Progress") -> None:
@@ -236,13 +250,13 @@ def virtual_progress(
             tracking.follow(now.directory.path)
         bar.show(now)
 
-    with bar, reading_progress(partial(print_line, console)):
-        yield show, lambda: console.print(f"{STOPPING_ALL}\n{KEPT}")
+    with bar, reading_progress(partial(print_line, console)), waiting_for_room(stderr_lines()):
+        yield show, lambda: console.print(STOPPING_ALL)
 
 
 def stderr_lines(*, is_shown: bool = True) -> Callable[[str], None]:
     """A function that prints a line where progress is shown."""
-    return partial(print_line, Console(stderr=True, quiet=not is_shown))
+    return partial(print_line, _Console(stderr=True, quiet=not is_shown))
 
 
 def print_line(console: Console, line: str) -> None:

@@ -27,7 +27,13 @@ ROUNDING: Final = (
     "train.precision",
 )
 FREE: Final = (
-    *("privacy.budget", "engine.checkpoint_every", "engine.rank_timeout_s", "log.part_bytes"),
+    *(
+        "privacy.budget",
+        "engine.checkpoint_every",
+        "engine.checkpoint_s",
+        "engine.rank_timeout_s",
+        "log.part_bytes",
+    ),
     *("data", "dataset", "start_from", *CODE_KEYS),  # images and code may lie elsewhere
 )
 

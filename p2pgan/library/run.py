@@ -19,6 +19,7 @@ from p2pgan.config.toml import to_tables
 from p2pgan.config.values import check
 from p2pgan.data.memory import MemoryImages
 from p2pgan.errors import ConfigError, RecordError
+from p2pgan.gan.checkpoint import diverged
 from p2pgan.gan.exports import plain_discriminator
 from p2pgan.gan.models import OWN_MODELS
 from p2pgan.gan.modules.game import PlainGan
@@ -269,11 +270,13 @@ class Run:
             )
             with seeded(seed), torch.no_grad():
                 made: Tensor = task.sample(count)
-                return made
+            if made.isnan().any():
+                raise diverged(str(self.path))
+            return made
         sampler, place = self._sampler(
             node=node, everybody=everybody, label=label, truncation=truncation, seed=seed
         )
-        return torch.from_numpy(sampler.images(count, place))
+        return torch.from_numpy(sampler.finite_images(count, place))
 
     def interpolate(
         self,

@@ -50,6 +50,9 @@ class TrainSettings(TypedDict, total=False):
     projection: bool
     """With `conditional`: judge an image within its class instead of classifying it; images vary
     more. For built-in models and losses without gradient penalty."""
+    precision: Literal["float32", "bfloat16"]
+    """The arithmetic of products and convolutions; weights stay float32. `bfloat16` applies where
+    the hardware has it, and float32 elsewhere. Nodes may differ in it."""
 
 
 class ExchangeSettings(TypedDict, total=False):
@@ -431,7 +434,7 @@ class DaemonSettings(TypedDict, total=False):
     """Size of a vector's frames; less on slow links. Large frames delay heartbeats until such a
     link is cut."""
     threads: int
-    """CPU threads for training."""
+    """CPU threads for training. A new run of a large model takes all that the machine has."""
     checkpoint_every: int
     """Rounds between a peer's checkpoints; 0: only at the end."""
     checkpoint_s: float
@@ -500,15 +503,18 @@ class EngineSettings(TypedDict, total=False):
     seed; equal threads, blocks and processes repeat a run exactly."""
 
     threads: int | None
-    """Processors of a simulation; `None`: PyTorch's choice. Daemons: `daemon.threads`."""
+    """Processors of a simulation; `None`: all that it may use. Daemons: `daemon.threads`."""
     block_nodes: int | None
     """Nodes trained in one computation; `None`: as many as fit the cache."""
     precision: Literal["float32", "tf32"]
     """On GPUs only, `tf32` rounds factors to 10 bits and should be several times faster (not
     measured)."""
     checkpoint_every: int
-    """Rounds between a simulation's checkpoints; 0: only at the end. Daemons:
+    """Rounds between a simulation's checkpoints; 0: by time alone. Daemons:
     `daemon.checkpoint_every`."""
+    checkpoint_s: float
+    """Seconds between the checkpoints of a resumable simulation, or more if saving would take over
+    5 % of the time; 0: never."""
     resumable: bool
     """Save `state.zip` in lockstep, for `--resume`; about three times the size of all networks."""
     rank_timeout_s: float
@@ -591,8 +597,8 @@ class Settings(TypedDict, total=False):
     are nearly equal."""
     seed: int
     """Decides every random draw."""
-    device: Literal["auto", "cpu", "cuda"]
-    """Where to train."""
+    device: str
+    """Where to train: `auto`, `cpu`, `cuda`, or a GPU by its number, such as `cuda:1`."""
     keys: PathLike
     """Folder of `p2pgan keys new`, to encrypt and authenticate daemons, or `none`. `auto`: the
     run's folder `keys` if there is one; `up` makes it."""

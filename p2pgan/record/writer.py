@@ -1,6 +1,5 @@
 """Writes a log: appends records behind the caller, rotates and compresses parts, and rewinds."""
 
-import errno
 import io
 import os
 import sys
@@ -9,6 +8,7 @@ import zlib
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from contextvars import copy_context
 from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
@@ -19,7 +19,8 @@ import msgspec
 
 from p2pgan.config.daemon import LogConfig
 from p2pgan.errors import RecordError
-from p2pgan.files import made_whole, write_atomic
+from p2pgan.files import NO_ROOM as NO_ROOM
+from p2pgan.files import made_whole, with_room, write_atomic
 from p2pgan.record.parts import (
     GZIP,
     HEAD_BYTES,
@@ -435,9 +436,6 @@ class Packer:
         part.unlink()
 
 
-NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT)
-"""The errors of a full disk, which may pass."""
-
 _TAG = b'{"kind":""'
 """The start of an encoded body, less the kind. It is cut, since the envelope has the kind."""
 
@@ -477,7 +475,10 @@ class RecordWriter:
         self._flush_every = flush_every
         self._waiting: list[Line] = []
         self._file = LogFile(path)
-        self._behind = WriteBehind(self._file.append)
+        context = copy_context()  # whether the caller waits for room, which its thread must know
+        self._behind = WriteBehind(
+            lambda lines: context.run(with_room, lambda: self._file.append(lines))
+        )
         try:
             self._file.open()
         except OSError as error:

@@ -1,14 +1,17 @@
-"""Defers Ctrl-C and SIGTERM to the end of a round, so that the saved state is consistent."""
+"""Defers stop signals to the end of a round, so that the saved state is consistent."""
 
 import signal
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from types import FrameType, TracebackType
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from p2pgan.errors import RankLostError
+
+ENDING: Final = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
+"""The signals of a scheduler and of a closed terminal, which stop a run as Ctrl-C does."""
 
 
 @dataclass
@@ -48,7 +51,7 @@ class Interrupt:
             raise KeyboardInterrupt
 
     def __enter__(self) -> Self:
-        usual = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
+        usual = {signal.SIGINT: signal.default_int_handler} | dict.fromkeys(ENDING, signal.SIG_DFL)
         for number, default in usual.items() if _in_main_thread() else ():
             handler = signal.getsignal(number)
             if handler is default or isinstance(handler, _Outside):
@@ -70,7 +73,8 @@ class Interrupt:
             outside.is_due = True
         if not self._noted:
             self._noted = True
-            self._on_noted()
+            with suppress(OSError):  # nobody may be left to read what it says
+                self._on_noted()
         elif number == signal.SIGINT:
             raise KeyboardInterrupt
 
@@ -95,11 +99,14 @@ def deferred_sigterm() -> Iterator[None]:
         yield
         return
     outside = _Outside(end)
-    signal.signal(signal.SIGTERM, outside)
+    taken = [number for number in ENDING if signal.getsignal(number) is signal.SIG_DFL]
+    for number in taken:
+        signal.signal(number, outside)
     try:
         yield
     finally:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        for number in taken:
+            signal.signal(number, signal.SIG_DFL)
     if outside.is_due:
         end()
 

@@ -8,7 +8,6 @@ import functools
 import math
 import operator
 import os
-import resource
 import socket
 import struct
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,6 +18,7 @@ import zmq
 
 from p2pgan.daemon.network.keys import KeyPair
 from p2pgan.daemon.network.names import look_up
+from p2pgan.daemon.system import require_unix
 from p2pgan.errors import TransportError
 from p2pgan.node.wire import (
     HEARTBEAT_MS,
@@ -29,6 +29,10 @@ from p2pgan.node.wire import (
 )
 from p2pgan.overlay.addresses import host_of
 from p2pgan.protocol.frames import MAX_FRAME_BYTES
+
+require_unix()
+
+import resource  # noqa: E402
 
 Context = zmq.Context["zmq.Socket[bytes]"]
 Socket = zmq.Socket[bytes]

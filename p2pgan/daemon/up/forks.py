@@ -5,12 +5,23 @@ use a new one. This module is light, so that the server's imports run beside the
 """
 
 import multiprocessing as mp
+import os
 import signal
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from multiprocessing import forkserver, resource_tracker
-from multiprocessing.context import ForkServerContext
+from multiprocessing import util
 from typing import Final
+
+from p2pgan.daemon.system import require_unix
+
+require_unix()
+
+from multiprocessing import forkserver, resource_tracker  # noqa: E402
+from multiprocessing.context import ForkServerContext  # noqa: E402
+
+_TEMPORARY_BYTES_MAX: Final = 64
+"""The path of a socket has at most 104 bytes, and that of the server adds up to 40."""
 
 PRELOADED: Final = ["p2pgan.daemon.up.supervisor"]
 """Imported once for all children, which then start in a tenth of the time and share the memory."""
@@ -24,6 +35,10 @@ def warm_up() -> ForkServerContext:
     """The context to start children in; its server is running (and busy importing) afterwards."""
     context = mp.get_context("forkserver")
     context.set_forkserver_preload(PRELOADED)
+    if len(os.fsencode(tempfile.gettempdir())) > _TEMPORARY_BYTES_MAX:
+        usual, tempfile.tempdir = tempfile.tempdir, "/tmp"
+        util.get_temp_dir()  # it keeps this folder, in which the server's socket will lie
+        tempfile.tempdir = usual
     resource_tracker.ensure_running()  # which unblocks what it has blocked for itself
     with _deaf_children():
         forkserver.ensure_running()

@@ -174,7 +174,11 @@ class CohortWork(ScoredWork):
         """Accounts for iterations made on the cohort, and returns this node's losses."""
         self._iterations += iterations
         self._round.end(self._played or self._experiment.exchange_every)
-        return float(losses.g[self._index]), float(losses.d[self._index])
+        loss_g, loss_d = float(losses.g[self._index]), float(losses.d[self._index])
+        if not math.isfinite(loss_g):  # infinity stands for a generator that has diverged
+            is_sound = self._cohort.vectors["G"][self._index].sum().isfinite()
+            loss_g = math.nan if is_sound else math.inf
+        return loss_g, loss_d
 
     def is_news(self) -> bool:
         """Always true amid a round, when nothing is sent."""

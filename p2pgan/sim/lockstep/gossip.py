@@ -144,6 +144,11 @@ class Lockstep(Simulation):
     def generator(self) -> Tensor:
         return self.cohort.scored[0]
 
+    def _honest_generators(self) -> Iterable[Tensor]:
+        nodes, hostile = self.experiment.nodes, self.experiment.attackers
+        own = enumerate(self.rank.own)
+        return (self.cohort.vectors["G"][place] for place, at in own if nodes[at] not in hostile)
+
     def _nodes(self) -> Iterable[str]:
         return self.experiment.nodes
 

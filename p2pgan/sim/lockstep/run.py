@@ -4,7 +4,7 @@ import hashlib
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,7 +15,7 @@ from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import titles_of
 from p2pgan.config.toml import RUN_TABLE
 from p2pgan.errors import ConfigError, RankLostError
-from p2pgan.files import remove_parts
+from p2pgan.files import remove_parts, with_room
 from p2pgan.mixing.algorithms import SystemName
 from p2pgan.record.rundir import RunDirectory, to_json
 from p2pgan.record.writer import exclusive, rewind
@@ -38,6 +38,9 @@ from p2pgan.sim.output import (
 from p2pgan.sim.parallel.collectives import RankNodes
 from p2pgan.sim.parallel.ranks import Alone, Ranks
 from p2pgan.text.wording import count_text
+
+_SAVING_RATIO: Final = 20
+"""A run trains at least so many times as long as it saves."""
 
 ENGINES: Final[Mapping[SystemName, Callable[..., Simulation]]] = {
     "peers": Lockstep,
@@ -95,6 +98,9 @@ class _Run:
     data_digest: str = ""
     earlier_records: int = 0
     """Records in the log before the run resumed."""
+    saved_s: float = field(default_factory=time.monotonic)
+    saving_s: float = 0.0
+    """How long the latest timed checkpoint took."""
 
     def __call__(
         self, config: RunConfig, data_dir: Path, out: Path | RunDirectory | None
@@ -142,6 +148,11 @@ class _Run:
         return time.monotonic() - self.start_s
 
     def _save_state(self, simulation: Simulation) -> None:
+        if self.ranks.is_alone:  # other ranks would not send their pieces again
+            return with_room(lambda: self._write_state(simulation))
+        return self._write_state(simulation)
+
+    def _write_state(self, simulation: Simulation) -> None:
         pieces = simulation.rank.collect_bytes(simulation.state())
         if simulation.records is None:
             list(pieces)  # sends them to the first process
@@ -160,6 +171,11 @@ class _Run:
         """Loads and checks the snapshot, without changing the run directory."""
         experiment, directory, link = simulation.experiment, simulation.directory, self.ranks.link
         resume.check_budget(experiment, directory)
+        engine = directory.read_run_toml().get("engine", {})
+        saves_by_time = engine.get("resumable") and engine.get("checkpoint_s")
+        if saves_by_time and not (directory.state.exists() or directory.summary.exists()):
+            # It was ended before its first checkpoint, and starts over.
+            return snapshot.Head(ranks=link.count, data="", records=0, wall_s=0, samples=[])
         with snapshot.opened(directory, experiment, link.rank, link.count) as (head, pieces):
             simulation.restore(pieces)
         is_longer = experiment.config.iterations > resume.stored_config(directory).iterations
@@ -182,7 +198,7 @@ class _Run:
     def saved(self) -> str:
         """Which networks are on disk, for the error about a lost rank."""
         if self.simulation is None or self.simulation.saved_iterations is None:
-            return "nothing was saved yet; `engine.checkpoint_every` saves during a run"
+            return "nothing was saved yet"
         nodes, iterations = (
             self.simulation.directory.path / "nodes",
             self.simulation.saved_iterations,
@@ -217,6 +233,12 @@ class _Run:
         if self.is_agreed:
             simulation.offer_state()
             raise KeyboardInterrupt
+        engine, now_s = simulation.experiment.config.engine, time.monotonic()
+        wait_s = max(engine.checkpoint_s, _SAVING_RATIO * self.saving_s)
+        is_due = now_s > self.saved_s + wait_s
+        if engine.resumable and engine.checkpoint_s and self.ranks.agree(is_due):
+            simulation.checkpoint()
+            self.saved_s, self.saving_s = time.monotonic(), time.monotonic() - now_s
 
     def _close(self, simulation: Simulation, interrupted: bool) -> dict[str, Any]:
         """Writes the summary and returns it at every rank."""
@@ -240,6 +262,11 @@ class _Run:
             if simulation.records is not None:  # the verdict is read from the log
                 simulation.records.flush()
             result = summary(simulation.directory, simulation.experiment, outcome)
+            if simulation.is_diverged:
+                result["warnings"].append(
+                    f"stopped after {count_text(simulation.iterations, 'iteration')}, because no "
+                    "generator is finite"
+                )
             if simulation.patience.is_over and simulation.round < simulation.experiment.rounds:
                 waited = count_text(simulation.patience.waited, "score")
                 title = titles_of(result["scorer"])["fid"]
@@ -254,13 +281,16 @@ class _Run:
 def _rewind(simulation: Simulation, head: snapshot.Head) -> bool:
     """Resets the run directory to the time of the snapshot; returns whether settings changed."""
     directory = simulation.directory
-    rewind(directory.events, head.records)
+    if head.records:
+        rewind(directory.events, head.records)
+    for path in () if head.records else [*directory.path.glob("events*.jsonl*")]:
+        path.unlink()
     directory.summary.unlink(missing_ok=True)
     remove_parts(directory.path)
     for name in {*snapshot.sample_files(directory)} - {*head.samples}:
         (directory.path / name).unlink()
-    keys = (*resume.KEYS, "score.patience", "engine.checkpoint_every")
-    return resume.store(simulation.experiment.config, directory, keys)
+    keys = (*resume.KEYS, "score.patience", "engine.checkpoint_every", "engine.checkpoint_s")
+    return resume.store(simulation.experiment.config, directory, keys) or not head.records
 
 
 def prepared(config: RunConfig, data_dir: Path, clock: Clock = "lockstep") -> Experiment:

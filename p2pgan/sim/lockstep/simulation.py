@@ -84,7 +84,7 @@ class Simulation(ABC):
     def __post_init__(self) -> None:
         self.rank = self.shares
         self.patience = Patience(self.experiment.config.score.patience)
-        self._is_resumed = False
+        self._is_resumed = self.is_diverged = False
 
     def state(self) -> Iterator[bytes]:
         """All that this rank's further rounds depend on, piece by piece."""
@@ -116,6 +116,9 @@ class Simulation(ABC):
             if self.round == self.experiment.rounds - 1:
                 self.offer_state()
             self._play_round()
+            if self._has_diverged():  # the last checkpoint and the best networks stay as they are
+                self.score()
+                return self.on_round(self)
             if self.experiment.is_scored(self.round):
                 self.score()
             if self.scored_round == self.round and self.scores:
@@ -134,6 +137,23 @@ class Simulation(ABC):
             self.measure()
         if self.experiment.config.final != "none":
             self._take_last_step()
+        return None
+
+    def checkpoint(self) -> None:
+        """Saves the networks, and the state to resume from, between two rounds."""
+        if self.round < self.experiment.rounds and not (self.last_rounds or self.is_diverged):
+            with self._timed("log_s"):
+                self._save()
+            self.offer_state()
+
+    def _has_diverged(self) -> bool:
+        """Returns whether no honest generator is finite, which no further round can mend."""
+        is_sound = any(vector_P.sum().isfinite() for vector_P in self._honest_generators())
+        self.is_diverged = not self.rank.anywhere(is_sound)
+        return self.is_diverged
+
+    def _honest_generators(self) -> Iterable[Tensor]:
+        return [self.generator]
 
     def replan(self, rounds: int) -> None:
         """Makes the run end after so many rounds, more than it has finished, and stores that."""
@@ -155,7 +175,7 @@ class Simulation(ABC):
         That round is special (shorter, scored, no moves), so an extended run resumes from before
         it.
         """
-        if self.round < self.experiment.rounds and not self.last_rounds:
+        if self.round < self.experiment.rounds and not (self.last_rounds or self.is_diverged):
             with self._timed("log_s"):
                 self.on_state(self)
 

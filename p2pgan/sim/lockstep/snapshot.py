@@ -75,8 +75,7 @@ def opened(
             expected="the state of the simulation",
             got="no file",
             at=at,
-            hint="runs of 0.1.0 and of comparisons have none, and "
-            f"a run that is killed has one only with `engine.checkpoint_every`; {way_out}",
+            hint=f"comparisons and runs of earlier versions may have none; {way_out}",
         )
     try:
         with ZipFile(directory.state) as archive:

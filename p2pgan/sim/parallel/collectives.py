@@ -134,6 +134,10 @@ class RankNodes:
             row_P.copy_(vectors_OP[node - self.own.start])
         return self._link.add(row_P).to(vectors_OP)
 
+    def anywhere(self, holds: bool) -> bool:
+        """Returns whether something holds at any rank."""
+        return self._ranks.agree(holds)
+
     def gather(self, values_OK: np.ndarray) -> np.ndarray:
         """A few numbers of every node, `(N, K)` float64, of which each rank gives its own rows."""
         values_NK = torch.zeros(self.nodes, values_OK.shape[1], dtype=torch.float64)

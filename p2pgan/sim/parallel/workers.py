@@ -31,6 +31,7 @@ from p2pgan.gan.cohort import Cohort, Losses, RowViews
 from p2pgan.gan.hardware import even, workers
 from p2pgan.gan.layers import Layer
 from p2pgan.run.experiment import Experiment
+from p2pgan.sim.interrupt import ENDING
 from p2pgan.types import NETS, Net
 
 DONE: Final = b"\0"
@@ -228,7 +229,8 @@ def _work(
 ) -> None:
     """A worker's main loop, which serves orders until its parent ends."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is the parent's affair
-    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # Slurm and systemd send it to every process
+    for number in ENDING:  # terminals, Slurm and systemd send them to every process
+        signal.signal(number, signal.SIG_IGN)
     for other in parents:  # else the parent's end would not close with the parent
         other.close()
     threading.Thread(target=_end_with_parent, daemon=True).start()

@@ -1,0 +1,51 @@
+"""How a command that trains ends: a second Ctrl-C, the command that resumes, and the status."""
+
+import os
+import signal
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import typer
+
+from p2pgan.cli.interrupts import EXIT_INTERRUPTED
+from p2pgan.cli.terminal import say
+from p2pgan.text.escaping import shell_word
+
+
+@contextmanager
+def second_interrupt_exits(command: str) -> Iterator[None]:
+    """While entered, a Ctrl-C after the first ends the process at once. Saves are atomic."""
+    from p2pgan.library.progress import on_first_interrupt
+
+    def leave(*_: object) -> None:
+        line = f"\nStopped at once. `p2pgan {command} --resume RUN` continues from the last save.\n"
+        with suppress(OSError):  # the escape shows the cursor, which the bar has hidden
+            os.write(2, ("\x1b[?25h" * sys.stderr.isatty() + line).encode())
+        os._exit(EXIT_INTERRUPTED)
+
+    def arm() -> None:
+        if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+            signal.signal(signal.SIGINT, leave)
+
+    token = on_first_interrupt.set(arm)
+    try:
+        yield
+    finally:
+        on_first_interrupt.reset(token)
+
+
+def exit_unless_well(summary: Mapping[str, Any], command: str, run: Path, *, is_told: bool) -> None:
+    """Exits with 130 after an interrupt, and with 1 if a generator has diverged.
+
+    Args:
+        is_told: whether to print the command that resumes an interrupted run.
+    """
+    if summary["interrupted"]:
+        if is_told:
+            say(f"continue with: p2pgan {command} --resume {shell_word(run)}")
+        raise typer.Exit(EXIT_INTERRUPTED)
+    if "diverged" in summary.get("unusable", {}).values():
+        raise typer.Exit(1)
