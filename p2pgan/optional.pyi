@@ -9,6 +9,7 @@ from p2pgan.daemon import http as health
 # File readers
 from p2pgan.data.benchmarks import catalog as catalog
 from p2pgan.data.benchmarks import read as benchmarks
+from p2pgan.data.images import _rules as image_rules
 from p2pgan.data.images import archive as archives
 from p2pgan.data.images import cache as image_cache
 from p2pgan.data.images import decode as decoding
@@ -109,6 +110,7 @@ __all__ = [
     "folders",
     "health",
     "image_cache",
+    "image_rules",
     "judges",
     "last_step",
     "last_step_lockstep",

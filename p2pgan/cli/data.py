@@ -1,8 +1,8 @@
-"""`p2pgan data`: which data sets are there, fetching them, and how they would be cut."""
+"""`p2pgan data`: listing and fetching data sets, and showing how they are read and cut."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -10,9 +10,20 @@ import typer
 
 from p2pgan.cli.completion import values_of
 from p2pgan.cli.group import group
-from p2pgan.cli.options import PARTITION_HELP, ForceOption, JsonOption, check_free, data_dir
+from p2pgan.cli.options import (
+    PARTITION_HELP,
+    RUN_OPTIONS,
+    ForceOption,
+    JsonOption,
+    Sources,
+    _images_path,
+    check_free,
+    data_dir,
+    with_sources,
+)
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.errors import DataError
+from p2pgan.text.escaping import printable
 
 if TYPE_CHECKING:
     from rich.progress import TaskID
@@ -22,9 +33,47 @@ if TYPE_CHECKING:
     from p2pgan.data.partition import Shard
     from p2pgan.data.types import Indices
 
-app = group("List, download and partition data sets.")
+app = group("Check your images; list, download and partition data sets.")
 
 Json = JsonOption
+
+
+@app.command()
+@with_sources(*RUN_OPTIONS.keys() - {"labels", "model"})
+def check(
+    sources: Sources,
+    path: Annotated[
+        Path,
+        typer.Argument(metavar="PATH", parser=_images_path, help="A folder, archive or array."),
+    ],
+    *,
+    size: Annotated[
+        int | None,
+        typer.Option(metavar="PIXELS", help="Side of the images.  [default: theirs, up to 128]"),
+    ] = None,
+    out: Annotated[
+        Path | None, typer.Option(help="The contact sheet.  [default: contact-sheet.png]")
+    ] = None,
+    as_json: Json = False,
+    force: ForceOption = False,
+) -> None:
+    """Show your images as `train` would read them, with counts and warnings.
+
+    Example: p2pgan data check ./scans --labels findings.csv
+    """
+    from p2pgan.data.images.tree import CONTACT_SHEET
+    from p2pgan.data.picture import check_suffix
+    from p2pgan.library._checking import checked, report_lines
+
+    if out is not None:
+        check_suffix(out)
+        check_free(out, DataError, force=force)
+    sources = replace(sources, options={**sources.options, "size": size})
+    report = checked(sources, path, out or Path(CONTACT_SHEET), lambda line: say(printable(line)))
+    if as_json:
+        print_json(report)
+    else:
+        typer.echo("\n".join(map(printable, report_lines(report))))
 
 
 @app.command("list")
@@ -99,10 +148,11 @@ def partition(
 
     Example: p2pgan data partition --dataset mnist --partition by-class --nodes 10
     """
+    from p2pgan.config.run import RunConfig
     from p2pgan.data import partition as cuts
-    from p2pgan.data.datasets import SITES, kind_of, load
-    from p2pgan.data.folder import ReadOptions
+    from p2pgan.data.datasets import SITES, kind_of
     from p2pgan.data.picture import check_suffix, draw_shards
+    from p2pgan.run.images import shared_images
     from p2pgan.seeds import EVERYONE, stream
 
     if out is not None:
@@ -111,12 +161,10 @@ def partition(
     if kind_of(dataset) == SITES:
         names, data, shards = _of_sites(dataset)
     else:
-        reading = ReadOptions(say=say)
-        data = load(dataset, data_dir(), image_shape=(1, 32, 32), seed=seed, reading=reading)
+        config = RunConfig(dataset=dataset, seed=seed, partition=spec)
+        data = shared_images(config, (1, 32, 32), data_dir(), say).dataset
         shards = cuts.partition(spec, data.labels, nodes, stream(seed, EVERYONE, "partition"))
         names = [str(node) for node in range(nodes)]
-    if data.note:
-        say(f"data: {data.note}")
     described = cuts.describe(shards, data.labels, data.classes, names)
     if batch_size is not None:
         cuts.check_shards(shards, batch_size, [shard.node for shard in described])

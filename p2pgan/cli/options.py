@@ -15,6 +15,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 from p2pgan.cli.completion import assignments, values, values_of
+from p2pgan.library.paths import absolute
 from p2pgan.library.paths import check_free as check_free
 from p2pgan.library.paths import data_dir as data_dir
 from p2pgan.library.sources import ENVIRONMENT_PREFIX as ENVIRONMENT_PREFIX
@@ -28,6 +29,12 @@ def _option(kind: Any, help: str, *names: str, default: str = "") -> Any:
     """An option that may be left out; `default` says what the configuration then holds."""
     ending = f"  [default: {default}]" if default else ""
     return Annotated[kind | None, typer.Option(*names, help=help + ending)]
+
+
+def _images_path(text: str) -> Path:
+    """Parses a path. It refuses an empty one, which `Path` would take for the working directory."""
+    absolute(text)
+    return Path(text)
 
 
 def _named(key: str, help: str, default: str) -> Any:
@@ -52,6 +59,7 @@ RUN_OPTIONS: dict[str, Any] = {
     "dataset": _named(
         "dataset", "{}, folder:PATH (any images), or sites:PATH (a subfolder per node).", "digits"
     ),
+    "labels": _option(str, "A table of your images' classes and patients, such as a CSV file."),
     "partition": _named("partition", PARTITION_HELP, "iid"),
     "model": _named("model", "{}, or your own as FILE.py:NAME.", "by the data set"),
     "start_from": _option(str, "Start all nodes from this checkpoint.", "--from"),
@@ -74,7 +82,7 @@ RUN_OPTIONS: dict[str, Any] = {
         default="auto",
     ),
 }
-"""Options named as the configuration's keys."""
+"""Options named as the configuration's keys; `labels` is `site.labels`."""
 
 CONFIG_OPTION = _option(Path, "A TOML file of settings.", "--config")
 SET_OPTION = Annotated[
@@ -91,6 +99,7 @@ DataOption = Annotated[
     list[Path] | None,
     typer.Option(
         metavar="PATH",
+        parser=_images_path,
         help="Your own images. One path is cut into shards; repeat it for a site each.",
     ),
 ]
@@ -139,6 +148,9 @@ def _with_sources(options: Mapping[str, Any], command: Callable[..., None]) -> C
     @functools.wraps(command)
     def wrapped(**arguments: Any) -> None:
         given = {key: arguments.pop(key) for key in options}
+        if (labels := given.pop("labels", None)) is not None:
+            is_here = absolute(labels).is_file()  # else it is looked for among each site's images
+            given["site"] = {"labels": str(absolute(labels)) if is_here else labels}
         file, assigned = arguments.pop("config"), arguments.pop("set")
         command(Sources(given, file, assigned or [], os.environ), **arguments)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pgan.cli.completion import values_of
-from p2pgan.cli.options import ForceOption, JsonOption
+from p2pgan.cli.options import ForceOption, JsonOption, _images_path
 from p2pgan.cli.runs import run_argument
 from p2pgan.cli.terminal import print_json, say
 from p2pgan.config.training import SAMPLES_MAX
@@ -208,7 +208,7 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
     from p2pgan.gan.sampler import even_shares, lacks_text, unknown_classes
-    from p2pgan.run.results.export import shares, write_folder
+    from p2pgan.run.results.export import folder_names, shares, write_folder
 
     console = Console(stderr=True)
     columns = (BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
@@ -226,6 +226,9 @@ def _write_folder(sampler: "Sampler", count: int, label: int | None, out: Path) 
             say(printable(lacks_text(sampler.class_names, lacking)))
             wanted = dict(zip(known, even_shares(count, len(known)), strict=True))
         write_folder(sampler, wanted, out, lambda more: bar.advance(task, more))
+    for name, folder in zip(sampler.class_names, folder_names(sampler.class_names), strict=True):
+        if name != folder and (out / folder).is_dir():
+            say(printable(f"the class `{name}` is in the folder `{folder}`"))
 
 
 def score(
@@ -322,7 +325,9 @@ def export(
     data: Annotated[
         Path | None,
         typer.Option(
-            help="The node's own images, to look for copies of them.  [default: as in the run]"
+            metavar="PATH",
+            parser=_images_path,
+            help="The node's own images, to look for copies of them.  [default: as in the run]",
         ),
     ] = None,
     model: ModelOption = None,

@@ -33,7 +33,7 @@ Scores = Annotated[
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"seed", "device", "start_from"})
+@with_sources(*RUN_OPTIONS.keys() - {"seed", "device", "start_from", "labels"})
 def new(
     sources: Sources,
     path: Folder,
@@ -104,7 +104,7 @@ def invite(
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"device"})
+@with_sources(*RUN_OPTIONS.keys() - {"device", "labels"})
 def join(
     sources: Sources,
     path: Folder,

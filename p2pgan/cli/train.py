@@ -13,12 +13,13 @@ from p2pgan.cli.options import (
     NewRunOption,
     Sources,
     TrackOption,
+    _images_path,
     with_sources,
 )
 from p2pgan.cli.runs import run_option
 from p2pgan.text.escaping import printable, shell_word
 
-_OFFERED = {"seed", "device", "start_from"}
+_OFFERED = {"seed", "device", "start_from", "labels"}
 """The shared options that it has; `--set` reaches all other settings."""
 
 
@@ -27,7 +28,11 @@ def train(
     sources: Sources,
     paths: Annotated[
         list[Path] | None,
-        typer.Argument(metavar="PATH", help="Each site's images: a folder, archive or array."),
+        typer.Argument(
+            metavar="PATH",
+            parser=_images_path,
+            help="Each site's images: a folder, archive or array.",
+        ),
     ] = None,
     *,
     minutes: Annotated[float | None, typer.Option(help="Time by the clock.  [default: 10]")] = None,

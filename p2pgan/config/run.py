@@ -84,7 +84,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
     revision: Annotated[int, between(1, 3), LOCAL] = 3
     """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
-    records. Runs stored with 2 keep their shorter last step."""
+    records. Runs stored with 2 keep their shorter last step and their way of reading images."""
     train: TrainConfig = TrainConfig()
     exchange: ExchangeConfig = ExchangeConfig()
     swap: SwapConfig = SwapConfig()
@@ -108,6 +108,7 @@ class RunConfig(Table, frozen=True, kw_only=True):
     attack: AttackConfig = AttackConfig()
 
     def _check(self) -> None:
+        check(self.data != "", "data", "the path of images, not an empty one", self.data)
         names = "names that differ, none of them empty"
         is_list = "" not in self.classes and len({*self.classes}) == len(self.classes)
         check(is_list, "classes", names, ", ".join(self.classes))

@@ -158,6 +158,9 @@ def without_places(config: RunConfig) -> RunConfig:
         config = msgspec.structs.replace(config, start_from=Path(config.start_from).name)
     if config.dataset != "own":
         return config
+    if config.site.labels:
+        site = msgspec.structs.replace(config.site, labels=Path(config.site.labels).name)
+        config = msgspec.structs.replace(config, site=site)
     names = {key: Path(getattr(config, key)).name for key in ("keys", "overlay")}
     return msgspec.structs.replace(config, data=None, **names)
 
@@ -275,7 +278,11 @@ def read_settings(path: Path) -> dict[str, Any]:
         ConfigError: if the file cannot be read or is not TOML.
     """
     tables = read_tables(path)
-    return tables if tables.pop(RUN_TABLE, None) is None else as_continued(tables)
+    if tables.pop(RUN_TABLE, None) is None:
+        return tables
+    if str(tables.get("dataset")).startswith("folder:"):  # 0.1.0 has another split
+        tables.setdefault("revision", 2)
+    return as_continued(tables)
 
 
 def to_toml(config: RunConfig, **extra: Any) -> str:

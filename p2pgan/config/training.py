@@ -23,21 +23,39 @@ TOGETHER = ("none", "folder", "name:SEPARATOR")
 
 
 class SiteConfig(Table, frozen=True, kw_only=True):
-    """A node's own images (`data`, or a subfolder of `sites:PATH`)."""
+    """How your own images are read: `data`, `folder:PATH`, or a subfolder of `sites:PATH`."""
 
-    together: str = "none"
-    """Images, such as a patient's, never split between training and tests. `folder`: a subfolder of
-    a class; `name:SEPARATOR`: file names equal up to the separator, as in `name:_`; or `none`."""
+    together: str = "auto"
+    """Images, such as a patient's, never split between training and tests. `patient`: as tables,
+    names or scans say; `auto`: the same where they do, without privacy; `folder`: a subfolder of a
+    class; `name:SEPARATOR`: file names equal up to the separator, as in `name:_`; or `none`."""
+    labels: str | None = None
+    """A table of classes and patients (`--labels`). `None`: `metadata.csv`, `labels.csv` or
+    `dataset.json` among the images."""
+    label_column: str | None = None
+    """The table's column of classes. `None`: the one with a usual name, such as `label`."""
+    patient_column: str | None = None
+    """The table's column of patients. `None`: the one with a usual name, such as `patient_id`."""
+    fit: Literal["crop", "pad"] = "crop"
+    """For images that are not square: `crop` takes the middle, and `pad` adds black."""
+    keep_masks: bool = False
+    """Train on files that are named as masks and look like masks."""
     test_share: Annotated[float, INSIDE_ONE] = 0.1
     """Share of images held out for scores."""
     share_classes: bool = False
     """Log class names and counts, for the log's readers to see, even of private images (`data`, or
     differential privacy)."""
 
+    @property
+    def _names_groups(self) -> bool:
+        """Whether the user has said what a patient is, whom privacy then protects."""
+        return self.together not in ("none", "auto")
+
     def _check(self) -> None:
         kind, _, separator = self.together.partition(":")
-        is_known = self.together in ("none", "folder") or (kind == "name" and bool(separator))
-        expected = "`none`, `folder` or `name:SEPARATOR`, such as `name:_`"
+        is_known = self.together in ("auto", "none", "patient", "folder")
+        is_known = is_known or (kind == "name" and bool(separator))
+        expected = "`auto`, `none`, `patient`, `folder` or `name:SEPARATOR`, such as `name:_`"
         check(is_known, "site.together", expected, self.together)
 
 

@@ -245,14 +245,16 @@ def _folder(
         raise optional.benchmarks.MissingDataError(
             expected="a folder of images", got="no such folder", at=str(place)
         )
+    note = ""
+    if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
+        note = "the folder in the working directory, not the one among the data sets"
+    if wanted := reading.wanted:
+        own = optional.own_images.read_own(place, wanted, store=reading.store, say=reading.say)
+        return replace(own.dataset, name=FOLDER, note=note, class_names=own.classes)
     found = optional.folders.read_folder(
         place, shape, stream(seed, EVERYONE, "test-images"), reading
     )
-    cut = found.test_images
-    note = found.note
-    if not Path(path).is_absolute() and Path(path).exists() and (data_dir / path).exists():
-        taken = "the folder in the working directory, not the one among the data sets"
-        note = "; ".join(filter(None, [taken, note]))
+    cut, note = found.test_images, "; ".join(filter(None, [note, found.note]))
     return Dataset(
         name=FOLDER,
         images=found.images[cut:],

@@ -1,6 +1,6 @@
-"""`folder:PATH`: a folder of images as one data set, with a seeded test split.
+"""`folder:PATH` as stored runs of revisions 1 and 2 read it, with a seeded test split.
 
-All images are held in memory as bytes, 49 KB each at 128 x 128 pixels in colour.
+New runs read it as a node's own images (`p2pgan.data.own`).
 """
 
 import math
@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 
+from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.cache import forget_withdrawn, shape_name
 from p2pgan.data.images.decode import MODES as MODES
 from p2pgan.data.images.decode import SUFFIXES as SUFFIXES
@@ -17,11 +18,13 @@ from p2pgan.data.images.sources import (
     IMAGES_MIN,
     TEST_MIN,
     Arrays,
+    _described,
     images_at,
     kept_folder,
     labelled,
 )
 from p2pgan.data.images.tree import ImageTree, classified
+from p2pgan.data.own import ImageSpec
 from p2pgan.data.types import ImagesU8, Labels, Say
 from p2pgan.errors import DataError
 from p2pgan.files import natural
@@ -58,6 +61,8 @@ class ReadOptions:
     """The cache folder shared by nodes and runs; `None`: no cache."""
     say: Say = silent
     """Receives progress lines."""
+    wanted: ImageSpec | None = None
+    """If given, `load` reads and splits the folder as a node's own images."""
 
 
 AS_IT_IS = ReadOptions()
@@ -118,10 +123,13 @@ def read_folder(
 
 
 def class_names(path: Path) -> list[str]:
-    """The classes that `read_folder` would find, without decoding images; empty for arrays."""
+    """The classes that a run would find, without decoding images; empty for arrays."""
     source = images_at(path)
-    files = () if isinstance(source, Arrays) else classified(source, _flat(source)).files
-    return sorted({file.label for file in files} - {""})
+    if isinstance(source, Arrays):
+        return []
+    if RULES.get().is_old:
+        return sorted(classified(source, _flat(source)).names)
+    return list(_described(source, (), []).names)
 
 
 def _fitted(tree: ImageTree, shape: tuple[int, int, int], reading: ReadOptions) -> FittedImages:

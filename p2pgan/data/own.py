@@ -5,6 +5,7 @@ terminal.
 """
 
 import hashlib
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -18,6 +19,7 @@ import numpy.typing as npt
 
 from p2pgan.data.datasets import OWN, Dataset
 from p2pgan.data.examples import Examples, digests, read_examples
+from p2pgan.data.images._rules import RULES, unless_unused
 from p2pgan.data.images.archive import archive_of, archive_stem
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart
@@ -25,9 +27,12 @@ from p2pgan.data.images.cache import forget_withdrawn, private, shape_name
 from p2pgan.data.images.decode import APART, SUFFIXES
 from p2pgan.data.images.fitting import FittedImages, fitted, fitted_arrays, tests_first
 from p2pgan.data.images.sources import (
+    _ID,
     IMAGES_MIN,
     TEST_MIN,
     Arrays,
+    _are_ids,
+    _described,
     images_at,
     kept_folder,
     labelled,
@@ -36,7 +41,6 @@ from p2pgan.data.images.tree import (
     DICOM,
     ImageEntry,
     ImageTree,
-    classified,
     is_hidden,
     plain,
     spellings,
@@ -138,6 +142,13 @@ DAMAGED_SHARE: Final = 0.05
 NAMED_MAX: Final = 10
 """Most damaged files, or classes, that a message lists."""
 
+_PATIENT: Final = re.compile(
+    r"(?<![a-z])(patient|person|subject|sub|case)[-_ ]?[0-9]+", re.IGNORECASE
+)
+"""A patient in the name of a file or folder."""
+
+_SCREEN: Final = re.compile(r"screen.?(shot|cap)|bildschirmfoto|capture d.écran", re.IGNORECASE)
+
 
 @dataclass(frozen=True, kw_only=True)
 class ImageSpec:
@@ -148,12 +159,14 @@ class ImageSpec:
     classes: tuple[str, ...] = ()
     """The run's class names, which labels index; empty: the folder's own."""
     together: str = "none"
-    """Which images are in one part: `none`, `folder` (those of a subfolder that is no class) or
-    `name:SEPARATOR` (those whose names are the same up to the first SEPARATOR)."""
+    """Which images are in one part, as `site.together` says it."""
     test_share: float = 0.1
     """Share of images, or of groups, held out for tests."""
     is_exact: bool = False
     """Whether arrays are `Examples` for a user's single network."""
+    is_shared: bool = False
+    """Whether other machines must find the same split, so that earlier starts do not count. The
+    caller prints the counts."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -163,6 +176,8 @@ class OwnImages:
     dataset: Dataset
     classes: tuple[str, ...]
     """Names of the classes, by label; empty if there are none."""
+    groups: Sequence[str] = ()
+    """The patient of each training image and then of each test image; empty where it is unknown."""
 
 
 class _Parts(msgspec.Struct):
@@ -190,13 +205,13 @@ def read_own(path: Path, wanted: ImageSpec, *, store: Path | None, say: Say) -> 
 
 def own_of_arrays(parts: Sequence[ArrayPart], wanted: ImageSpec, at: str, say: Say) -> OwnImages:
     """As `read_own` for images in memory, without a cache; `at` names them in errors."""
-    return _parted(at, _fitted_parts(at, parts, wanted), wanted, None, say)
+    return _parted(at, _fitted_parts(at, parts, wanted, say), wanted, None, say)
 
 
 def own_of_examples(examples: Examples, wanted: ImageSpec, at: str, say: Say) -> OwnImages:
     """Splits examples as images are. Whole numbers from 0 on, one for each, are labels."""
     x, y = examples.inputs, examples.targets
-    if wanted.together != "none":
+    if wanted.together not in ("none", "auto"):
         expected = "`none`, or a split of your own: `x_test` and `y_test`"
         raise DataError(expected=expected, got=f"`{wanted.together}`", at="site.together")
     is_test = np.arange(len(x)) >= len(x) - examples.tests
@@ -225,7 +240,9 @@ def _parted(
     names = wanted.classes or _sorted({file.label for file in found.files})
     places = {name: place for place, name in enumerate(names)}
     labels = np.array([places.get(file.label, 0) for file in found.files], dtype=np.int64)
-    is_test = _cut(found, wanted, None if kept is None else kept / "parts", say)
+    wanted, groups = _grouped(path, found, wanted, say)
+    ledger = None if kept is None or wanted.is_shared else kept / "parts"
+    is_test, remarks = _cut(found, wanted, groups, ledger, say), found.remarks
     cut = tests_first(found.pixels, is_test)
     if cut < TEST_MIN or cut == len(labels):
         raise _not_parted(path, len(labels) - cut, cut)
@@ -238,10 +255,58 @@ def _parted(
         classes=max(1, len(names)),
     )
     if wanted.together != "none":  # an image without a group is a group of its own
-        groups = [_group(one, wanted.together) or f"/{n}" for n, one in enumerate(found.files)]
-        dataset = replace(dataset, patients=np.unique(groups, return_inverse=True)[1][~is_test])
-    _say_found(dataset, names, found, say)
-    return OwnImages(dataset, names)
+        each = [group or f"/{n}" for n, group in enumerate(groups)]
+        dataset = replace(dataset, patients=np.unique(each, return_inverse=True)[1][~is_test])
+    if not wanted.is_shared:
+        _say_found(dataset, names, say)
+    for line in remarks:
+        say(line)
+    return OwnImages(dataset, names, [groups[n] for n in np.argsort(is_test, kind="stable")])
+
+
+def _grouped(
+    path: Path | str, found: FittedImages, wanted: ImageSpec, say: Say
+) -> tuple[ImageSpec, list[str]]:
+    """Returns each image's group, and `wanted` with `auto` resolved to `patient` or `none`."""
+    together = "none" if wanted.together == "auto" and RULES.get().is_old else wanted.together
+    if together not in ("auto", "patient"):
+        groups = [_group(file, together) for file in found.files]
+        labels = {file.label for file in found.files}
+        if together == "folder" and 1 < len({*groups}) < len(labels):
+            say(
+                f"warning: `site.together = folder` takes `{max(groups)}` for a patient; if the "
+                "topmost folders are the patients, list them in a table: `--labels FILE`"
+            )
+        return replace(wanted, together=together), groups
+    tags = found.patients or [""] * len(found.files)
+    ids = {tag for tag in tags if tag and not tag.startswith("file")}
+    if len(ids) == 1 and not APART.get():  # anonymised scans may all have one id
+        ids = set()
+    groups = [
+        file.patient or tag * (tag in ids) or _patient_in("/".join(file.stored)) or tag
+        for file, tag in zip(found.files, tags, strict=True)
+    ]
+    largest = max(Counter(filter(None, groups)).values(), default=0)
+    if together == "patient":
+        if not largest:
+            hint = "list them in a table, `--labels FILE`, or choose another `site.together`"
+            raise DataError(message="no image names its patient", at=str(path), hint=hint)
+    elif largest > 1 and APART.get():
+        say("warning: privacy protects single images; `site.together = patient` protects patients")
+    elif largest > 1 and len(groups) - largest < TEST_MIN:
+        say("warning: the images are of one patient or volume, which is on both sides of the split")
+    elif largest > 1:
+        say(f"the images of each of {len({*groups} - {''}):,} patients or volumes stay together")
+        together = "patient"
+    elif folder := next((f.others[0] for f in found.files if f.others and f.others[0]), ""):
+        say(f"if folders such as `{folder}` are patients, set `site.together = folder`")
+    if together == "auto":
+        return replace(wanted, together="none"), [""] * len(groups)
+    return replace(wanted, together=together), groups
+
+
+def _patient_in(path: str) -> str:
+    return found[0].casefold() if (found := _PATIENT.search(path)) else ""
 
 
 def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedImages:
@@ -250,18 +315,23 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
     if isinstance(tree, Arrays):
         if tree.passed_over_text:
             say(tree.passed_over_text)
+        for line in tree.parts[0].notes:
+            say(line)
         if wanted.together == "none" and any(part.groups for part in tree.parts):
             say('warning: its groups stay together only with `site.together = "folder"`')
-        return _fitted_parts(path, tree.parts, wanted)
+        return _fitted_parts(path, tree.parts, wanted, say)
     cache = None if kept is None else kept / shape_name(wanted.shape)
+    listed, notes = tree.files, list[str]()
     try:
-        tree = classified(tree, wanted.classes)
+        tree = _described(tree, wanted.classes, notes)
+        for line in (*notes, *_doubts(tree)):
+            say(line)
         if not tree.files:
             raise _too_few(path, 0, tree)
         found = fitted(tree, wanted.shape, cache, say)
     finally:
         if kept is not None:
-            forget_withdrawn(kept, {file.stored: file.stamp for file in tree.files})
+            forget_withdrawn(kept, {file.stored: file.stamp for file in listed})
     tree = replace(tree, passed_over=tree.passed_over + found.passed_over)
     if tree.passed_over:
         say(tree.passed_over_text)
@@ -271,15 +341,42 @@ def _read(path: Path, wanted: ImageSpec, kept: Path | None, say: Say) -> FittedI
     return found
 
 
-def _fitted_parts(path: Path | str, parts: Sequence[ArrayPart], wanted: ImageSpec) -> FittedImages:
+def _doubts(tree: ImageTree) -> list[str]:
+    """Returns warnings about what the names of files and folders suggest."""
+    lines = []
+    if screens := [name for file in tree.files if _SCREEN.search(name := plain(file.inside[-1]))]:
+        lines.append(
+            f"warning: {len(screens):,} files, such as `{screens[0]}`, are named as screen "
+            "captures, which may show a patient's name"
+        )
+    if _are_ids(tree):
+        some = f"subfolders such as `{tree.names[0]}` look like patients or storage"
+        if RULES.get().needs_labels:
+            lines.append(f"warning: {some}, but are taken as classes")
+        else:
+            lines.append(
+                f"{some}, and the run uses no classes; `site.together = folder` keeps each "
+                "whole, and `train.conditional = true` makes them classes"
+            )
+    return lines
+
+
+def _fitted_parts(
+    path: Path | str, parts: Sequence[ArrayPart], wanted: ImageSpec, say: Say
+) -> FittedImages:
     """Resizes arrays and maps their labels to the run's classes."""
-    if wanted.together != "none" and not all(part.groups for part in parts):
+    if wanted.together not in ("none", "auto") and not all(part.groups for part in parts):
         raise DataError(
             expected="an array `groups` that says which images stay together",
             got=f"none, and `{wanted.together}`",
             at=str(path),
         )
-    return fitted_arrays(labelled(parts, wanted.classes, path), wanted.shape)
+    named, notes = [replace(part, labels=()) for part in parts], list[str]()
+    with unless_unused(notes):
+        named = labelled(parts, wanted.classes, path)
+    for line in notes:
+        say(line)
+    return fitted_arrays(named, wanted.shape)
 
 
 def read_sites(
@@ -298,7 +395,8 @@ def read_sites(
     }
     if wanted.classes:
         return sites
-    spellings(path, sorted({name for own in sites.values() for name in own.classes}))
+    with unless_unused([]):
+        spellings(path, sorted({name for own in sites.values() for name in own.classes}))
     return with_all_classes(sites)
 
 
@@ -340,9 +438,10 @@ def site_places(path: Path) -> list[tuple[str, Path]]:
     return sorted(found, key=lambda each: natural(each[0]))
 
 
-def _cut(found: FittedImages, wanted: ImageSpec, ledger: Path | None, say: Say) -> np.ndarray:
+def _cut(
+    found: FittedImages, wanted: ImageSpec, groups: list[str], ledger: Path | None, say: Say
+) -> np.ndarray:
     """A mask of test images: the folder's own split if it has one, else by content."""
-    groups = [_group(file, wanted.together) for file in found.files]
     sizes = Counter(filter(None, groups))
     if wanted.together != "none" and max(sizes.values(), default=0) < 2:
         say(f"warning: `site.together = {wanted.together}` finds no images that belong together")
@@ -390,6 +489,10 @@ def _known(ledger: Path, wanted: ImageSpec, say: Say) -> dict[bytes, bool]:
 def _group(file: ImageEntry, together: str) -> str:
     """An image's group under `site.together`; empty for none."""
     if together == "folder":
+        rules = RULES.get()
+        is_top = not (rules.is_old or rules.needs_labels) and file.label in file.inside[:-1]
+        if is_top and _ID.fullmatch(file.label):
+            return file.label
         return plain(file.others[0]) if file.others else ""
     kind, _, separator = together.partition(":")
     if kind == "name" and separator:
@@ -422,7 +525,7 @@ def _check_damaged(path: Path, tree: ImageTree, found: FittedImages, say: Say) -
         )
 
 
-def _say_found(dataset: Dataset, names: Sequence[str], found: FittedImages, say: Say) -> None:
+def _say_found(dataset: Dataset, names: Sequence[str], say: Say) -> None:
     """Prints the counts by split and class, so that a misreading shows."""
     labels = np.concatenate([dataset.labels, dataset.test_labels])
     counts = np.bincount(labels, minlength=len(names))
@@ -432,8 +535,6 @@ def _say_found(dataset: Dataset, names: Sequence[str], found: FittedImages, say:
     train, tests = len(dataset.images), len(dataset.test_images)
     classes = f": {', '.join(listed)}" if names else ""
     say(f"{train:,} images to train on and {tests:,} for tests{classes}")
-    for line in found.remarks:
-        say(line)
 
 
 def _too_few(path: Path | str, count: int, tree: ImageTree | None = None) -> DataError:

@@ -86,7 +86,7 @@ def audit(evaluation: Evaluation, out: Path, *, shows_real: bool = False) -> dic
         "p2pgan": __version__,
         "images": {"training": len(data.images), "held_out": len(data.test_images)},
         "is_pooled": run.config.dataset != OWN and evaluation.data is None,
-        "has_patients": run.config.site.together != "none",
+        "has_patients": run.config.site._names_groups,
         "scorer": run.config.scorer,
         "quality": [*auditor.quality(run.class_names or data.class_names)],
         "worth": worth and {name: one._asdict() for name, one in worth.items()},

@@ -6,13 +6,16 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from p2pgan.errors import P2PGanError
+from p2pgan.errors import ConfigError, P2PGanError
 
 PathLike = str | os.PathLike[str]
 
 
 def absolute(path: PathLike) -> Path:
     """A path that means the same after the program has changed its working directory."""
+    if path == "":
+        hint = "a variable may be unset; write `.` for the working directory"
+        raise ConfigError(expected="a path", got="an empty one", at="data, or a PATH", hint=hint)
     return Path(path).expanduser().absolute()
 
 

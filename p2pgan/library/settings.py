@@ -202,11 +202,23 @@ class SamplesSettings(TypedDict, total=False):
 
 
 class SiteSettings(TypedDict, total=False):
-    """A node's own images (`data`, or a subfolder of `sites:PATH`)."""
+    """How your own images are read: `data`, `folder:PATH`, or a subfolder of `sites:PATH`."""
 
     together: str
-    """Images, such as a patient's, never split between training and tests. `folder`: a subfolder of
-    a class; `name:SEPARATOR`: file names equal up to the separator, as in `name:_`; or `none`."""
+    """Images, such as a patient's, never split between training and tests. `patient`: as tables,
+    names or scans say; `auto`: the same where they do, without privacy; `folder`: a subfolder of a
+    class; `name:SEPARATOR`: file names equal up to the separator, as in `name:_`; or `none`."""
+    labels: str | None
+    """A table of classes and patients (`--labels`). `None`: `metadata.csv`, `labels.csv` or
+    `dataset.json` among the images."""
+    label_column: str | None
+    """The table's column of classes. `None`: the one with a usual name, such as `label`."""
+    patient_column: str | None
+    """The table's column of patients. `None`: the one with a usual name, such as `patient_id`."""
+    fit: Literal["crop", "pad"]
+    """For images that are not square: `crop` takes the middle, and `pad` adds black."""
+    keep_masks: bool
+    """Train on files that are named as masks and look like masks."""
     test_share: float
     """Share of images held out for scores."""
     share_classes: bool
@@ -601,7 +613,7 @@ class Settings(TypedDict, total=False):
     `p2pgan config` shows them. `plain`: the listed defaults, those of 0.1.0."""
     revision: int
     """Leave it unset. Replays of 0.1.0 take 1: that version's `gossip-ind` draws, norm gate and
-    records. Runs stored with 2 keep their shorter last step."""
+    records. Runs stored with 2 keep their shorter last step and their way of reading images."""
     train: TrainSettings
     exchange: ExchangeSettings
     swap: SwapSettings

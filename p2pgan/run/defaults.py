@@ -48,7 +48,7 @@ from p2pgan.overlay.schedules import schedule_of
 from p2pgan.record.rundir import RunDirectory
 from p2pgan.run import compatibility
 from p2pgan.run.components import Clock
-from p2pgan.run.images import held_images
+from p2pgan.run.images import _reading, held_images
 from p2pgan.run.prepare import with_model
 from p2pgan.run.systems import System, system_of
 from p2pgan.types import NETS
@@ -305,7 +305,8 @@ def _resolved(value: Found, config: RunConfig, sites: list[Survey], data_dir: Pa
         sized = [(shape[0], config.size or shape[1], config.size or shape[2]) for shape in shapes]
         return fitting_model(sized) if sized else None
     if config.data is None and kind_of(config.dataset) == FOLDER:
-        return class_names(folder_at(config.dataset.partition(":")[2], data_dir))
+        with _reading(config):
+            return class_names(folder_at(config.dataset.partition(":")[2], data_dir))
     return list(DIGITS) if is_built_in(config) and not pair.classes else None
 
 
@@ -350,7 +351,8 @@ def _surveys(config: RunConfig, data_dir: Path) -> list[Survey]:
     else:
         places = [folder_at(path, data_dir)] if kind == FOLDER else []
     images = [place for place in places if not isinstance(place, Examples)]
-    return [found for place in images if (found := survey(place))]
+    with _reading(config):
+        return [found for place in images if (found := survey(place))]
 
 
 def _of_start(config: RunConfig) -> dict[str, Any]:

@@ -85,26 +85,38 @@ def has_secrets(config: RunConfig) -> bool:
 
 
 @contextmanager
-def _apart(config: RunConfig) -> Iterator[None]:
-    """While entered, a run with secrets reads each image without regard to the others."""
+def _reading(config: RunConfig) -> Iterator[None]:
+    """While entered, images are read by the run's rules: with secrets, each without the others."""
+    site, rules = config.site, optional.image_rules
+    is_held = optional.memory.is_held(config.data or config.dataset.removeprefix(f"{SITES}:"))
+    asked = (config.classes, site.labels, site.label_column, site.patient_column)
+    is_blind = config.partition.partition(":")[0] in ("iid", "quantity")
+    chosen = rules.Rules(
+        fit=site.fit,
+        keep_masks=site.keep_masks,
+        labels=site.labels,
+        label_column=site.label_column,
+        patient_column=site.patient_column,
+        needs_labels=config.uses_labels or any(asked) or not is_blind,
+        is_old=config.revision < 3,
+        scratch=None if is_held else optional.image_cache.usual_store(),
+    )
     with ExitStack() as stack:
+        stack.callback(rules.RULES.reset, rules.RULES.set(chosen))
         if has_secrets(config):
             stack.callback(optional.decoding.APART.reset, optional.decoding.APART.set(True))
-        yield
+        try:
+            yield
+        except MemoryError as error:
+            message = f"the images need more memory than there is. {error}".strip(" .")
+            hint = "take fewer or smaller images, or give the process more memory"
+            raise DataError(message=message, at="the images", hint=hint) from None
 
 
 def drawn_by_content(images: np.ndarray, purpose: bytes) -> np.ndarray:
     """Returns a number in [0, 1) for each image, which no other image changes."""
     digests = (hashlib.blake2b(one.tobytes(), digest_size=6, key=purpose) for one in images)
     return np.array([int.from_bytes(one.digest()) / 2**48 for one in digests])
-
-
-def _split_by_content(data: Dataset, share: float) -> Dataset:
-    images = np.concatenate([data.images, data.test_images])
-    labels = np.concatenate([data.labels, data.test_labels])
-    held = drawn_by_content(images, b"test") < share
-    data = replace(data, test_images=images[held], test_labels=labels[held])
-    return replace(data, images=images[~held], labels=labels[~held])
 
 
 def held_images(config: RunConfig) -> "optional.memory.MemoryImages | None":
@@ -128,7 +140,8 @@ def shared_images(
     classes: tuple[str, ...] = ()
     wanted, (kind, _, path) = _wanted(config, shape), config.dataset.partition(":")
     if optional.memory.is_held(config.dataset):
-        found = _one_held(config, optional.memory.held(config.dataset), wanted, unheard)
+        with _reading(config):
+            found = _one_held(config, optional.memory.held(config.dataset), wanted, unheard)
         whole, classes = replace(found.whole, name=MEMORY), found.classes
     elif (
         wanted.is_exact
@@ -140,9 +153,12 @@ def shared_images(
         )
     else:
         reading = optional.folders.ReadOptions(
-            classes=config.classes, store=optional.image_cache.usual_store(), say=say
+            classes=config.classes,
+            store=optional.image_cache.usual_store(),
+            say=say,
+            wanted=replace(wanted, is_shared=True) if config.revision > 2 else None,
         )
-        with _apart(config):
+        with _reading(config):
             whole = load(
                 config.dataset,
                 data_dir,
@@ -150,8 +166,6 @@ def shared_images(
                 seed=config.seed,
                 reading=reading,
             )
-        if has_secrets(config):
-            whole = _split_by_content(whole, config.site.test_share)
     if whole.note:
         say(f"data: {whole.note}")
     dataset = whole
@@ -211,7 +225,7 @@ def own_images(config: RunConfig, shape: tuple[int, int, int], say: Say) -> RunI
         DataError: if they cannot be read.
     """
     check_apart(config)
-    with _apart(config):
+    with _reading(config):
         return _read_own(config, _wanted(config, shape), say)
 
 
@@ -278,10 +292,10 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
     if len(forms) > 1 or len({d.targets is None for d in data}) > 1:
         got = " and ".join(sorted(forms))
         raise DataError(expected="inputs and targets of one kind at all nodes", got=got, at="data")
-    images, labels = (np.concatenate([getattr(d, part) for d in data]) for part in _TRAINING)
-    tests, test_labels = (np.concatenate([getattr(d, part) for d in data]) for part in _TESTS)
+    images, labels = (_stacked([getattr(d, part) for d in data]) for part in _TRAINING)
+    tests, test_labels = (_stacked([getattr(d, part) for d in data]) for part in _TESTS)
     whole = Dataset(SITES, images, labels, tests, test_labels, classes=max(1, len(classes)))
-    if data[0].patients is not None:
+    if any(d.patients is not None for d in data):
         each = [d.patients_of(np.arange(len(d.images))) * len(data) + n for n, d in enumerate(data)]
         whole = replace(whole, patients=np.concatenate(each))
     if data[0].targets is not None:
@@ -295,6 +309,15 @@ def _joined(config: RunConfig, sites: "Mapping[str, optional.own_images.OwnImage
         places[node] = np.arange(begin, end), np.arange(test_begin, test_end)
         begin, test_begin = end, test_end
     return RunImages(whole, whole, classes, places)
+
+
+def _stacked(parts: list[np.ndarray]) -> np.ndarray:
+    """Joins arrays; many images stay on the disk."""
+    if len(parts) == 1:
+        return parts[0]
+    shape = (sum(map(len, parts)), *parts[0].shape[1:])
+    room = optional.image_rules.room_for(shape) if parts[0].dtype == np.uint8 else None
+    return np.concatenate(parts, out=room)
 
 
 _TRAINING = ("images", "labels")
@@ -402,6 +425,7 @@ def check_small(config: RunConfig, shards: Mapping[str, Indices], say: Say) -> N
 def _check_classes(config: RunConfig, own: "optional.own_images.OwnImages") -> None:
     if config.train.conditional and not own.classes:
         labels = "`data=(images, labels)`" if held_images(config) else "a subfolder for each class"
+        labels += "" if held_images(config) else " or a table of labels"
         raise ConfigError(
             expected=f"{labels}, with `train.conditional=true`",
             got="images without classes",

@@ -271,7 +271,11 @@ def _from_shared(config: RunConfig, chosen: Algorithm, data_dir: Path, say: Say)
     rng = stream(config.seed, EVERYONE, "partition")
     shards = partition(system_of(config).partition, images.dataset.labels, len(overlay.nodes), rng)
     if has_secrets(config):
-        is_plain = (config.partition, config.images, config.site.together) == ("iid", None, "none")
+        is_plain = (config.partition, config.images, config.site._names_groups) == (
+            "iid",
+            None,
+            False,
+        )
         hint = "with privacy, give each site a folder of its own: `--dataset sites:PATH`"
         if not is_plain:
             message = "`partition`, `images` and `site.together` would let one image move others"

@@ -155,7 +155,8 @@ class Scoring:
         if node not in self.tests or self.has_all_sites:
             return self.reference
         if node not in self._test_references:
-            own = self.dataset.test_images[self.tests[node]]
+            places = self.tests[node]  # a site's are adjacent, so they need no copy
+            own = self.dataset.test_images[places[0] : places[-1] + 1]
             self._test_references[node] = self._reference(own)
         return self._test_references[node]
 
@@ -217,8 +218,8 @@ class Scoring:
         The generator is another node's: one that has seen the shard would be favoured.
         """
         rng = stream(self._seed, voter, "judgement")
-        shard = self.dataset.images[self.shards[voter]]
-        chosen = _choose(shard, JUDGED_IMAGES, rng)  # every time: the latents come after it
+        # This draws every time, because the latents come after it.
+        chosen = _choose(self.dataset.images, JUDGED_IMAGES, rng, self.shards[voter])
         if voter not in self._shard_references:
             self._shard_references[voter] = reference(self.scorer, chosen)
         images_KCHW = self._generated(vector_P, self._samples, rng)
@@ -229,7 +230,7 @@ class Scoring:
     def merit(self, net: Net, vector_P: Tensor, own: Mapping[Net, Tensor], node: str) -> float:
         """See `RunPlan.merit`."""
         rng = stream(self._seed, node, "merits")
-        chosen = _choose(self.dataset.images[self.shards[node]], merit.IMAGES, rng)
+        chosen = _choose(self.dataset.images, merit.IMAGES, rng, self.shards[node])
         if net == "D":
             tried = torch.cat([chosen, self._generated(own["G"], len(chosen), rng)])
             projection = self.plan.config.train.projection
@@ -324,13 +325,15 @@ def sample_noise(seed: int) -> np.random.Generator:
     return stream(seed, EVERYONE, "saved-samples")
 
 
-def _choose(images_u8: np.ndarray, count: int, rng: np.random.Generator) -> Tensor:
-    """`count` images without repetition (all, if there are fewer), as floats.
+def _choose(
+    images_u8: np.ndarray, count: int, rng: np.random.Generator, among: np.ndarray | None = None
+) -> Tensor:
+    """`count` images without repetition (all, if there are fewer), as floats; `among` limits them.
 
     They stay in the order drawn, so that any first part of them is a fair sample:
     the first half of MNIST's test images is cleaner than the second.
     """
-    chosen = rng.permutation(len(images_u8))[:count]
+    chosen = rng.permutation(len(images_u8) if among is None else among)[:count]
     return torch.from_numpy(to_float(images_u8[chosen]))
 
 

@@ -9,13 +9,14 @@ import zipfile
 import zlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
 
+from p2pgan.data.images._rules import RULES, room_for, unless_unused
 from p2pgan.data.images.decode import APART, WHITES
 from p2pgan.data.images.tree import TESTS, TRAINING
 from p2pgan.data.types import ImagesU8
@@ -48,6 +49,8 @@ class ArrayPart:
     """The group of each image, such as its patient; empty without groups."""
     is_test: bool | None = None
     """`None` if the file defines no split."""
+    notes: Sequence[str] = ()
+    """Warnings about the file."""
 
 
 @dataclass(frozen=True)
@@ -96,29 +99,35 @@ def read_arrays(path: Path) -> tuple[list[ArrayPart], Counter[str]]:
     classes = beside("", CLASSES)
     ordered = {name: channels_first(arrays[name], f"`{name}` in {path}") for name in images}
     ends = {name: ends_of(array, f"`{name}` in {path}") for name, array in ordered.items()}
-    found = []
+    found, notes = [], list[str]()
     for name, part in zip(images, parts, strict=True):
         labels, groups = beside(part, LABELS), beside(part, GROUPS)
         count = len(arrays[name])
         # Parts with numbers of one type have one scale: a dark part stays darker.
         alike = [ends[other] for other in images if arrays[other].dtype == arrays[name].dtype]
         lowest, highest = float(np.min(alike)), float(np.max(alike))
+        named: Sequence[str] = ()
+        with unless_unused(notes):
+            named = label_names(arrays, labels, count, path, classes) if labels else ()
         found.append(
             ArrayPart(
                 images=as_bytes(ordered[name], lowest, highest, f"`{name}` in {path}"),
-                labels=label_names(arrays, labels, count, path, classes) if labels else (),
+                labels=named,
                 groups=label_names(arrays, groups, count, path) if groups else (),
                 is_test=part in TESTS if len(parts) > 1 else None,
             )
         )
     bare = [name for name, part in zip(images, found, strict=True) if not part.labels]
-    if 0 < len(bare) < len(found):
-        raise DataError(
-            expected="labels for all parts, or for none",
-            got=f"none for `{bare[0]}`",
-            at=str(path),
-            hint="add them, or leave that part out",
-        )
+    with unless_unused(notes):
+        if 0 < len(bare) < len(found):
+            raise DataError(
+                expected="labels for all parts, or for none",
+                got=f"none for `{bare[0]}`",
+                at=str(path),
+                hint="add them, or leave that part out",
+            )
+    if notes:
+        found = [replace(part, labels=(), notes=notes[:1]) for part in found]
     return found, Counter({f"`{name}`": 1 for name in arrays if name not in used})
 
 
@@ -126,6 +135,8 @@ def arrays_of(path: Path) -> dict[str, npt.NDArray[Any]]:
     """All arrays of a file by name, without unpickling."""
     try:
         if path.suffix.lower() == ".npy":
+            if RULES.get().scratch:  # the images are copied there, so the file may change later
+                return {"images": np.asarray(np.lib.format.open_memmap(path, mode="c"))}
             with path.open("rb") as file:
                 return {"images": np.lib.format.read_array(file, allow_pickle=False)}
         found = {}
@@ -181,9 +192,11 @@ def as_bytes(array: npt.NDArray[Any], lowest: float, highest: float, at: str) ->
     offset, white = range_of(lowest, highest, is_float=array.dtype.kind == "f", at=at)
     if array.dtype == np.uint8 and (white == WHITES[0] or APART.get()):
         return np.ascontiguousarray(array)
+    pixels = room_for(array.shape)
     if APART.get() and len(array) > 1 and array.dtype.kind != "f":
-        return np.concatenate([as_bytes(one, *ends_of(one, at), at) for one in array[:, None]])
-    pixels = np.empty(array.shape, dtype=np.uint8)
+        for one, into in zip(array[:, None], pixels[:, None], strict=True):
+            into[:] = as_bytes(one, *ends_of(one, at), at)
+        return pixels
     step = max(1, _AT_ONCE // array[0].size)
     for first in range(0, len(array), step):
         values = array[first : first + step].astype(np.float32)

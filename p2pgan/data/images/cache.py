@@ -17,6 +17,7 @@ import msgspec
 import numpy as np
 from platformdirs import user_cache_path
 
+from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.decode import DIGEST_BYTES
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
@@ -39,6 +40,8 @@ class PageEntry(msgspec.Struct, frozen=True, array_like=True):
     white: int
     is_negative: bool
     is_float: bool
+    notes: tuple[str, ...] = ()
+    patient: str = ""
 
 
 class FileEntry(msgspec.Struct, frozen=True, array_like=True):
@@ -180,9 +183,10 @@ def _entries(file: IO[bytes], image_bytes: int) -> dict[tuple[str, ...], tuple[F
 
 
 def shape_name(shape: tuple[int, int, int]) -> str:
-    """Name of the cache of images of a shape."""
+    """Name of the cache of images of a shape, as the present rules fit them."""
     assert math.prod(shape) > 0
-    return "x".join(map(str, shape)) + SUFFIX
+    rules = RULES.get()
+    return "x".join(map(str, shape)) + ("" if rules.is_old else f"-{rules.fit}") + SUFFIX
 
 
 def usual_store() -> Path:

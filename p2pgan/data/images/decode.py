@@ -2,10 +2,11 @@
 
 import hashlib
 import io
+import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -13,7 +14,8 @@ import numpy as np
 import numpy.typing as npt
 from PIL import Image, ImageOps
 
-from p2pgan.data.images import dicom
+from p2pgan.data.images import _nifti, dicom
+from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES
 from p2pgan.data.types import ImagesU8
 from p2pgan.errors import DataError
@@ -107,13 +109,21 @@ _DEEP: Final = ("I;16", "I;16B", "I;16L", "I;16N", "I", "F")
 
 _UNREADABLE: Final = (
     *(OSError, ValueError, SyntaxError, EOFError, Image.DecompressionBombError),
-    *(TypeError, LookupError, RuntimeError),
+    *(TypeError, LookupError, RuntimeError, struct.error, ArithmeticError),
 )
-"""What Pillow raises for a damaged file; the last three for later pages of TIFF, and for AVIF."""
+"""What Pillow raises for a damaged file; the second row for TIFF, AVIF and metadata."""
+
+_CT_OFFSET: Final = 2**15
+"""What is added to Hounsfield units to store them without a sign."""
+
+_CROP_KEEPS: Final = 0.74
+"""The owner is told of a crop that keeps less of an image; a square keeps 0.75 of a 4:3 photo."""
 
 _PHOTOMETRIC: Final = 262
 _WHITE_IS_ZERO: Final = 0
 """TIFF's tag for what a value means; Pillow minds it in images of 8 bits only."""
+
+_ORIENTATION: Final = 274
 
 _SUBFILE: Final = 254
 _NO_PAGE: Final = 0b101
@@ -131,6 +141,10 @@ class Page:
     is_negative: bool = False
     """Whether 0 is white in the file; `pixels` are not inverted yet."""
     is_float: bool = False
+    notes: tuple[str, ...] = ()
+    """Keys of what its owner is told about it."""
+    patient: str = ""
+    """The digest of its patient's id, or `file` and the digest of its volume; empty: neither."""
 
 
 @dataclass(frozen=True, eq=False, slots=True)
@@ -160,7 +174,7 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
     try:
         with path.open("rb") if content is None else io.BytesIO(content) as file:
             digest = hashlib.file_digest(file, "sha256").digest()[:DIGEST_BYTES]
-            return ImageFile(digest, _pages(file, shape))
+            return ImageFile(digest, _pages(path, file, shape, digest.hex()))
     except dicom.UnreadableError as error:
         got, hint = error.args
     except _UNREADABLE as error:
@@ -176,13 +190,11 @@ def read_image(path: Path, shape: tuple[int, int, int], content: bytes | None = 
 def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, int] | None:
     """`(C, H, W)` of a file's first image, or `None` if unreadable; grey in RGB has C = 1."""
     with (
-        suppress(dicom.UnreadableError, dicom.PassedOverError, *_UNREADABLE),
+        suppress(dicom.UnreadableError, dicom.PassedOverError, StopIteration, *_UNREADABLE),
         path.open("rb") if content is None else io.BytesIO(content) as file,
     ):
-        head = file.read(HEAD_BYTES)
-        file.seek(0)
-        if dicom.is_dicom(head):
-            values = next(iter(dicom.frames(file))).values
+        if (scans := _scans(path, file)) is not None:
+            values = next(scans).values
             return 3 if values.ndim == 3 else 1, values.shape[0], values.shape[1]
         with Image.open(file) as opened:
             width, height = opened.size
@@ -191,29 +203,79 @@ def native_shape(path: Path, content: bytes | None = None) -> tuple[int, int, in
     return None
 
 
-def _pages(file: IO[bytes], shape: tuple[int, int, int]) -> tuple[Page, ...]:
+def _scans(path: Path, file: IO[bytes]) -> Iterator[dicom.DicomFrame] | None:
+    """Returns the frames of a DICOM or NIfTI file; `None` for other formats."""
     file.seek(0)
+    if path.name.lower().endswith(_nifti.SUFFIXES):
+        return _nifti.slices(file.read())
     head = file.read(HEAD_BYTES)
     file.seek(0)
-    if dicom.is_dicom(head):
-        return tuple(
-            Page(fit(Image.fromarray(frame.values), shape))
-            if frame.values.dtype == np.uint8
-            else _deep_page(frame.values, shape, is_negative=frame.is_negative)
-            for frame in dicom.frames(file)
-        )
-    with Image.open(file) as opened:
-        return tuple(_page(frame, shape) for frame in _frames(opened))
+    return dicom.frames(file) if dicom.is_dicom(head) else None
+
+
+def _pages(path: Path, file: IO[bytes], shape: tuple[int, int, int], name: str) -> tuple[Page, ...]:
+    if (scans := _scans(path, file)) is None:
+        with Image.open(file) as opened:
+            return tuple(_page(frame, shape) for frame in _frames(opened))
+    pages = []
+    for frame in scans:
+        if frame.values.dtype == np.uint8:
+            page = _byte_page(Image.fromarray(frame.values), shape, frame.aspect)
+        else:
+            page = _deep_page(frame.values, shape, frame.aspect, is_negative=frame.is_negative)
+        pages.append(replace(page, notes=page.notes + frame.notes, patient=frame.patient))
+    if not pages:
+        raise dicom.PassedOverError("blank volumes")
+    return tuple(replace(p, patient=p.patient or f"file {name}" * (len(pages) > 1)) for p in pages)
 
 
 def fit(image: Image.Image, shape: tuple[int, int, int]) -> ImagesU8:
-    """An 8-bit image composited on white, cropped and resized, `[C, H, W]`."""
+    """An 8-bit image composited on white, cropped or padded, and resized, `[C, H, W]`."""
+    return _byte_page(image, shape).pixels
+
+
+def _byte_page(image: Image.Image, shape: tuple[int, int, int], aspect: float = 1) -> Page:
     channels, height, width = shape
+    notes: tuple[str, ...] = ()
     if image.has_transparency_data:
         image = image.convert("RGBA")
-        image = Image.alpha_composite(Image.new("RGBA", image.size, "white"), image)
-    resized = ImageOps.fit(image.convert(MODES[channels]), (width, height), _FILTER)
-    return np.asarray(resized, dtype=np.uint8).reshape(height, width, channels).transpose(2, 0, 1)
+        if RULES.get().is_old or _is_transparency(np.asarray(image)):
+            notes = ("transparent",) * (image.getchannel("A").getextrema() != (255, 255))
+            image = Image.alpha_composite(Image.new("RGBA", image.size, "white"), image)
+        else:
+            notes = ("fourth",)
+    image = image.convert(MODES[channels])
+    notes += ("mask",) * (len(image.getcolors(4) or ()) > 1)
+    resized, lost = _resized(image, (width, height), aspect, 0)
+    pixels = resized.reshape(height, width, channels).transpose(2, 0, 1)
+    return Page(pixels, notes=notes + lost)
+
+
+def _is_transparency(pixels_HW4: ImagesU8) -> bool:
+    """Whether the fourth channel is even or mostly opaque where it is set, or alone has a shape."""
+    shown = pixels_HW4[..., 3][pixels_HW4[..., 3] > 0]
+    if shown.size and (2 * (shown >= 250).sum() >= shown.size or not np.ptp(shown)):
+        return True
+    return not np.ptp(pixels_HW4[..., :3], axis=(0, 1)).any()
+
+
+def _resized(
+    image: Image.Image, size: tuple[int, int], aspect: float, black: int
+) -> tuple[npt.NDArray[Any], tuple[str, ...]]:
+    """Makes the pixels square, then crops or pads. The note says if cropping loses much."""
+    if 0.05 <= aspect <= 20 and abs(aspect - 1) > 0.01 and not RULES.get().is_old:
+        sides = image.width * max(1, 1 / aspect), image.height * max(1, aspect)
+        image = image.resize((round(sides[0]), round(sides[1])), _FILTER)
+    ratio = image.width * size[1] / (image.height * size[0])
+    if RULES.get().fit == "crop":
+        lost = ("cropped",) * (min(ratio, 1 / ratio) < _CROP_KEEPS)
+        return np.asarray(ImageOps.fit(image, size, _FILTER)), lost
+    inner = max(1, round(size[0] * min(1, ratio))), max(1, round(size[1] / max(1, ratio)))
+    padded = Image.new(image.mode, size, black)
+    padded.paste(
+        image.resize(inner, _FILTER), ((size[0] - inner[0]) // 2, (size[1] - inner[1]) // 2)
+    )
+    return np.asarray(padded), ()
 
 
 _FILTER: Final = Image.Resampling.LANCZOS
@@ -233,20 +295,40 @@ def _page(frame: Image.Image, shape: tuple[int, int, int]) -> Page:
     # Of a JPEG file, no more pixels are decoded than resizing can use.
     frame.draft(MODES[channels], (2 * max(height, width),) * 2)
     is_negative = _tag(frame, _PHOTOMETRIC, 1) == _WHITE_IS_ZERO
-    ImageOps.exif_transpose(frame, in_place=True)
+    aspect = 1.0
+    with suppress(*_UNREADABLE):
+        across, down = map(float, frame.info.get("dpi") or frame.info["aspect"])
+        aspect = across / down
+        aspect **= -1 if frame.getexif().get(_ORIENTATION) in (5, 6, 7, 8) else 1
+    frame.load()
+    # Pillow turns the image first, and may then fail to write odd tags back.
+    with suppress(*() if RULES.get().is_old else _UNREADABLE):
+        ImageOps.exif_transpose(frame, in_place=True)
     if frame.mode not in _DEEP:
-        return Page(fit(frame, shape))
-    return _deep_page(np.asarray(frame), shape, is_negative=is_negative)
+        return _byte_page(frame, shape, aspect)
+    return _deep_page(np.asarray(frame), shape, aspect, is_negative=is_negative)
 
 
-def _deep_page(greys: npt.NDArray[Any], shape: tuple[int, int, int], *, is_negative: bool) -> Page:
+def _deep_page(
+    greys: npt.NDArray[Any], shape: tuple[int, int, int], aspect: float, *, is_negative: bool
+) -> Page:
     _, height, width = shape
     values, is_float = greys.astype(np.float32), greys.dtype.kind == "f"
+    if not (RULES.get().is_old or is_negative) and _is_offset_ct(values):
+        black, top = dicom.HOUNSFIELD
+        shown = dicom._as_bytes((values - _CT_OFFSET - black) / (top - black))
+        page = _byte_page(Image.fromarray(shown), shape, aspect)
+        return replace(page, notes=(*page.notes, "ct"))
     white = white_of(float(values.min()), float(values.max()), is_float=is_float)
-    resized = ImageOps.fit(Image.fromarray(values), (width, height), _FILTER)
-    levels = np.asarray(resized) * (255 / white)
-    pixels = np.rint(levels.clip(0, 255)).astype(np.uint8)
-    return Page(np.broadcast_to(pixels, shape), white, is_negative, is_float)
+    resized, notes = _resized(Image.fromarray(values), (width, height), aspect, white * is_negative)
+    pixels = np.rint((resized * (255 / white)).clip(0, 255)).astype(np.uint8)
+    return Page(np.broadcast_to(pixels, shape), white, is_negative, is_float, notes)
+
+
+def _is_offset_ct(values: npt.NDArray[Any]) -> bool:
+    """Whether there is air, and nearly all but a padding of 0 lies in the range of CT."""
+    units = values[values > 0] - _CT_OFFSET
+    return bool(units.size and units.min() < -500 and (np.abs(units) < 3100).mean() > 0.99)
 
 
 def _tag(frame: Image.Image, number: int, default: int = 0) -> int:

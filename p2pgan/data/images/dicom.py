@@ -1,21 +1,25 @@
 """Decodes DICOM frames as a viewer shows them: rescaled, windowed, MONOCHROME1 inverted.
 
-Only pixel-related tags are read. pydicom's messages are never passed on, since they may quote a
-patient's tag.
+Of a patient's tags only the id is read, and only its digest is kept. pydicom's messages are never
+passed on, since they may quote a tag.
 
 Source: DICOM PS3.3, C.11.1 (modality LUT) and C.11.2 (VOI LUT).
 """
 
+import hashlib
+import re
 import warnings
 from collections.abc import Iterator, MutableSequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
 from functools import cache
 from importlib.util import find_spec
 from typing import IO, TYPE_CHECKING, Any, Final
 
 import numpy as np
 import numpy.typing as npt
+
+from p2pgan.data.images._rules import RULES
 
 if TYPE_CHECKING:
     from pydicom import Dataset
@@ -30,8 +34,20 @@ FRAME_PIXELS_MAX: Final = 100_000_000
 
 _PIXELS: Final = ("PixelData", "FloatPixelData", "DoubleFloatPixelData")
 
+HOUNSFIELD: Final = (-1024, 1023)
+"""Black and white of a CT scan that names no window: air, and dense bone."""
+
+_SPACINGS: Final = ("PixelSpacing", "ImagerPixelSpacing", "PixelAspectRatio")
+
+_SCREEN: Final = re.compile(
+    r"screen.?(save|shot|cap)|dose.?(report|record|info|summary)|patient.?protocol|CT_SOM\d PROT",
+    re.IGNORECASE,
+)
+
 _TAGS: Final = (
     *_PIXELS,
+    *_SPACINGS,
+    *("SOPClassUID", "ImageType", "SeriesDescription", "PatientID", "StudyInstanceUID"),
     *("ExtendedOffsetTable", "ExtendedOffsetTableLengths", "Modality", "BurnedInAnnotation"),
     *("Rows", "Columns", "NumberOfFrames", "SamplesPerPixel", "PlanarConfiguration"),
     *("BitsAllocated", "BitsStored", "PixelRepresentation", "PhotometricInterpretation"),
@@ -67,6 +83,12 @@ class DicomFrame:
     """`[H, W]` or `[H, W, 3]`: bytes as they are shown, or greys of more bits as stored."""
     is_negative: bool = False
     """Whether a stored 0 is white."""
+    aspect: float = 1
+    """The height of a pixel over its width."""
+    notes: tuple[str, ...] = ()
+    """Keys of what its owner is told about it."""
+    patient: str = ""
+    """A digest of the patient's id."""
 
 
 @cache
@@ -86,7 +108,7 @@ def is_dicom(head: bytes) -> bool:
 def without_warnings() -> Iterator[None]:
     """Silences pydicom; filters are the process's, so it is entered around all reading threads."""
     with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", module="pydicom")
+        warnings.filterwarnings("ignore", module="pydicom|PIL")
         yield
 
 
@@ -102,7 +124,9 @@ def frames(file: IO[bytes]) -> Iterator[DicomFrame]:
     try:
         tags = _read(file)
         _check(tags)
-        yield from _frames(tags)
+        about = _about(tags)
+        for number, frame in enumerate(_frames(tags)):
+            yield replace(frame, aspect=_aspect(tags, number), **about)
     except (PassedOverError, UnreadableError, MemoryError):
         raise
     except Exception:  # noqa: BLE001 - pydicom and its decoders raise all kinds for damaged files
@@ -134,6 +158,48 @@ def _check(tags: "Dataset") -> None:
         raise UnreadableError(f"one of more than {FRAME_PIXELS_MAX:,} pixels", "")
     if _frame_count(tags) > FRAMES_MAX:
         raise UnreadableError(f"one of more than {FRAMES_MAX:,} frames", "")
+
+
+def _about(tags: "Dataset") -> dict[str, Any]:
+    """Returns the notes and the patient of a file's frames, unless it is a saved screen."""
+    if RULES.get().is_old:
+        return {}
+    keywords = ("ImageType", "SeriesDescription", "SOPClassUID", "PatientID")
+    kind, series, storage, patient = (str(_value(tags, keyword) or "") for keyword in keywords)
+    patient = patient or str(_value(tags, "StudyInstanceUID") or "")
+    if _SCREEN.search(f"{kind} {series}") or tags.get("Modality") == "DOC":
+        raise PassedOverError(".dcm with a saved screen or a report, which may name the patient")
+    notes = ("capture",) * storage.startswith("1.2.840.10008.5.1.4.1.1.7")
+    digest = patient and hashlib.sha256(patient.encode(errors="replace")).hexdigest()[:16]
+    return {"notes": notes + ("localizer",) * ("LOCALIZER" in kind), "patient": digest}
+
+
+def _value(tags: "Dataset", keyword: str) -> Any:
+    """Returns a tag that an image can do without; `None` if it is missing or malformed."""
+    with suppress(ValueError, TypeError):
+        return tags.get(keyword)
+    return None
+
+
+def _aspect(tags: "Dataset", number: int) -> float:
+    measures = _of_frame(tags, number, "PixelMeasuresSequence")
+    for keyword in _SPACINGS:
+        with suppress(ValueError, TypeError, ZeroDivisionError):
+            high, wide = map(float, _value(measures, keyword))
+            return high / wide
+    return 1
+
+
+def _looked_up(values: Values, table: "Dataset") -> tuple[Values, int]:
+    """Applies a table, and returns its white too. Devices often declare a wrong width."""
+    count, first, bits = table.LUTDescriptor
+    if isinstance(entries := table.LUTData, bytes):
+        entries = np.frombuffer(entries, "u1" if len(entries) == (count or 2**16) else "<u2")
+    entries = np.atleast_1d(entries).astype(np.uint16)
+    first -= 2**16 * (first >= 2**15 and values.max() < 2**15)  # signed, but stored as unsigned
+    used = max(8, int(entries.max()).bit_length())
+    places = (np.rint(values).astype(np.int64) - first).clip(0, len(entries) - 1)
+    return entries[places], 2 ** (bits if 0 <= bits - used < 2 else used) - 1
 
 
 def _frame_count(tags: "Dataset") -> int:
@@ -201,7 +267,9 @@ def _rescaled(stored: Values, tags: "Dataset", number: int) -> Values:
     """Converts to modality units, such as Hounsfield's; returns `stored` itself if unchanged."""
     from pydicom.pixels import apply_modality_lut
 
-    if tags.get("ModalityLUTSequence"):
+    if tables := tags.get("ModalityLUTSequence"):
+        if not RULES.get().is_old:
+            return _looked_up(stored, tables[0])[0]
         return apply_modality_lut(stored.astype(np.int32), tags)
     scale = _of_frame(tags, number, "PixelValueTransformationSequence")
     slope, intercept = _first(scale, "RescaleSlope") or 1, _first(scale, "RescaleIntercept") or 0
@@ -213,9 +281,13 @@ def _windowed(values: Values, tags: "Dataset") -> Values | None:
     from pydicom.pixels import apply_voi
 
     if tables := tags.get("VOILUTSequence"):
+        if not RULES.get().is_old:
+            return np.asarray(np.divide(*_looked_up(values, tables[0])))
         white: int = 2 ** tables[0].LUTDescriptor[2] - 1
         return apply_voi(np.rint(values.astype(np.float32)).astype(np.int32), tags) / white
-    center, width = _first(tags, "WindowCenter"), _first(tags, "WindowWidth")
+    center = width = None
+    with suppress(*() if RULES.get().is_old else (ValueError,)):
+        center, width = _first(tags, "WindowCenter"), _first(tags, "WindowWidth")
     if center is None or width is None or width <= 0:
         return None
     apart, function = values.astype(np.float32) - center, tags.get("VOILUTFunction")

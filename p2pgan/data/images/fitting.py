@@ -8,7 +8,6 @@ import os
 import time
 from collections import Counter
 from collections.abc import Callable, Generator, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -21,10 +20,11 @@ import numpy.typing as npt
 from PIL import Image
 
 from p2pgan.data.images import dicom
+from p2pgan.data.images._rules import RULES, room_for, threads
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import ArrayPart
 from p2pgan.data.images.cache import Cache, FileEntry, PageEntry, digest_of, write_cache
-from p2pgan.data.images.decode import evened, fit, read_image
+from p2pgan.data.images.decode import _byte_page, evened, read_image
 from p2pgan.data.images.tree import ImageEntry, ImageTree
 from p2pgan.data.types import ImagesU8, Say
 from p2pgan.errors import DataError
@@ -40,6 +40,24 @@ ARRAYS_AT_ONCE: Final = 100
 
 CORES: Final = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
 """Threads that read images: as many as there are cores for this process."""
+
+_FLAT: Final = 32
+"""Images whose greys span less are reported: they may be stored with an offset."""
+
+_NOTES: Final = {
+    "ct": "{} are read as CT, from -1024 (black) to 1023 Hounsfield units (white)",
+    "transparent": "{} have a fourth channel that is read as transparency, which becomes white",
+    "fourth": "warning: {} have a fourth channel that is no transparency and is left out",
+    "cropped": "warning: {} lose over a quarter to cropping; `--set site.fit=pad` keeps all",
+    "mask": "warning: {} have at most four shades, as masks do",
+    "capture": "warning: {} are secondary captures or screens, which may show a patient's name",
+    "localizer": "warning: {} are localizers, and no slices of a scan",
+    "volumes": "warning: {} are from files with several volumes, of which the first is read",
+    "flat": "warning: {} have almost no contrast; if they are stored with an offset, subtract it",
+}
+
+_FILES_AT_ONCE: Final = 256
+"""Files that are handed to the threads at a time, which bounds the results that wait."""
 
 
 def silent(line: str) -> None:
@@ -64,6 +82,10 @@ class FittedImages:
     """The white level of each source image; 0 for 8-bit images."""
     passed_over: Counter[str] = field(default_factory=Counter)
     """Files that turned out to have nothing to train on, by kind."""
+    notes: Sequence[tuple[str, ...]] = ()
+    """For each image, the keys of what its owner is told about it."""
+    patients: Sequence[str] = ()
+    """For each image, the digest of the patient or volume that its file names, if any."""
 
     @property
     def remarks(self) -> list[str]:
@@ -81,6 +103,20 @@ class FittedImages:
             lines.append(f"the images are dark: nothing is brighter than {brightest.max()} of 255")
         elif counts and 2 * dark >= len(brightest):
             lines.append(f"{dark:,} of the images are dark: nothing in them reaches {DARK} of 255")
+        marked: dict[str, list[int]] = {key: [] for key in _NOTES}
+        for place, keys in enumerate(self.notes):
+            for key in keys:
+                marked[key].append(place)
+        spans = brightest - self.pixels.min(axis=(1, 2, 3))
+        flat = (spans > 0) & (spans < _FLAT) & (brightest >= DARK)
+        marked["flat"] = np.flatnonzero(flat).tolist()
+        if len(marked["mask"]) == len(brightest):  # drawings, and no masks beside scans
+            del marked["mask"]
+        for key, places in marked.items():
+            if places and not RULES.get().is_old:
+                name = "/".join(self.files[places[0]].stored)
+                some = f"{len(places):,} of {len(brightest):,} images, such as `{name}`,"
+                lines.append(_NOTES[key].format(some))
         return lines
 
 
@@ -130,43 +166,47 @@ def fitted(
 
 def fitted_arrays(parts: Sequence[ArrayPart], shape: tuple[int, int, int]) -> FittedImages:
     """As `fitted`, for images in memory."""
-    pixels = np.empty((sum(len(part.images) for part in parts), *shape), dtype=np.uint8)
+    pixels = room_for((sum(len(part.images) for part in parts), *shape))
+    notes: list[tuple[str, ...]] = []
     files: list[ImageEntry] = []
     keys: list[bytes] = []
     for part in parts:
         first = len(files)
         keys += [digest_of(image) for image in part.images]
-        _fit_all(part.images, pixels[first : first + len(part.images)])
+        notes += _fit_all(part.images, pixels[first : first + len(part.images)])
         for place in range(len(part.images)):
             group = part.groups[place] if part.groups else ""
             label = part.labels[place] if part.labels else ""
-            files.append(
-                ImageEntry((group or str(place),), (0, 0, 0), label, part.is_test, (group,))
-            )
+            inside = (group or str(place),)
+            files.append(ImageEntry(inside, (0, 0, 0), label, part.is_test, (group,), group))
     digests = [digest_of(image) for image in pixels]
-    return FittedImages(pixels, files, keys, digests, damaged=())
+    return FittedImages(pixels, files, keys, digests, damaged=(), notes=notes)
 
 
-def _fit_all(images: ImagesU8, into: ImagesU8) -> None:
+def _fit_all(images: ImagesU8, into: ImagesU8) -> list[tuple[str, ...]]:
+    notes: list[tuple[str, ...]] = [()] * len(images)
     if images.shape == into.shape:
         into[:] = images
-        return
+        return notes
     channels, height, width = into.shape[1:]
 
     def fit_some(first: int) -> None:
         for place in range(first, min(first + ARRAYS_AT_ONCE, len(images))):
             image = images[place].transpose(1, 2, 0)
             opened = Image.fromarray(image[..., 0] if image.shape[2] == 1 else image)
-            into[place] = fit(opened, (channels, height, width))
+            page = _byte_page(opened, (channels, height, width))
+            into[place], notes[place] = page.pixels, page.notes
 
-    with ThreadPoolExecutor(CORES) as pool:
+    with threads(CORES) as pool:
         list(pool.map(fit_some, range(0, len(images), ARRAYS_AT_ONCE)))
+    return notes
 
 
 def tests_first(pixels: ImagesU8, is_test: npt.NDArray[np.bool_]) -> int:
     """Moves test images to the front, in place and in order; returns their count."""
-    tests = pixels[is_test]
-    first = len(tests)
+    first = int(is_test.sum())
+    tests = room_for((first, *pixels.shape[1:]))
+    pixels.take(np.flatnonzero(is_test), axis=0, out=tests, mode="clip")  # "raise" would buffer
     training = np.flatnonzero(~is_test)
     for place in range(len(training) - 1, -1, -1):
         pixels[first + place] = pixels[training[place]]
@@ -179,10 +219,10 @@ Decoded = tuple[FileEntry, ImagesU8] | DataError | str
 
 
 class _Rows:
-    """A growing array of images that avoids a second copy."""
+    """A growing array of images."""
 
     def __init__(self, shape: tuple[int, int, int], images: int) -> None:
-        self._pixels = np.empty((images, *shape), dtype=np.uint8)
+        self._pixels = room_for((images, *shape))
         self._files: list[ImageEntry] = []
         self._damaged: list[DataError] = []
         self._passed_over = Counter[str]()
@@ -198,9 +238,8 @@ class _Rows:
         """A writable view for the next images."""
         first = len(self._files)
         if first + images > len(self._pixels):
-            more = max(first + images, len(self._pixels) * 5 // 4)
-            # No view is held but what this method gave for a file before.
-            self._pixels.resize((more, *self._pixels.shape[1:]), refcheck=False)
+            more = room_for((max(first + images, 2 * first), *self._pixels.shape[1:]))
+            more[:first], self._pixels = self.pixels, more
         return self._pixels[first : first + images]
 
     def add(self, file: ImageEntry, decoded: Decoded) -> None:
@@ -237,6 +276,8 @@ class _Rows:
             damaged=self._damaged,
             whites=evened(self.pixels, whites, negatives, floats).tolist(),
             passed_over=self._passed_over,
+            notes=[page.notes for page in pages],
+            patients=[page.patient for page in pages],
         )
 
 
@@ -245,10 +286,11 @@ def _decoded(
 ) -> Generator[Decoded]:
     """Decodes files in a thread pool, yielding in order and reporting progress."""
     Image.init()  # not by all threads at once
-    pool = ThreadPoolExecutor(CORES)
+    pool = threads(CORES)
     begun = told = time.monotonic()
     try:
-        done = pool.map(decode, files)
+        some = (files[n : n + _FILES_AT_ONCE] for n in range(0, len(files), _FILES_AT_ONCE))
+        done = (each for part in some for each in pool.map(decode, part))
         for count, each in enumerate(done, start=1):
             yield each
             if (now := time.monotonic()) - told >= PROGRESS_S:
@@ -282,8 +324,8 @@ def _decode(
         return error.changed()
     images = np.stack([page.pixels for page in found.pages])
     pages = tuple(
-        PageEntry(digest_of(page.pixels), page.white, page.is_negative, page.is_float)
-        for page in found.pages
+        PageEntry(digest_of(p.pixels), p.white, p.is_negative, p.is_float, p.notes, p.patient)
+        for p in found.pages
     )
     return FileEntry(file.stored, file.stamp, found.digest, pages), images
 

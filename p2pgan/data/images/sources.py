@@ -1,5 +1,6 @@
 """Detects the image source at a path: a folder, an archive, arrays, or a published data set."""
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
@@ -11,12 +12,14 @@ from typing import Final, NamedTuple
 from p2pgan.data.benchmarks.catalog import LABELS
 from p2pgan.data.benchmarks.read import MissingDataError, files_at, published_in, read_published
 from p2pgan.data.images import dicom
+from p2pgan.data.images._rules import RULES, unless_unused
+from p2pgan.data.images._tables import with_tables
 from p2pgan.data.images.archive import Archive, archive_of
 from p2pgan.data.images.arrays import SUFFIXES as ARRAYS
 from p2pgan.data.images.arrays import ArrayPart, read_arrays
 from p2pgan.data.images.cache import private_folder
 from p2pgan.data.images.decode import native_shape
-from p2pgan.data.images.tree import ImageTree, classified, images_below, plain, spellings
+from p2pgan.data.images.tree import ImageTree, _parted, classified, images_below, plain, spellings
 from p2pgan.data.types import Say
 from p2pgan.errors import DataError, unknown_name
 
@@ -24,6 +27,14 @@ TEST_MIN = 2
 """Fewest test images: FID needs a covariance."""
 
 IMAGES_MIN = 2 * TEST_MIN
+
+_ID: Final = re.compile(
+    r"(patient|person|sub(j|ject|set)?|case|pat|p|id|study|series|part|batch|shard|chunk|fold(er)?"
+    r"|dis[ck]|images?|export)[-_ ]?[0-9]+"
+    r"|.*[0-9]{4}[-_.0-9]*|[0-9]{3}[a-z_]{5}|(.*[-_])?0[0-9]{2}",
+    re.IGNORECASE,
+)
+"""Folders such as `patient7`, `part_2`, `00003`, `2024-05-01` and a camera's `100CANON`."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +62,39 @@ def images_at(path: Path) -> ImageTree | Arrays:
     return tree
 
 
+def _described(tree: ImageTree, agreed: Sequence[str], notes: list[str]) -> ImageTree:
+    """Gives images their classes and patients from tables, or else their classes from subfolders.
+
+    Raises:
+        DataError: if the run needs classes, and they can be understood in two ways.
+    """
+    found = None
+    with unless_unused(notes):
+        if tree.files and (listed := with_tables(tree, notes)):
+            tree = replace(tree, files=tuple(listed.get(file.inside, file) for file in tree.files))
+        found = (_of_tables if tree.names else classified)(tree, agreed)
+    if found and (bare := len(tree.files) - len(found.files)):
+        name = "/".join(next(file.stored for file in tree.files if not file.label))
+        notes.append(f"warning: {bare:,} images, such as `{name}`, have no class and are left out")
+    return found or replace(tree, files=tuple(replace(f, label="") for f in _parted(tree, agreed)))
+
+
+def _of_tables(tree: ImageTree, agreed: Sequence[str]) -> ImageTree:
+    """Returns the images to which a table gives a class."""
+    at, known = f"the table of {tree.root}", [one for one in _parted(tree, agreed) if one.label]
+    if len(known) < len(tree.files) and not RULES.get().needs_labels:
+        raise DataError(message=f"{len(tree.files) - len(known):,} images have no class", at=at)
+    spelled = _spelled({file.label for file in known}, agreed, at)
+    return replace(tree, files=tuple(replace(one, label=spelled[one.label]) for one in known))
+
+
+def _are_ids(tree: ImageTree) -> bool:
+    """Whether the classes are subfolders that are named as patients, dates or storage are."""
+    are_folders = all(file.label in map(plain, file.inside) for file in tree.files)
+    names = tree.names
+    return len(names) > 1 and are_folders and all(map(_ID.fullmatch, names))
+
+
 def _published_parts(name: str, place: Path) -> list[ArrayPart]:
     """Images of MNIST or CIFAR-10; one part is enough."""
     parts = []
@@ -75,19 +119,20 @@ def labelled(parts: Sequence[ArrayPart], agreed: Sequence[str], at: Path | str) 
     Raises:
         DataError: for a class that is not agreed, or two that differ in their writing alone.
     """
-    labels = sorted({label for part in parts for label in part.labels})
-    if not agreed:
-        spelled = spellings(at, labels)
-    elif not all(part.labels for part in parts):
+    if agreed and not all(part.labels for part in parts):
         raise DataError(expected="an array `labels` with the classes", got="none", at=str(at))
-    else:
-        names = {plain(name): name for name in agreed}
-        for label in labels:
-            if plain(label) not in names:
-                at = f"{at}, where an array `classes` may name the labels"
-                raise unknown_name(DataError, "an agreed class", label, agreed, at)
-        spelled = {label: names[plain(label)] for label in labels}
+    place = f"{at}, where an array `classes` may name the labels" if agreed else str(at)
+    spelled = _spelled({label for part in parts for label in part.labels}, agreed, place)
     return [replace(part, labels=[spelled[label] for label in part.labels]) for part in parts]
+
+
+def _spelled(labels: set[str], agreed: Sequence[str], at: str) -> dict[str, str]:
+    if not agreed:
+        return spellings(at, sorted(labels))
+    names = {plain(name): name for name in agreed}
+    if unknown := sorted(label for label in labels if plain(label) not in names):
+        raise unknown_name(DataError, "an agreed class", unknown[0], agreed, at)
+    return {label: names[plain(label)] for label in labels}
 
 
 def kept_folder(store: Path | None, path: Path, say: Say) -> Path | None:
@@ -122,8 +167,11 @@ def survey(place: Path | Sequence[ArrayPart]) -> Survey | None:
             labels.update(label for part in found.parts for label in part.labels)
         else:
             shapes = _of_files(found)
+            token = RULES.set(RULES.get()._replace(needs_labels=True))
             with suppress(DataError):  # reading the images reports it, unless `classes` settles it
-                labels.update(file.label for file in classified(found).files if file.label)
+                if not _are_ids(found := _described(found, (), [])):
+                    labels.update(file.label for file in found.files if file.label)
+            RULES.reset(token)
         if shapes:
             channels, heights, widths = zip(*shapes, strict=True)
             shape = 3 if max(channels) >= 3 else 1, median_low(heights), median_low(widths)

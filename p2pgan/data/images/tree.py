@@ -3,21 +3,27 @@
 Skipped files are counted, and ambiguous folder structures are errors.
 """
 
+import io
 import os
 import re
 import unicodedata
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
-from p2pgan.data.images import dicom
+import numpy as np
+from PIL import Image
+
+from p2pgan.data.images import _nifti, dicom
+from p2pgan.data.images._rules import RULES
 from p2pgan.data.images.archive import HEAD_BYTES, Archive, archive_of, archive_stem
 from p2pgan.data.images.archive import SUFFIXES as ARCHIVES
-from p2pgan.data.images.decode import SUFFIXES
+from p2pgan.data.images.decode import _UNREADABLE, SUFFIXES
 from p2pgan.errors import DataError, nearest, unknown_name
 from p2pgan.files import natural
 
@@ -31,7 +37,25 @@ DICOM: Final = ".dcm"
 DISC: Final = "DICOMDIR"
 """The index of a disc or an export of DICOM files, whose folders are patients and studies."""
 
+CONTACT_SHEET: Final = "contact-sheet.png"
+"""The picture that `p2pgan data check` draws, perhaps among the images."""
+
+_TABLE: Final = re.compile(r"(metadata|labels)\.[ct]sv|dataset\.json", re.IGNORECASE)
+
+_MASK: Final = re.compile(
+    r"(?<![a-z])(masks?|segs?|segmentations?(class|object)?|gt|ground.?truths?|annotations?"
+    r"|labels?(tr|ts|ids)?(?=[./]))(?![a-z])",
+    re.IGNORECASE,
+)
+
+_KNOWN_MASKS: Final[dict[tuple[tuple[str, ...], tuple[int, int, int]], bool]] = {}
+"""What `_is_mask` has found by path and stamp, since one start lists a folder several times."""
+
 ADVICE: Final = {
+    "masks": "`--set site.keep_masks=true` trains on them",
+    ".xlsx": "saved as `metadata.csv`, a table gives classes and patients",
+    ".csv": "`--labels FILE` reads classes and patients from a table",
+    **dict.fromkeys(_nifti.SUFFIXES, _nifti.INSTALL),
     DICOM: dicom.INSTALL,
     DISC: "the folders beside it are no classes unless `classes` names them",
     ".heic": "libheif's `heif-convert` turns it into JPEG, which is read",
@@ -57,6 +81,8 @@ class ImageEntry:
     """`None` if the folder defines no split."""
     others: tuple[str, ...] = ()
     """Its subfolders other than split and class."""
+    patient: str = ""
+    """Its patient, as a table or an array names it."""
 
     @property
     def stored(self) -> tuple[str, ...]:
@@ -77,6 +103,8 @@ class ImageTree:
     """Meaningless folders around all images, such as the one that was zipped."""
     is_disc: bool = False
     """Whether it has a `DISC`."""
+    tables: tuple[tuple[tuple[str, ...], bytes], ...] = ()
+    """The path and content of each table of labels."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -102,15 +130,23 @@ class _Listing:
     others: Counter[str] = field(default_factory=Counter)
     discs: set[tuple[str, ...]] = field(default_factory=set)
     """Folders with a `DISC`."""
+    tables: list[tuple[tuple[str, ...], bytes]] = field(default_factory=list)
 
-    def add(self, file: ImageEntry, head: Callable[[], bytes]) -> None:
+    def add(self, file: ImageEntry, head: Callable[[], bytes], read: Callable[[], bytes]) -> None:
         """Lists an image or counts a skipped file. DICOM is detected by content, not by name."""
         name = file.inside[-1]
-        suffix = _suffix(name)
-        if name.upper() == DISC:
+        suffix, rules = _suffix(name), RULES.get()
+        is_volume = suffix in _nifti.SUFFIXES and not rules.is_old and _nifti.is_installed()
+        if name == CONTACT_SHEET:
+            self.others["contact sheet"] += 1
+        elif _TABLE.fullmatch(name) and not rules.is_old:
+            self.tables.append((file.inside, read()))
+        elif (is_volume or suffix in SUFFIXES) and _is_mask(file, read):
+            self.others["masks"] += 1
+        elif name.upper() == DISC:
             self.discs.add(file.inside[:-1])
             self.others[DISC] += 1
-        elif suffix in SUFFIXES:
+        elif is_volume or suffix in SUFFIXES:
             self.files.append(file)
         elif not dicom.is_dicom(head()):
             self.others[
@@ -136,10 +172,26 @@ class _Listing:
         # Unpacking and packing again leaves `scans/scans/`.
         wrapping = tuple(takewhile(lambda name: is_archive and name == common[0], common))
         is_disc = bool({(), wrapping} & discs)
-        return ImageTree(root, tuple(files), self.others, common if is_disc else wrapping, is_disc)
+        wrapping = common if is_disc else wrapping
+        return ImageTree(root, tuple(files), self.others, wrapping, is_disc, tuple(self.tables))
 
     def _discs_of(self, file: ImageEntry) -> set[tuple[str, ...]]:
         return self.discs & {file.inside[:depth] for depth in range(len(file.inside))}
+
+
+def _is_mask(file: ImageEntry, read: Callable[[], bytes]) -> bool:
+    """Whether its path says so and its pixels agree, since `with_mask/` may hold faces."""
+    rules, key = RULES.get(), (file.inside, file.stamp)
+    if rules.is_old or rules.keep_masks or not _MASK.search("/".join(file.inside)):
+        return False
+    if key not in _KNOWN_MASKS:
+        _KNOWN_MASKS[key] = _suffix(file.inside[-1]) in _nifti.SUFFIXES
+        with suppress(*_UNREADABLE), Image.open(io.BytesIO(read())) as image:
+            values = np.asarray(image if len(image.getbands()) == 1 else image.convert("L"))
+            # JPEG blurs a mask's edges.
+            is_stark = image.format == "JPEG" and ((values < 32) | (values > 223)).mean() > 0.97
+            _KNOWN_MASKS[key] = is_stark or len(np.unique(values)) <= min(32, values.size / 16)
+    return _KNOWN_MASKS[key]
 
 
 def images_below(root: Path) -> ImageTree:
@@ -182,6 +234,8 @@ def _common(paths: set[tuple[str, ...]]) -> tuple[str, ...]:
 
 
 def _suffix(name: str) -> str:
+    if name.lower().endswith(".nii.gz"):
+        return ".nii.gz"
     return name.removeprefix(archive_stem(name) or os.path.splitext(name)[0]).lower()
 
 
@@ -197,7 +251,7 @@ def _collect_members(path: Path, folder: tuple[str, ...], listing: _Listing) -> 
         for inside in sorted(below, key=lambda inside: (inside[:-1], inside[-1])):
             file = ImageEntry(inside[len(folder) :], archive.members[inside].stamp)
             if not any(map(is_hidden, file.inside)):
-                listing.add(file, partial(archive.head, inside))
+                listing.add(file, partial(archive.head, inside), partial(archive.read, inside))
         if archive.links:
             listing.others["links in the archive"] = archive.links
 
@@ -213,6 +267,9 @@ def _collect(
             return
         with os.scandir(folder) as found:
             entries = sorted(found, key=lambda entry: entry.name)
+        if inside and {"run.toml", "overlay.json"} <= {entry.name for entry in entries}:
+            listing.others["run directories"] += 1
+            return
         for entry in entries:
             if is_hidden(entry.name):
                 continue
@@ -221,7 +278,8 @@ def _collect(
             elif entry.is_file():
                 stat = entry.stat()
                 stamp = (stat.st_size, stat.st_mtime_ns, stat.st_ino)
-                listing.add(ImageEntry((*inside, entry.name), stamp), partial(_head, entry.path))
+                file, read = ImageEntry((*inside, entry.name), stamp), partial(_content, entry.path)
+                listing.add(file, partial(_head, entry.path), read)
             elif os.path.exists(entry.path):
                 listing.others["neither file nor folder"] += 1
             elif suffix := _suffix(entry.name):
@@ -237,6 +295,10 @@ def _collect(
     above |= {(own.st_dev, own.st_ino)}
     for name in below:
         _collect(folder / name, (*inside, name), listing, above)
+
+
+def _content(path: str) -> bytes:
+    return Path(path).read_bytes()
 
 
 def _head(path: str) -> bytes:

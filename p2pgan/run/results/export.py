@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import quote
 
 import msgspec
 import numpy as np
@@ -45,17 +46,20 @@ def shares(names: tuple[str, ...], count: int, label: int | None) -> Shares:
 
 
 def folder_names(classes: tuple[str, ...]) -> tuple[str, ...]:
-    """The class names, or their numbers if any name is unsafe as a folder's: peers may have chosen
-    them."""
-    folded = {name.casefold() for name in classes}
-    if len(folded) == len(classes) and all(map(_names_folder, classes)):
-        return classes
-    return tuple(map(str, range(len(classes))))
+    """The class names. One that is unsafe as a folder's, which a peer may have chosen, is escaped
+    as in a URL and ends in `~` and its number."""
+    counts = Counter(name.casefold() for name in classes)
+    return tuple(
+        name
+        if counts[name.casefold()] == 1 and _names_folder(name)
+        else f"{quote(name, safe=' ', errors='replace')[:100].lstrip(' .')}~{place}"
+        for place, name in enumerate(classes)
+    )
 
 
 def _names_folder(name: str) -> bool:
     is_plain = name.isprintable() and not set(name) & set('/\\:*?"<>|') and name.strip(" .") == name
-    return is_plain and 0 < len(name.encode()) <= NAME_BYTES_MAX
+    return is_plain and "~" not in name and 0 < len(name.encode()) <= NAME_BYTES_MAX
 
 
 def write_folder(sampler: Sampler, wanted: Shares, out: Path, made: Callable[[int], None]) -> None:
@@ -191,7 +195,7 @@ def privacy_of(run: Run) -> dict[str, Any] | None:
         "epsilon": max(spent, default=privacy.budget),
         "delta": privacy.delta,
         "unit": "image"
-        if run.config.site.together == "none" or run.config.revision < 3
+        if not run.config.site._names_groups or run.config.revision < 3
         else "patient",
         "not_covered": not_covered,
     }

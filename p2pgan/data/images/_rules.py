@@ -1,0 +1,85 @@
+"""The choices by which a run reads images, and the memory or disk space that holds them."""
+
+import errno
+import math
+import mmap
+import os
+import tempfile
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import numpy as np
+
+from p2pgan.data.types import ImagesU8
+from p2pgan.errors import DataError
+from p2pgan.text.wording import bytes_text
+
+_IN_MEMORY_BYTES: Final = 1 << 27
+"""Larger arrays of images lie on the disk."""
+
+
+class Rules(NamedTuple):
+    """How images are read. Most fields are the keys of `site`."""
+
+    fit: str = "crop"
+    keep_masks: bool = False
+    labels: str | None = None
+    label_column: str | None = None
+    patient_column: str | None = None
+    needs_labels: bool = True
+    """If not, labels that cannot be understood are dropped with a warning."""
+    is_old: bool = False
+    """Whether a stored run of revision 1 or 2 needs the images that it began with."""
+    scratch: Path | None = None
+    """The folder for images that are too many for the memory; `None`: they are never written."""
+
+
+RULES: Final[ContextVar[Rules]] = ContextVar("rules", default=Rules())  # noqa: B039 - immutable
+
+
+def threads(count: int | None) -> ThreadPoolExecutor:
+    """Returns a pool whose threads read by the caller's rules."""
+    return ThreadPoolExecutor(count, initializer=RULES.set, initargs=(RULES.get(),))
+
+
+@contextmanager
+def unless_unused(notes: list[str]) -> Iterator[None]:
+    """Turns an error about labels into a warning in `notes`, if the run needs no labels."""
+    try:
+        yield
+    except DataError as error:
+        if RULES.get().needs_labels or RULES.get().is_old:
+            raise
+        notes.append(f"warning: the images are read without classes: {error}")
+
+
+def room_for(shape: tuple[int, ...]) -> ImagesU8:
+    """Returns an empty array. A large one maps a nameless file, so the system can page it out.
+
+    Raises:
+        DataError: if the memory or the disk has no room for it.
+    """
+    size, folder = math.prod(shape), RULES.get().scratch
+    try:
+        if folder is None or size <= _IN_MEMORY_BYTES:
+            return np.empty(shape, np.uint8)
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with tempfile.TemporaryFile(dir=folder) as file:
+            file.truncate(size)
+            mapped = mmap.mmap(file.fileno(), size)
+            if hasattr(os, "posix_fallocate"):  # else a full disk would kill the process later
+                os.posix_fallocate(file.fileno(), 0, size)
+        return np.frombuffer(mapped, np.uint8).reshape(shape)
+    except (MemoryError, OSError) as error:
+        need = f"{shape[0]:,} images need {bytes_text(size)}"
+        if isinstance(error, MemoryError) or error.errno == errno.ENOMEM:
+            message = f"{need}, which is more memory than this process may address"
+            hint = "raise its limit (`ulimit -v`), or take fewer or smaller images"
+            raise DataError(message=message, at="the images", hint=hint) from None
+        hint = "make room there, or move the cache with `XDG_CACHE_HOME`"
+        message = f"{need} on the disk: {error.strerror}"
+        raise DataError(message=message, at=str(folder), hint=hint) from None

@@ -1,0 +1,211 @@
+"""Reads classes and patients from a table: CSV as spreadsheets save it, or StyleGAN's JSON."""
+
+import json
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from p2pgan.data.images._rules import RULES, unless_unused
+from p2pgan.data.images.tree import ImageEntry, ImageTree, plain
+from p2pgan.errors import DataError
+from p2pgan.text.decoding import decode
+from p2pgan.text.table import Row, column_name, table_of
+from p2pgan.text.wording import names_text
+
+_FILE: Final = re.compile(r"(file|image|img)(name|path|file|filename|id|index)?|path|datei(name)?")
+_LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findinglabel)(s|name|id)?")
+_PATIENT: Final = re.compile(r"(patient|subject|participant|case|pat)(id|no|nr|number)?|pid|mrn")
+"""Headers, in lower case and without spaces or signs."""
+
+_MISSING: Final = re.compile(r"|n/?a|nan|null|\?|#(n/a|nv|.*[!?])", re.IGNORECASE)
+_SUFFIX: Final = re.compile(r"\.(nii\.gz|[a-z][a-z0-9]{1,4})$")
+
+
+def with_tables(tree: ImageTree, notes: list[str]) -> dict[tuple[str, ...], ImageEntry] | None:
+    """Returns the images that the tree's tables list, by path, with their classes and patients.
+
+    Raises:
+        DataError: if a table cannot be read, names no image, or can be understood in two ways.
+    """
+    found: dict[tuple[str, ...], ImageEntry] | None = None
+    for inside, content in _chosen(tree):
+        at, folder = str(tree.root.joinpath(*inside)), inside[:-1]
+        text = decode(content, at, DataError)
+        if inside[-1].lower().endswith(".json"):
+            if (rows := _json_rows(text, at)) is None:
+                continue
+        else:
+            rows = table_of(text.split("\n"), at, DataError).rows
+        files = [file for file in tree.files if file.inside[: len(folder)] == folder]
+        found = (found or {}) | _listed(rows, _Names(files), at, notes)
+    return found
+
+
+def _chosen(tree: ImageTree) -> Sequence[tuple[tuple[str, ...], bytes]]:
+    """Returns the table of `site.labels`, or else those among the images."""
+    if (name := RULES.get().labels) is None:
+        folders = [inside[:-1] for inside, _ in tree.tables]
+        if twice := [one for one, _ in tree.tables if folders.count(one[:-1]) > 1]:
+            message = f"there are several tables, {names_text('/'.join(one) for one in twice)}"
+            raise DataError(message=message, at=str(tree.root), hint="name one with `--labels`")
+        return tree.tables
+    path = Path(name).expanduser()
+    path = (tree.root / path if (tree.root / path).is_file() else path).absolute()
+    try:
+        return [((str(path),), path.read_bytes())]
+    except OSError as error:
+        raise DataError(expected="a table", got=str(error.strerror), at=str(path)) from None
+
+
+def _json_rows(text: str, at: str) -> list[Row] | None:
+    """Returns StyleGAN's labels as rows; `None` for another tool's file of that name."""
+    try:
+        pairs = json.loads(text)["labels"]
+        if pairs is None:
+            raise DataError(message="it has no labels, and its folders are only storage", at=at)
+        if isinstance(pairs, list):
+            rows = [["file", "label"], *([str(name), str(label)] for name, label in pairs)]
+            if all(isinstance(label, int | str) for _, label in pairs):
+                return [Row(1, cells) for cells in rows]
+        elif RULES.get().labels is None:
+            return None
+    except (ValueError, TypeError, KeyError):
+        pass
+    expected = '`{"labels": [["NAME", CLASS], …]}` with one class for each image'
+    raise DataError(expected=expected, got="other content", at=at)
+
+
+class _Names:
+    """Finds images by what tables call them: with more or fewer folders, and with any suffix."""
+
+    def __init__(self, files: Sequence[ImageEntry]) -> None:
+        self._ends: dict[str, list[ImageEntry]] = defaultdict(list)
+        self.are_flat = len({file.inside[:-1] for file in files}) == 1
+        for file in files:
+            for key in {key for keys in self._keys("/".join(file.inside)) for key in keys}:
+                self._ends[key].append(file)
+
+    @staticmethod
+    def _keys(path: str) -> list[list[str]]:
+        """Returns a path's ends, longest first: whole, without suffix, without leading zeros."""
+        whole = plain(path).casefold().replace("\\", "/")
+        stem = _SUFFIX.sub("", whole)
+        forms = [form.split("/") for form in (whole, stem, _number(stem))]
+        return [["/".join(parts[first:]) for first in range(len(parts))] for parts in forms]
+
+    def find(self, cell: str) -> list[ImageEntry]:
+        for keys in self._keys(cell):
+            for key in keys:
+                files = self._ends.get(key, [])
+                if key != keys[0] and not self.are_flat:  # `test/1.png` is not `train/1.png`
+                    files = [file for file in files if len(file.inside) == key.count("/") + 1]
+                if files:
+                    return files
+        return []
+
+
+def _number(cell: str) -> str:
+    """Undoes what spreadsheets do to whole numbers: `007` and `7.0` are both `7`."""
+    return re.sub(r"(?<![^/])0*([0-9]+)([.,]0+)?$", r"\1", cell)
+
+
+def _listed(
+    rows: list[Row], names: _Names, at: str, notes: list[str]
+) -> dict[tuple[str, ...], ImageEntry]:
+    rules, width = RULES.get(), max((len(row.cells) for row in rows), default=0)
+    header, rows = _header(rows, width, at)
+    columns = [[(row.cells[n:] or [""])[0] for row in rows] for n in range(width)]
+    place = _file_column(header, columns, names, at)
+    others = {n: name for n, name in enumerate(header) if n != place and any(columns[n])}
+    patient = _column(others, _PATIENT, rules.patient_column, "site.patient_column", at)
+    others, label = {n: name for n, name in others.items() if n != patient}, None
+    with unless_unused(notes):
+        label = _column(others, _LABEL, rules.label_column, "site.label_column", at)
+        if label is None and others and (names.are_flat or rules.labels):
+            if len(others) > 1 and patient is None:
+                message = f"none of the columns {names_text(others.values())} is called `label`"
+                raise DataError(message=message, at=at, hint="name one with `site.label_column`")
+            label = min(others) if len(others) == 1 and patient is None else None
+    found: dict[tuple[str, ...], ImageEntry] = {}
+    strangers = []
+    for number, row in enumerate(rows):
+        cell, line = columns[place][number], f"{at}: line {row.line}"
+        told = ["" if n is None else columns[n][number] for n in (label, patient)]
+        kind, who = ("" if _MISSING.fullmatch(one) else one for one in told)
+        kind, who = re.sub(r"^(-?[0-9]+)[.,]0$", r"\1", kind), _number(who.casefold())
+        if len(files := names.find(cell)) > 1:
+            message = f"`{cell}` may be {names_text(('/'.join(f.stored) for f in files), 3)}"
+            raise DataError(message=message, at=line, hint="write the path with its suffix")
+        if not files:
+            strangers.append(cell)
+            continue
+        entry = replace(files[0], label=kind, patient=who)
+        if found.setdefault(entry.inside, entry) != entry:
+            message = f"`{cell}` has another class or patient in an earlier row"
+            raise DataError(message=message, at=line, hint="keep one row for each image")
+    used = {"files": place, "classes": label, "patients": patient}
+    taken = (f"no {k}" if n is None else f"{k} in `{header[n]}`" for k, n in used.items())
+    notes.append(f"`{Path(at).name}` lists {len(found):,} images: {', '.join(taken)}")
+    if strangers:
+        notes.append(f"{len(strangers):,} of its rows name no image here, such as `{strangers[0]}`")
+    return found
+
+
+def _key(cell: str) -> str:
+    return column_name(cell).replace("_", "")
+
+
+def _header(rows: list[Row], width: int, at: str) -> tuple[list[str], list[Row]]:
+    """Returns the names of the columns and the rows below them; what is above them is a title."""
+    given = {_key(name) for name in (RULES.get().label_column, RULES.get().patient_column) if name}
+
+    def known(row: Row) -> int:
+        keys = [*map(_key, row.cells)] * (len(row.cells) > 1)
+        kinds = sum(any(map(kind.fullmatch, keys)) for kind in (_FILE, _LABEL, _PATIENT))
+        return kinds + len(given.intersection(keys))
+
+    first = max(rows[:20], key=lambda row: (known(row), len(row.cells)), default=None)
+    if first is None or width < 2:
+        raise DataError(expected="a column of files and one of classes", got="fewer", at=at)
+    if not known(first):
+        return [f"column {n + 1}" for n in range(width)], rows
+    rows = [row for row in rows if row.line >= first.line and row.cells != first.cells]
+    if wide := next((row for row in rows if len(row.cells) > len(first.cells)), None):
+        message = "this row has more cells than the header"
+        hint = "name every column, and put quotes around a cell that holds the separator"
+        raise DataError(message=message, at=f"{at}: line {wide.line}", hint=hint)
+    return first.cells, rows
+
+
+def _file_column(header: list[str], columns: list[list[str]], names: _Names, at: str) -> int:
+    """Returns the column that names the most images; one whose header says so comes first."""
+    ranks = []
+    for name, cells in zip(header, columns, strict=False):
+        count = sum(bool(names.find(cell)) for cell in {*cells})
+        ranks.append((bool(count and _FILE.fullmatch(_key(name))), count))
+    best = [n for n, rank in enumerate(ranks) if rank == max(ranks)]
+    if not max(ranks)[1]:
+        raise DataError(message="no column holds the names of these images", at=at)
+    meant = ([*map(names.find, columns[n])] for n in best)
+    if len(best) > 1 and (first := next(meant)) and any(one != first for one in meant):
+        message = f"the files may be in {names_text(header[n] for n in best)}"
+        raise DataError(message=message, at=at, hint="call one of these columns `file`")
+    return best[0]
+
+
+def _column(
+    header: dict[int, str], kind: re.Pattern[str], given: str | None, key: str, at: str
+) -> int | None:
+    """Returns the column that has the `given` name, or else a usual one."""
+    keys = {n: _key(name) for n, name in header.items()}
+    found = [n for n in keys if (keys[n] == _key(given) if given else kind.fullmatch(keys[n]))]
+    if len(found) > 1:
+        message = f"each of the columns {names_text(header[n] for n in found)} may be meant"
+        raise DataError(message=message, at=at, hint=f"name one with `{key}`")
+    if given and not found:
+        message = f"no column `{given}` has values; there are {names_text(header.values(), 20)}"
+        raise DataError(message=message, at=at, hint=f"correct `{key}`")
+    return found[0] if found else None
