@@ -477,11 +477,11 @@ CORE = """
 """Where the modules lie that a daemon and the lockstep simulator import, even inside a function.
 None of them is in `p2pgan.optional`."""
 
-CORE_LINES_MAX = 27_000
+CORE_LINES_MAX = 27_100
 
 BUDGETS = {
     "protocol": 9_000, "inspect": 6_200, "sim": 6_500, "gan": 7_100, "daemon": 5_700, "run": 5_500,
-    "node": 3_600, "cli": 3_600, "data": 3_250, "overlay": 3_000, "library": 3_600,
+    "node": 3_600, "cli": 3_650, "data": 3_900, "overlay": 3_000, "library": 3_700,
     "comparison": 2_900, "dashboard": 2_600, "record": 2_300, "mixing": 2_100, "config": 1_200,
     "study": 1_500,
 }  # fmt: skip

@@ -243,6 +243,9 @@ def _parted(
     wanted, groups = _grouped(path, found, wanted, say)
     ledger = None if kept is None or wanted.is_shared else kept / "parts"
     is_test, remarks = _cut(found, wanted, groups, ledger, say), found.remarks
+    if wanted.is_shared and wanted.together == "none" and not (is_test.any() or APART.get()):
+        is_test[: max(TEST_MIN, round(wanted.test_share * len(is_test)))] = True
+        say("warning: nearly all images are copies of one, so the test images are copies too")
     cut = tests_first(found.pixels, is_test)
     if cut < TEST_MIN or cut == len(labels):
         raise _not_parted(path, len(labels) - cut, cut)
@@ -365,6 +368,9 @@ def _fitted_parts(
     path: Path | str, parts: Sequence[ArrayPart], wanted: ImageSpec, say: Say
 ) -> FittedImages:
     """Resizes arrays and maps their labels to the run's classes."""
+    if RULES.get().labels:
+        hint = "leave `--labels` out, and save them as the array `labels`"
+        raise DataError(message="a table cannot label arrays", at=str(path), hint=hint)
     if wanted.together not in ("none", "auto") and not all(part.groups for part in parts):
         raise DataError(
             expected="an array `groups` that says which images stay together",

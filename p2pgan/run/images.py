@@ -18,6 +18,7 @@ import numpy as np
 from p2pgan import optional
 from p2pgan.config.run import RunConfig
 from p2pgan.config.scorers import OF_SINGLE
+from p2pgan.config.values import check
 from p2pgan.data.datasets import (
     DATASETS,
     FOLDER,
@@ -137,6 +138,8 @@ def shared_images(
     Raises:
         DataError: if it is not there, damaged, or has fewer images than `images` asks for.
     """
+    is_labelled = config.dataset in DATASETS and config.site.labels
+    check(not is_labelled, "--labels", "your own images for a table", config.dataset)
     classes: tuple[str, ...] = ()
     wanted, (kind, _, path) = _wanted(config, shape), config.dataset.partition(":")
     if optional.memory.is_held(config.dataset):

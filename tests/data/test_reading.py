@@ -6,7 +6,6 @@ import json
 import mmap
 import struct
 import zipfile
-from pathlib import Path
 
 import nibabel
 import numpy as np

@@ -211,9 +211,10 @@ def test_nodes_with_a_folder_each_hear_of_other_classes_and_of_unused_images(tmp
         experiment = prepare(config, tmp_path, lines.append)
         told.add(experiment.classes_told)
     assert len(told - {""}) == 2
-    assert lines[0].startswith("data: the images are dark")
+    assert "copies of one" in lines[0]
+    assert lines[1].startswith("the images are dark")
     tell_of_shard(experiment.dataset, experiment.shards["0"], lines.append)
-    assert "38 of 76" in lines[-1]
+    assert "36 of 72" in lines[-1]
 
 
 def test_a_daemon_finds_its_site_however_an_accent_is_encoded(tmp_path):

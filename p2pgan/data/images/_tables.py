@@ -17,7 +17,9 @@ from p2pgan.text.wording import names_text
 
 _FILE: Final = re.compile(r"(file|image|img)(name|path|file|filename|id|index)?|path|datei(name)?")
 _LABEL: Final = re.compile(r"(class|label|category|diagnosis|dx|target|findinglabel)(s|name|id)?")
-_PATIENT: Final = re.compile(r"(patient|subject|participant|case|pat)(id|no|nr|number)?|pid|mrn")
+_PATIENT: Final = re.compile(
+    r"(patient(en)?|subject|participant|case|pat)(id|no|nr|number)?|pid|mrn"
+)
 """Headers, in lower case and without spaces or signs."""
 
 _MISSING: Final = re.compile(r"|n/?a|nan|null|\?|#(n/a|nv|.*[!?])", re.IGNORECASE)
@@ -128,14 +130,18 @@ def _listed(
             if len(others) > 1 and patient is None:
                 message = f"none of the columns {names_text(others.values())} is called `label`"
                 raise DataError(message=message, at=at, hint="name one with `site.label_column`")
-            label = min(others) if len(others) == 1 and patient is None else None
+            if patient is None:
+                label = min(others)
+                notes.append(
+                    f"warning: `{header[label]}`, the only other column, is taken as classes"
+                )
     found: dict[tuple[str, ...], ImageEntry] = {}
     strangers = []
     for number, row in enumerate(rows):
         cell, line = columns[place][number], f"{at}: line {row.line}"
         told = ["" if n is None else columns[n][number] for n in (label, patient)]
         kind, who = ("" if _MISSING.fullmatch(one) else one for one in told)
-        kind, who = re.sub(r"^(-?[0-9]+)[.,]0$", r"\1", kind), _number(who.casefold())
+        kind, who = re.sub(r"^(-?[0-9]+)[.,]0+(E\+00)?$", r"\1", kind), _number(who.casefold())
         if len(files := names.find(cell)) > 1:
             message = f"`{cell}` may be {names_text(('/'.join(f.stored) for f in files), 3)}"
             raise DataError(message=message, at=line, hint="write the path with its suffix")
@@ -146,6 +152,11 @@ def _listed(
         if found.setdefault(entry.inside, entry) != entry:
             message = f"`{cell}` has another class or patient in an earlier row"
             raise DataError(message=message, at=line, hint="keep one row for each image")
+    kinds = {file.label for file in found.values()}
+    if odd := sorted(
+        one for one in kinds if (same := _number(one.rstrip("."))) != one and same in kinds
+    ):
+        notes.append(f"warning: the class `{odd[0]}` may be another one, spelled differently")
     used = {"files": place, "classes": label, "patients": patient}
     taken = (f"no {k}" if n is None else f"{k} in `{header[n]}`" for k, n in used.items())
     notes.append(f"`{Path(at).name}` lists {len(found):,} images: {', '.join(taken)}")

@@ -30,7 +30,7 @@ IMAGES_MIN = 2 * TEST_MIN
 
 _ID: Final = re.compile(
     r"(patient|person|sub(j|ject|set)?|case|pat|p|id|study|series|part|batch|shard|chunk|fold(er)?"
-    r"|dis[ck]|images?|export)[-_ ]?[0-9]+"
+    r"|dis[ck]|images?|export)[-_ ]?[0-9]+|imagesT[rs]"
     r"|.*[0-9]{4}[-_.0-9]*|[0-9]{3}[a-z_]{5}|(.*[-_])?0[0-9]{2}",
     re.IGNORECASE,
 )
