@@ -3,6 +3,8 @@
 The masks here are thresholded digits. The loss is that of pix2pix (Isola et al. 2017).
 """
 
+import itertools
+
 import torch
 from torch import nn
 from torch.nn.functional import l1_loss, softplus
@@ -13,7 +15,7 @@ import p2pgan
 
 def convolutions(*widths, stride=1):
     layers = []
-    for inputs, outputs in zip(widths, widths[1:], strict=False):
+    for inputs, outputs in itertools.pairwise(widths):
         layers += [nn.Conv2d(inputs, outputs, 3, stride, 1), nn.LeakyReLU(0.2)]
         stride = 1
     return nn.Sequential(*layers[:-1])

@@ -33,7 +33,7 @@ Scores = Annotated[
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"seed", "device", "start_from", "model"})
+@with_sources(*RUN_OPTIONS.keys() - {"seed", "device", "start_from", "model", "labels"})
 def new(
     sources: Sources,
     path: Folder,
@@ -104,7 +104,7 @@ def invite(
 
 
 @app.command()
-@with_sources(*RUN_OPTIONS.keys() - {"device", "model"})
+@with_sources(*RUN_OPTIONS.keys() - {"device", "model", "labels"})
 def join(
     sources: Sources,
     path: Folder,

@@ -14,12 +14,13 @@ from p2pgan.cli.options import (
     NewRunOption,
     Sources,
     TrackOption,
+    _images_path,
     with_sources,
 )
 from p2pgan.cli.runs import run_option
 from p2pgan.text.escaping import printable, shell_word
 
-_OFFERED = {"seed", "device", "start_from", "model"}
+_OFFERED = {"seed", "device", "start_from", "model", "labels"}
 """The shared options that it has; `--set` reaches all other settings."""
 
 
@@ -28,7 +29,11 @@ def train(
     sources: Sources,
     paths: Annotated[
         list[Path] | None,
-        typer.Argument(metavar="PATH", help="Each site's images: a folder, archive or array."),
+        typer.Argument(
+            metavar="PATH",
+            parser=_images_path,
+            help="Each site's images: a folder, archive or array.",
+        ),
     ] = None,
     *,
     minutes: Annotated[float | None, typer.Option(help="Time by the clock.  [default: 10]")] = None,
