@@ -164,6 +164,10 @@ PIXELS_AT_ONCE = 200_000
 """Pixels converted to floats at a time: enough to amortise calls, and within the cache."""
 
 
+_ON_GPU_BYTES_MAX = 2**30
+"""More images stay on the host, from which batches are sent."""
+
+
 class ShardBatches:
     """Real batches of a cohort: each node's own sampler over the images, which are kept once."""
 
@@ -172,10 +176,11 @@ class ShardBatches:
     def __init__(
         self, dataset: Dataset, samplers: Sequence[BatchSampler], device: torch.device
     ) -> None:
-        self._images = torch.from_numpy(dataset.images).to(device)
-        self._labels = torch.from_numpy(dataset.training_targets).to(device)
-        self.samplers = samplers
-        self._pixels_at_once = PIXELS_AT_ONCE * (GPU_AT_ONCE if self._images.is_cuda else 1)
+        home = device if dataset.images.nbytes <= _ON_GPU_BYTES_MAX else torch.device("cpu")
+        self._images = torch.from_numpy(dataset.images).to(home)
+        self._labels = torch.from_numpy(dataset.training_targets).to(home)
+        self.samplers, self._device = samplers, device
+        self._pixels_at_once = PIXELS_AT_ONCE * (GPU_AT_ONCE if device.type == "cuda" else 1)
 
     def __call__(self, nodes: Sequence[int], count: int) -> Iterator[Batch]:
         """`count` batches of each of these nodes (by index)."""
@@ -189,8 +194,9 @@ class ShardBatches:
 
     def _gather(self, index_KNB: Tensor) -> Iterator[Batch]:
         chosen = index_KNB.flatten()
-        images: Tensor = as_inputs(self._images.index_select(0, chosen))
-        labels_KNB = torch.unflatten(self._labels.index_select(0, chosen), 0, index_KNB.shape)
+        images: Tensor = as_inputs(to_device(self._images.index_select(0, chosen), self._device))
+        labels = to_device(self._labels.index_select(0, chosen), self._device)
+        labels_KNB = torch.unflatten(labels, 0, index_KNB.shape)
         images = images.view(*index_KNB.shape, *images.shape[1:])
         yield from map(Batch, images.unbind(), labels_KNB.unbind())
 

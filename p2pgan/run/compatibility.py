@@ -336,7 +336,7 @@ _WRITTEN: Final = (
             "`{default}`, since this model is not trained by steps", beside="model={config.model}"),
     Refusal(ALL, "train.learning_rate or train.optimizer or train.beta1 or train.beta2 or "
             "train.ema or train.tracking or train.proximal or exchange.moments or "
-            f"attack.kind={'|'.join(DATA_KINDS)} & task=own",
+            f"attack.kind={'|'.join(sorted(DATA_KINDS))} & task=own",
             "`{default}`, since a `Task` has its own optimisers and batches", "set it in the task"),
     Refusal(ALL, "train.augment or robust.score_gate or score.discriminators & task=autograd",
             "`{default}` with a discriminator that takes labels, or judges patches"),

@@ -117,6 +117,7 @@ def test_a_stream_may_use_one_buffer():
     assert stack_of(Stream(), "data").images[:, 0, 0].tolist() == [0, 1, 2]
 
 
+@pytest.mark.filterwarnings("ignore:the random transforms")
 def test_random_transforms_repeat():
     items = Items(lambda _: torch.rand(5, 5))
     assert np.array_equal(stack_of(items, "data").images, stack_of(items, "data").images)
