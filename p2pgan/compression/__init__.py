@@ -1,1 +1,1 @@
-"""How networks are written for the wire: number formats, and a codec with error feedback."""
+"""Encodes networks for transmission, with number formats and a codec with error feedback."""

@@ -1,4 +1,4 @@
-"""A network as bytes: which of its parts are written in which format, and what rounding leaves out.
+"""Encodes a network as bytes, with a number format per part and feedback of rounding errors.
 
 Shape letters: N vectors, E values of a network as it is exchanged, B bytes of it, T trained values.
 """
@@ -31,13 +31,14 @@ ANY_SIGN: Final[dict[Name, Format]] = {
     "bfloat16": Bfloat16(),
     "int8": Linear(),
 }
-"""For weights and first moments."""
+"""The formats for weights and first moments, by codec name."""
 
 POSITIVE: Final[dict[Name, Format]] = {**ANY_SIGN, "int8": Logarithmic()}
-"""For second moments."""
+"""The formats for second moments, which are never negative, by codec name."""
 
 VALUES_AT_ONCE: Final = 512 * BLOCK_VALUES
-"""Values encoded at a time, to stay in the cache; whole blocks, so no byte depends on it."""
+"""The number of values encoded at a time, to stay in the cache. It is a whole number of blocks, so
+it does not affect the output."""
 
 
 class Part(NamedTuple):
@@ -48,13 +49,13 @@ class Part(NamedTuple):
 
     @property
     def at_once(self) -> int:
-        """Values that are written in one go: all, or whole blocks."""
+        """The number of values encoded at a time: the whole part if factored, else whole blocks."""
         return self.values if isinstance(self.format, Factored) else VALUES_AT_ONCE
 
 
 @dataclass(frozen=True)
 class Codec:
-    """Turns networks as they are exchanged into bytes, and back."""
+    """Encodes exchanged networks as bytes, and decodes them."""
 
     parts: Sequence[Part]
 
@@ -69,18 +70,18 @@ class Codec:
         *,
         has_movement: bool = False,
     ) -> "Codec":
-        """The codec of one network.
+        """Builds the codec for one network.
 
         Args:
-            name: the format of all that may be rounded.
-            trained: T; they come first.
-            size: P, of these and the buffers. Running statistics are few, and exact: a variance
-                that became 0 would be divided by.
-            has_first: whether Adam's first moments are needed at the other end, where moments
-                travel; `None`: they do not. They have the layout of the network, each.
+            name: the format of all values that may be rounded.
+            trained: T, the number of trained values, which come first.
+            size: P, the number of trained values and buffers. Running statistics are few and are
+                sent exactly, because a variance rounded to 0 would cause a division by 0.
+            has_first: whether the receiver needs Adam's first moments, or `None` if no moments are
+                sent. Each moment has the layout of the network.
             matrices: rows and columns of all trained tensors, if second moments are factored.
-            has_movement: whether the network's movement follows. It is exact: what rounding leaves
-                out of corrections would add up.
+            has_movement: whether the movement for gradient tracking follows. It is sent exactly,
+                because rounding errors would accumulate in the corrections.
         """
         parts = [Part(trained, ANY_SIGN[name]), Part(size - trained, Exact())]
         if has_first is not None:
@@ -107,16 +108,16 @@ class Codec:
 
     @cached_property
     def is_exact(self) -> bool:
-        """Whether everything that matters comes back to the bit."""
+        """Whether every value that the receiver needs is decoded without loss."""
         return all(isinstance(part.format, Exact | Absent) for part in self.parts)
 
     @cached_property
     def is_plain(self) -> bool:
-        """Whether the bytes are those of the float32 numbers, all of them."""
+        """Whether the encoding is just the raw float32 bytes of all values."""
         return all(isinstance(part.format, Exact) for part in self.parts)
 
     def encode(self, values_NE: Tensor) -> Tensor:
-        """float32 to uint8 `(N, B)`, on the same device."""
+        """Encodes float32 `(N, E)` as uint8 `(N, B)`, on the same device."""
         assert values_NE.shape[1] == self.values, (values_NE.shape, self.values)
         written: list[Tensor] = []
         for part, part_NV in zip(self.parts, self._split(values_NE), strict=True):
@@ -124,7 +125,7 @@ class Codec:
         return torch.cat(written, 1)
 
     def decode(self, coded_NB: Tensor) -> Tensor:
-        """uint8 `(N, B)` to float32 `(N, E)`, in memory of their own."""
+        """Decodes uint8 `(N, B)` into a new float32 tensor `(N, E)`."""
         assert coded_NB.shape[1] == self.bytes, (coded_NB.shape, self.bytes)
         read, begin = [], 0
         for part in self.parts:
@@ -136,11 +137,11 @@ class Codec:
         return torch.cat(read, 1)
 
     def to_bytes(self, values_E: Tensor) -> builtins.bytes:
-        """`encode` of one network."""
+        """Encodes a single network as bytes."""
         return self.encode(values_E.detach()[None]).cpu().numpy().tobytes() if self.parts else b""
 
     def from_bytes(self, data: builtins.bytes | memoryview) -> Tensor:
-        """`decode` of one network; `ValueError` for another length."""
+        """Decodes a single network. Raises `ValueError` if the data has the wrong length."""
         coded_1B = np.frombuffer(data, np.uint8).reshape(1, self.bytes)
         return self.decode(torch.from_numpy(coded_1B.copy()))[0] if self.parts else torch.zeros(0)
 
@@ -159,13 +160,13 @@ class Codec:
 
 
 # --------------------------------------------------------------------------------------------------
-# What nodes send of their networks, and what rounding has left out so far.
+# Error feedback: each node remembers the rounding error of the networks that it has sent.
 #
-# Error feedback is from Seide et al. 2014 (section 3.1) and Karimireddy et al. 2019 (algorithm
-# 2), who send gradients or steps: what one message lacks, the next one brings. We send weights,
-# each time all of them, and a receiver takes a part of what it is told. Rounding is right in the
-# mean, but by chance. With feedback the mean over time is right without: all that a node has sent
-# adds up to all that it has had, up to one rounding.
+# Error feedback is from Seide et al. 2014 (section 3.1) and Karimireddy et al. 2019 (algorithm 2),
+# who send gradients or steps and add one message's error to the next. We send all weights each
+# time, and a receiver mixes in a fraction of them. Stochastic rounding is unbiased only in
+# expectation. With feedback, the sum of a node's sent vectors equals the sum of its true vectors,
+# up to one rounding error.
 #
 # Shape letters: N nodes, E values of a network as it is exchanged, B bytes of it, T trained
 # values.
@@ -177,8 +178,7 @@ class Sender:
     STATE = ("_left_NT",)
 
     def __init__(self, codec: Codec, trained: int = 0) -> None:
-        """The first `trained` values have feedback. Moments have none: they could become
-        negative."""
+        """Applies feedback to the first `trained` values. It could make moments negative."""
         self.codec = codec
         self._trained = 0 if codec.is_exact else trained
         self._left_NT = torch.empty(0)
@@ -189,7 +189,7 @@ class Sender:
         return self._trained > 0
 
     def encode(self, values_NE: Tensor) -> Tensor:
-        """The networks of all nodes as they are sent now, uint8 `(N, B)`."""
+        """Encodes all nodes' networks as uint8 `(N, B)`, and updates their residuals."""
         if not self.has_feedback:
             return self.codec.encode(values_NE)
         wanted_NE = values_NE.clone()
@@ -225,6 +225,6 @@ class Sender:
         return former_NT
 
     def _subtract_told(self, told_NE: Tensor) -> None:
-        """Leaves the new residuals. They stay finite: a diverged node may get new networks."""
+        """Computes the new residuals, and keeps them finite, since a diverged node may recover."""
         self._left_NT -= told_NE[:, : self._trained]
         self._left_NT.nan_to_num_(0.0, 0.0, 0.0)

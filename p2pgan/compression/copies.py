@@ -1,8 +1,8 @@
 """Gossip by differences: both ends of a link remember a copy of the sender's networks.
 
-A message carries the change from the last copy that the receiver has confirmed, and names that
-copy. So a lost message spoils no later one, and what one leaves out is in the next difference, as
-in CHOCO-SGD (Koloskova et al. 2019). A neighbor without a copy gets the whole networks.
+A message carries the change from the last copy that the receiver confirmed, and names that copy. So
+a lost message does not corrupt later ones, and whatever one message omits is part of the next
+difference, as in CHOCO-SGD (Koloskova et al. 2019). A neighbor without a copy gets whole networks.
 
 Shape letter: P values of a network.
 """
@@ -22,14 +22,15 @@ ID_BYTES: Final = 8
 
 FIRST: Final = "00" * ID_BYTES
 ONLY: Final = "ff" * ID_BYTES
-"""In the place of a copy's id: whole networks, which the sender does or does not keep."""
+"""Special base ids that mark whole networks. The sender keeps a copy for `FIRST`, not for
+`ONLY`."""
 
 UNCONFIRMED_MAX: Final = 3
-"""Copies per neighbor beside the confirmed one, for messages that are on their way."""
+"""The most unconfirmed copies kept per neighbor, for messages that are still in transit."""
 
 
 class Decoded(NamedTuple):
-    """A message that was read, with a vector for each of its networks."""
+    """A decoded message, with a vector and an error estimate for each of its networks."""
 
     id: str
     base: str
@@ -37,35 +38,36 @@ class Decoded(NamedTuple):
     errors: Sequence[Tensor]
 
     def nearest(self, own: Sequence[Tensor]) -> list[Tensor]:
-        """The vectors to mix: the receiver's own, moved to within the error of the copy.
+        """Returns the vectors to mix in: the receiver's own, clamped to the copy ± its error.
 
-        The copy itself lags where nothing was sent, and would pull the receiver back in time.
+        The copy itself is outdated in values that were not sent, and would undo the receiver's
+        progress there.
         """
         parts = zip(own, self.vectors, self.errors, strict=True)
         return [own_P.cpu().clamp(copy - error, copy + error) for own_P, copy, error in parts]
 
 
 class Copies:
-    """One node's copies of one group of networks, for `most` neighbors in each direction."""
+    """Stores a node's copies of one group of networks, for up to `most` neighbors per direction."""
 
     STATE = ("_sent", "_confirmed", "_received")
 
     def __init__(self, codecs: Sequence[tuple[Codec, SparseCodec]], most: int) -> None:
-        """`codecs` encode each network whole, and its changes."""
+        """Takes two codecs per network: one for the whole network and one for its changes."""
         self._codecs, self._most = codecs, most
         self._sent: dict[str, dict[str, Sequence[Tensor]]] = {}
-        """By neighbor and id."""
+        """The copies of sent networks, by neighbor and message id."""
         self._confirmed: dict[str, str] = {}
         self._received: dict[str, dict[str, Sequence[Tensor]]] = {}
 
     @property
     def most_bytes(self) -> int:
-        """No message is longer."""
+        """The upper bound on the size of a message."""
         sizes = (max(whole.bytes, sparse.most_bytes) for whole, sparse in self._codecs)
         return ID_BYTES + sum(WORD_BYTES + size for size in sizes)
 
     def encode(self, peer: str, own: Sequence[Tensor]) -> bytes:
-        """The next message to a neighbor."""
+        """Encodes the next message to a neighbor, as a difference if it has confirmed a copy."""
         has_room = peer in self._sent or len(self._sent) < self._most
         base = self._confirmed.get(peer, FIRST if has_room else ONLY)
         parts = []
@@ -82,7 +84,7 @@ class Copies:
         return data
 
     def answered(self, peer: str, id: str, *, is_kept: bool) -> None:
-        """The neighbor has taken a message, and tells whether it keeps the copy."""
+        """Handles a neighbor's acknowledgment, which says whether it kept the message's copy."""
         copies = self._sent.get(peer, {})
         if id in copies and is_kept:
             self._confirmed[peer] = id
@@ -92,20 +94,20 @@ class Copies:
             self.begin_anew(peer)
 
     def begin_anew(self, peer: str) -> None:
-        """The neighbor has no copy of ours."""
+        """Drops the copies sent to a neighbor, so that it gets whole networks next."""
         self._sent.pop(peer, None)
         self._confirmed.pop(peer, None)
 
     def forget(self, peer: str) -> None:
-        """Frees the room of a neighbor that is gone."""
+        """Drops all copies for a neighbor that has left."""
         self.begin_anew(peer)
         self._received.pop(peer, None)
 
     def decode(self, peer: str, data: bytes) -> Decoded:
-        """Reads a neighbor's message, and changes nothing.
+        """Decodes a neighbor's message without changing any state.
 
         Raises:
-            KeyError: if the copy that it names is not here.
+            KeyError: if the message's base copy is not stored here.
             ValueError: for malformed bytes.
         """
         return self._read(self._received.get(peer, {}), data)
@@ -135,7 +137,7 @@ class Copies:
 
 
 def _add(copies: dict[str, Sequence[Tensor]], message: Decoded) -> None:
-    """Keeps the message's base, and the latest few copies since."""
+    """Stores a message's copy, and drops all others except its base and the most recent few."""
     ids = list(copies)
     since = ids[ids.index(message.base) + 1 :] if message.base in copies else ids
     for id in {*ids} - {message.base, *since[1 - UNCONFIRMED_MAX :]}:

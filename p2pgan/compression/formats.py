@@ -1,13 +1,12 @@
 """Number formats for the wire: float32, or rounded to two bytes or to one.
 
-Every format takes many vectors at once, so that a simulation rounds all nodes' networks with the
-same code by which a daemon writes its own. A decoded value is NaN only if the original was, or if
-the bytes are forged.
+Every format takes many vectors at once, so a simulation rounds all nodes' networks with the same
+code that a daemon uses. A decoded value is NaN only if the original was, or if the bytes are
+forged.
 
-A value between two steps is rounded up or down by chance, more often to the nearer one, and so is
-right in the mean, as in QSGD (Alistarh et al. 2017). To the nearest, what an iteration changes
-would be lost if it is less than half a step, time and again. The dice are the value's own bits: no
-state, no seed, and what has not changed is written as before.
+Rounding is stochastic and unbiased, as in QSGD (Alistarh et al. 2017). Rounding to the nearest step
+would lose every update that is smaller than half a step. The random bits are a hash of the value
+itself, so there is no state or seed, and an unchanged value is always encoded the same way.
 
 Shape letters: N vectors, V values of each, B bytes of each, K blocks of values.
 """
@@ -21,11 +20,11 @@ from torch import Tensor
 from torch.nn.functional import pad
 
 WORD_BYTES: Final = 4
-"""All formats fill whole words of so many bytes, as chunks of a vector do."""
+"""The word size. Every format pads its output to whole words, like the chunks of a vector."""
 
 BLOCK_VALUES: Final = 128
-"""Values that share a scale: 4 bytes in 132. Fewer cost more, and of more one large value takes
-all others their precision."""
+"""The number of values that share a scale, which takes 4 of 132 bytes. Smaller blocks cost more
+bytes, and in larger ones one outlier reduces the precision of more values."""
 
 LEVELS: Final = 127
 """Steps of an 8-bit number on either side of 0."""
@@ -34,11 +33,11 @@ FLOAT32: Final = torch.finfo(torch.float32)
 BFLOAT16_MAX: Final = torch.finfo(torch.bfloat16).max
 
 SCALE_MAX: Final = FLOAT32.max / LEVELS * (1 - FLOAT32.eps)
-"""Times `LEVELS` it is finite, however that is rounded."""
+"""The largest scale whose product with `LEVELS` stays finite after rounding."""
 
 STEP_BITS: Final = 20
-"""The bits of a positive float32, read as a whole number, grow by 2^23 when it doubles: steps of
-2^20 are eighths of an octave."""
+"""The step of the logarithmic format is 2^20, an eighth of an octave: the bits of a positive
+float32, read as an integer, grow by 2^23 when it doubles."""
 
 MAGNITUDE: Final = 0x7FFFFFFF
 """All bits of a float32 but the sign."""
@@ -47,26 +46,27 @@ DICE_BITS: Final = 16
 """Random bits of stochastic rounding."""
 
 GOLDEN: Final = 0x9E3779B1 - 2**32
-"""2^32 times the golden section, as an int32: the upper bits of its multiples lie evenly, and any
-bit of the other factor changes them (Knuth, *The art of computer programming* 3, section 6.4)."""
+"""The multiplier for Fibonacci hashing: 2^32 times the golden section, as an int32. The upper bits
+of its multiples are evenly spread, and depend on every bit of the other factor (Knuth, *The art of
+computer programming* 3, section 6.4)."""
 
 
 class Format(Protocol):
     """Encodes float32 values as bytes, and decodes them."""
 
     def bytes_of(self, values: int) -> int:
-        """B for any so many values; a multiple of `WORD_BYTES`."""
+        """Returns the encoded size B of this many values, a multiple of `WORD_BYTES`."""
 
     def encode(self, values_NV: Tensor) -> Tensor:
-        """float32 to uint8 `(N, B)`, on the same device."""
+        """Encodes float32 `(N, V)` as uint8 `(N, B)`, on the same device."""
 
     def decode(self, coded_NB: Tensor, values: int) -> Tensor:
-        """uint8 `(N, B)` to float32 `(N, V)`."""
+        """Decodes uint8 `(N, B)` to float32 `(N, V)`."""
 
 
 @dataclass(frozen=True)
 class Exact:
-    """float32 as it is."""
+    """Stores float32 values unchanged."""
 
     def bytes_of(self, values: int) -> int:
         return WORD_BYTES * values
@@ -81,7 +81,7 @@ class Exact:
 
 @dataclass(frozen=True)
 class Absent:
-    """Nothing: the receiver does not need these numbers, and takes 0."""
+    """Omits values that the receiver does not need. They decode as 0."""
 
     def bytes_of(self, values: int) -> int:
         del values
@@ -96,8 +96,8 @@ class Absent:
 
 @dataclass(frozen=True)
 class Bfloat16:
-    """The upper half of a float32, rounded: its range, with 8 significant bits. Values are off by
-    less than 0.8 %."""
+    """Rounds to bfloat16, which has float32's range and 8 significant bits. The error is below 0.8
+    %."""
 
     def bytes_of(self, values: int) -> int:
         return _whole_words(2 * values)
@@ -107,7 +107,7 @@ class Bfloat16:
         raised_NV = _dice(raised_NV, 16).add_(raised_NV).bitwise_and_(~0xFFFF).view(torch.float32)
         low, high = torch.aminmax(values_NV) if values_NV.numel() else (0.0, 0.0)
         if not (low >= -BFLOAT16_MAX and high <= BFLOAT16_MAX):
-            # The largest numbers of all would become infinite; what is infinite already stays so.
+            # Clamp the largest finite values, which would overflow. Infinities are preserved.
             clamped_NV = values_NV.clamp(-BFLOAT16_MAX, BFLOAT16_MAX)
             raised_NV = raised_NV.where(values_NV.abs() <= BFLOAT16_MAX, clamped_NV)
             raised_NV = raised_NV.where(values_NV.isfinite(), values_NV)
@@ -120,7 +120,7 @@ class Bfloat16:
 
 @dataclass(frozen=True)
 class Linear:
-    """8-bit whole numbers, each block with a scale by which its largest is `LEVELS`.
+    """Quantizes to 8-bit integers, scaling each block so that its largest magnitude is `LEVELS`.
 
     A value is off by less than a step, 0.8 % of the largest of its block.
     """
@@ -131,12 +131,12 @@ class Linear:
     def encode(self, values_NV: Tensor) -> Tensor:
         values_NKV = _in_blocks(values_NV)
         top_NK = torch.maximum(values_NKV.amax(-1), -values_NKV.amin(-1))
-        # Numbers below the least normal one have few bits themselves, and infinite inverses.
+        # Subnormal scales have few significant bits and infinite inverses, so avoid them.
         scale_NK = (top_NK / LEVELS).clamp_(FLOAT32.tiny, SCALE_MAX)
         scale_NK = scale_NK.where(top_NK.isfinite(), torch.nan)
-        told_NKV = values_NKV / scale_NK[..., None]
-        told_NKV.add_(_dice(values_NKV.view(torch.int32), DICE_BITS), alpha=2.0**-DICE_BITS)
-        steps_NKV = told_NKV.floor_().clamp_(-LEVELS, LEVELS).to(torch.int8)
+        codes_NKV = values_NKV / scale_NK[..., None]
+        codes_NKV.add_(_dice(values_NKV.view(torch.int32), DICE_BITS), alpha=2.0**-DICE_BITS)
+        steps_NKV = codes_NKV.floor_().clamp_(-LEVELS, LEVELS).to(torch.int8)
         return _joined(scale_NK, steps_NKV, values_NV.shape[1])
 
     def decode(self, coded_NB: Tensor, values: int) -> Tensor:
@@ -147,14 +147,14 @@ class Linear:
 
 @dataclass(frozen=True)
 class Logarithmic:
-    """For numbers that are never negative and differ by powers of ten, as Adam's second moments
-    do: the largest of a block, and in a byte how many eighths of an octave each is below it.
+    """Quantizes non-negative values of very different sizes, such as Adam's second moments.
 
-    Only 0 becomes 0: Adam divides by the root, and a weight whose moment was rounded away would
-    jump. What is more than 31 octaves below the largest is told larger than it is, which does no
-    harm. The bits of a float32 serve as its logarithm (Mitchell 1962), so that none is computed;
-    values are off by less than 13 %. What is right in the mean is the logarithm, so moments that
-    travel time and again settle about 5 % too high.
+    Each block stores its largest value, and one byte per value that says how many eighths of an
+    octave it lies below that. Only 0 decodes as 0, because Adam divides by the root, and a weight
+    whose moment was rounded to 0 would jump. Values more than 31 octaves below the largest decode
+    too large, which is harmless. The bits of a float32 serve as its logarithm (Mitchell 1962), and
+    the error is below 13 %. Rounding is unbiased in the logarithm, so moments that are sent
+    repeatedly settle about 5 % too high.
     """
 
     def bytes_of(self, values: int) -> int:
@@ -163,26 +163,26 @@ class Logarithmic:
     def encode(self, values_NV: Tensor) -> Tensor:
         bits_NKV = _in_blocks(values_NV).view(torch.int32) & MAGNITUDE
         top_NK = bits_NKV.amax(-1)
-        # The last byte is for the largest.
-        told_NKV = bits_NKV - (top_NK - (255 << STEP_BITS))[..., None]
-        told_NKV += _dice(bits_NKV, STEP_BITS)
-        told_NKV.bitwise_right_shift_(STEP_BITS).clamp_(min=1).mul_(bits_NKV > 0)
-        return _joined(top_NK, told_NKV, values_NV.shape[1])
+        # Code 255 stands for the block's largest value.
+        codes_NKV = bits_NKV - (top_NK - (255 << STEP_BITS))[..., None]
+        codes_NKV += _dice(bits_NKV, STEP_BITS)
+        codes_NKV.bitwise_right_shift_(STEP_BITS).clamp_(min=1).mul_(bits_NKV > 0)
+        return _joined(top_NK, codes_NKV, values_NV.shape[1])
 
     def decode(self, coded_NB: Tensor, values: int) -> Tensor:
-        heads_NK4, told_NKV = _parted(coded_NB, values)
+        heads_NK4, codes_NKV = _parted(coded_NB, values)
         top_NK1 = heads_NK4.view(torch.int32) & MAGNITUDE
-        bits_NKV = (told_NKV.int() << STEP_BITS) + (top_NK1 - (255 << STEP_BITS))
-        bits_NKV.clamp_(min=1).mul_(told_NKV > 0)
+        bits_NKV = (codes_NKV.int() << STEP_BITS) + (top_NK1 - (255 << STEP_BITS))
+        bits_NKV.clamp_(min=1).mul_(codes_NKV > 0)
         return bits_NKV.view(torch.float32).flatten(1)[:, :values]
 
 
 @dataclass(frozen=True)
 class Factored:
-    """The means of a matrix's rows and columns, of which the other end makes the product that has
-    the same means: so Adafactor keeps Adam's second moments (Shazeer and Stern 2018, section 3).
+    """Sends only a matrix's row and column means, from which the receiver builds a rank-1 matrix.
 
-    Numbers are never negative; `V = rows * columns`.
+    Adafactor stores Adam's second moments in this way (Shazeer and Stern 2018, section 3). Values
+    must not be negative, and `V = rows * columns`.
     """
 
     rows: int
@@ -208,10 +208,10 @@ class Factored:
 
 
 def _dice(bits: Tensor, count: int) -> Tensor:
-    """Whole numbers in `[0, 2^count)`, as good as random.
+    """Hashes int32 values to pseudorandom integers in `[0, 2^count)`.
 
-    All bits of an int32 take part. The lowest bits of a mean of rounded numbers are 0, and would
-    alone round all such means the same way.
+    The hash uses all bits. The lowest bits alone would not do: they are 0 in a mean of rounded
+    numbers, so all such means would round the same way.
     """
     return (bits * GOLDEN).bitwise_right_shift_(32 - count).bitwise_and_((1 << count) - 1)
 
@@ -221,25 +221,25 @@ def _whole_words(size: int) -> int:
 
 
 def _filled(coded_NB: Tensor) -> Tensor:
-    """With zeros up to the next whole word."""
+    """Pads each row with zeros to a whole number of words."""
     missing = -coded_NB.shape[1] % WORD_BYTES
     return pad(coded_NB, (0, missing)) if missing else coded_NB
 
 
 def _bytes_in_blocks(values: int) -> int:
-    """A word for each block, and a byte for each value."""
+    """Returns the encoded size: one word per block and one byte per value."""
     return WORD_BYTES * -(-values // BLOCK_VALUES) + _whole_words(values)
 
 
 def _in_blocks(values_NV: Tensor) -> Tensor:
-    """`(N, K, BLOCK_VALUES)`, the last filled up with zeros."""
+    """Reshapes values to `(N, K, BLOCK_VALUES)`, padding the last block with zeros."""
     missing = -values_NV.shape[1] % BLOCK_VALUES
     filled = pad(values_NV, (0, missing)) if missing else values_NV
     return filled.view(len(filled), -1, BLOCK_VALUES)
 
 
 def _joined(heads_NK: Tensor, codes_NKV: Tensor, values: int) -> Tensor:
-    """Block after block, its word and then a byte for each of its values."""
+    """Concatenates the blocks, each as its header word followed by one byte per value."""
     shape = (*heads_NK.shape, WORD_BYTES + BLOCK_VALUES)
     coded = torch.empty(shape, dtype=torch.uint8, device=heads_NK.device)
     coded[..., :WORD_BYTES] = heads_NK[..., None].contiguous().view(torch.uint8)
@@ -248,7 +248,7 @@ def _joined(heads_NK: Tensor, codes_NKV: Tensor, values: int) -> Tensor:
 
 
 def _parted(coded_NB: Tensor, values: int) -> tuple[Tensor, Tensor]:
-    """The words `(N, K, 4)` and bytes `(N, K, BLOCK_VALUES)` of all blocks."""
+    """Splits encoded blocks into header words `(N, K, 4)` and codes `(N, K, BLOCK_VALUES)`."""
     blocks = -(-values // BLOCK_VALUES)
     size = blocks * (WORD_BYTES + BLOCK_VALUES)
     filled = pad(coded_NB, (0, size - coded_NB.shape[1]))
@@ -257,10 +257,10 @@ def _parted(coded_NB: Tensor, values: int) -> tuple[Tensor, Tensor]:
 
 
 def words(values: Tensor) -> bytes:
-    """A tensor as little-endian float32 bytes."""
+    """Returns a tensor as little-endian float32 bytes."""
     return values.detach().cpu().numpy().astype("<f4", copy=False).tobytes()
 
 
 def numbers(data: bytes, device: torch.device | str = "cpu") -> Tensor:
-    """A new tensor from little-endian float32 bytes."""
+    """Returns a new tensor from little-endian float32 bytes."""
     return torch.from_numpy(np.frombuffer(data, dtype="<f4").copy()).to(device)

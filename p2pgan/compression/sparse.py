@@ -1,6 +1,7 @@
-"""A network's change in few bytes: its largest values or a low rank, rounded and entropy-coded.
+"""Compresses a network's change: top-k values or low-rank factors, quantized and entropy-coded.
 
-A *change* has the differences of the trained values, then the buffers as they are. Its bytes:
+A *change* holds the differences of the trained values, followed by the buffers' new values. Its
+encoding is:
 
     float32 (M + T + F)   a step for each piece, an error for each tensor, the buffers
     uint32                G, the length of the gaps
@@ -31,16 +32,16 @@ class Change(NamedTuple):
 
     values_P: Tensor
     error_P: Tensor
-    """The usual size of what was left out of each value."""
+    """The typical error of each decoded value, caused by what the encoder left out."""
 
 
 def change_of(vector_P: Tensor, base_P: Tensor, trained: int) -> Tensor:
-    """What leads from `base_P` to `vector_P`."""
+    """Returns the change from `base_P` to `vector_P`: differences, followed by the new buffers."""
     return torch.cat([vector_P[:trained] - base_P[:trained], vector_P[trained:]])
 
 
 def changed(base_P: Tensor, change_P: Tensor, trained: int) -> Tensor:
-    """The inverse of `change_of`."""
+    """Applies a change to `base_P`. This is the inverse of `change_of`."""
     return torch.cat([base_P[:trained] + change_P[:trained], change_P[trained:]])
 
 
@@ -52,9 +53,9 @@ class SparseCodec:
     """Rows and columns of the trained tensors."""
     buffers: int
     bits: int
-    """Of a value, with its sign."""
+    """The number of bits per value, including the sign."""
     share: float = 1.0
-    """Of each tensor's values, the largest are sent (thesis, section 3.2)."""
+    """The fraction of each tensor's values that is sent, largest first (thesis, section 3.2)."""
     rank: int = 0
     """Above 0, a matrix is sent as its best approximation of this rank, where that is smaller."""
 
@@ -64,11 +65,11 @@ class SparseCodec:
 
     @property
     def most_bytes(self) -> int:
-        """No encoded change is longer."""
+        """The upper bound on the size of an encoded change."""
         return WORD_BYTES * (self._floats + 32) + 3 * sum(self._sizes)
 
     def encode(self, change_P: Tensor) -> bytes:
-        """A change that is not finite decodes as NaN."""
+        """Encodes a change. One that is not finite decodes as NaN."""
         values_P = change_P.detach().cpu().numpy()
         is_finite = bool(np.isfinite(values_P).all())
         steps, errors, integers = [], [], [np.zeros(0, np.int8)]
@@ -83,7 +84,7 @@ class SparseCodec:
         return floats.tobytes() + _entropy_coded(np.concatenate(integers))
 
     def decode(self, data: bytes) -> Change:
-        """Raises `ValueError` for bytes that `encode` does not make."""
+        """Decodes a change. Raises `ValueError` if the data is malformed."""
         floats, sizes = np.frombuffer(data, "<f4", self._floats), self._sizes
         integers_C = _entropy_decoded(data[floats.nbytes :], sum(sizes))
         pieces = zip(floats, np.split(integers_C, np.cumsum(sizes)[:-1]), strict=False)
@@ -98,7 +99,7 @@ class SparseCodec:
 
     @property
     def _sizes(self) -> list[int]:
-        """Of the pieces."""
+        """The number of values in each piece, which is a tensor or one of its two factors."""
         return [
             size
             for m, n in self.matrices
@@ -124,7 +125,7 @@ class SparseCodec:
         return [_largest(matrix.ravel(), self.share)]
 
     def _rounded(self, piece: np.ndarray) -> tuple[np.float32, np.ndarray]:
-        """A step, and the nearest multiples of it."""
+        """Quantizes a piece, and returns the step size and the integer multiples of it."""
         step = np.float32(np.abs(piece).max() / (2 ** (self.bits - 1) - 1))
         if step < np.finfo(np.float32).tiny:
             return np.float32(0), np.zeros(piece.shape, np.int8)
@@ -132,7 +133,8 @@ class SparseCodec:
 
 
 def _largest(values: np.ndarray, share: float) -> np.ndarray:
-    """The values with all but the largest set to 0; of equal ones, the first stay."""
+    """Zeroes all but the fraction `share` of values with the largest magnitude; earlier ties
+    win."""
     count, sizes = max(1, math.ceil(round(share * len(values), 6))), np.abs(values)
     least = np.sort(sizes)[-count]  # faster than a partition where most values are 0
     is_kept = sizes > least
@@ -142,7 +144,7 @@ def _largest(values: np.ndarray, share: float) -> np.ndarray:
 
 
 def _factors(matrix: np.ndarray, rank: int) -> Sequence[np.ndarray]:
-    """`U √S` and `V √S` of the truncated singular value decomposition, by the smaller side."""
+    """Returns the factors `U √S` and `V √S` of a truncated SVD, computed on the smaller side."""
     if matrix.shape[0] > matrix.shape[1]:
         return _factors(matrix.T, rank)[::-1]
     wide = torch.from_numpy(matrix).double()
@@ -152,7 +154,7 @@ def _factors(matrix: np.ndarray, rank: int) -> Sequence[np.ndarray]:
 
 
 def _product(pieces: Sequence[tuple[np.float32, np.ndarray]], shape: Sequence[int]) -> np.ndarray:
-    """A tensor from its pieces. Integers multiply exactly, so every machine gets the same bits."""
+    """Rebuilds a tensor from its pieces. Integer products are exact, so all machines agree."""
     integers = [
         piece.reshape(side, -1).astype(np.float32)
         for (_, piece), side in zip(pieces, shape, strict=False)
@@ -163,7 +165,7 @@ def _product(pieces: Sequence[tuple[np.float32, np.ndarray]], shape: Sequence[in
 
 
 def _entropy_coded(integers_C: np.ndarray) -> bytes:
-    """Huffman codes and run lengths, with a table for the gaps and one for the values."""
+    """Compresses the nonzero integers and the gaps between them, with a Huffman table for each."""
     places_K = np.flatnonzero(integers_C)
     gaps_K = np.diff(places_K, prepend=-1) - 1
     ends_K = np.cumsum(gaps_K // ESCAPE + 1)
@@ -176,7 +178,7 @@ def _entropy_coded(integers_C: np.ndarray) -> bytes:
 
 
 def _entropy_decoded(data: bytes, size: int) -> np.ndarray:
-    """Unpacks no more than `size` integers can take."""
+    """Decodes `size` integers, and never decompresses more bytes than they can need."""
     coder, length = zlib.decompressobj(-zlib.MAX_WBITS), int.from_bytes(data[:WORD_BYTES], "little")
     try:
         stream = np.frombuffer(coder.decompress(data[WORD_BYTES:], 2 * size + 1), np.uint8)
@@ -186,24 +188,24 @@ def _entropy_decoded(data: bytes, size: int) -> np.ndarray:
     is_last = gaps != ESCAPE
     places_K = np.cumsum(gaps + is_last, dtype=np.int64)[is_last] - 1
     if not coder.eof or len(places_K) != len(values_K) or places_K.max(initial=-1) >= size:
-        raise ValueError("positions and values that do not fit the network")
+        raise ValueError("the encoded positions and values do not fit the network")
     integers_C = np.zeros(size, np.int8)
     integers_C[places_K] = values_K
     return integers_C
 
 
 def joined(parts: Sequence[bytes]) -> bytes:
-    """Parts of any lengths, each behind its length."""
+    """Concatenates byte strings, each prefixed with its length."""
     return b"".join(len(part).to_bytes(WORD_BYTES, "little") + part for part in parts)
 
 
 def parted(data: bytes, count: int) -> list[bytes]:
-    """The inverse of `joined`; `ValueError` unless there are exactly so many parts."""
+    """Splits the output of `joined`. Raises `ValueError` unless it has exactly `count` parts."""
     parts, end = [], 0
     for _ in range(count):
         begin = end + WORD_BYTES
         end = begin + int.from_bytes(data[end:begin], "little")
         parts.append(data[begin:end])
     if end != len(data):
-        raise ValueError(f"no {count} parts")
+        raise ValueError(f"the data does not consist of exactly {count} parts")
     return parts

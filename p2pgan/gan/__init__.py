@@ -1,2 +1,5 @@
-"""Networks and their training, batched over nodes: `layers` make `networks` and `models`; `players`
-optimise them, `training_step` trains them, and a `cohort` holds the nodes."""
+"""Defines networks and their training, batched over nodes.
+
+`networks` and `models` are built from `layers`. `players` holds their optimizers, `training_step`
+trains them, and a `cohort` holds the nodes.
+"""

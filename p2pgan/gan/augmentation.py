@@ -1,9 +1,10 @@
-"""Adaptive augmentation of all that a discriminator sees, real and generated (ADA).
+"""Applies adaptive augmentation (ADA) to the real and generated images that a discriminator sees.
 
-Each transformation is applied with a probability below 1. The augmented distribution then tells
-the plain one, so the generator has no reason to make flipped or shifted images. Every node raises
-its probability while its discriminator is too sure of its own training images, and lowers it
-otherwise. Source: Karras et al. 2020, *Training GANs with limited data*, sections 2 and 3.
+Each transformation is applied with a probability below 1. The augmented distribution then
+determines the original one, so the generator does not learn to make flipped or shifted images. A
+node raises its probability while its discriminator is overconfident on its training images, and
+lowers it otherwise. Source: Karras et al. 2020, *Training GANs with limited data*, sections 2 and
+3.
 
 Shape letters: N nodes, B batch, C H W image, X pixels.
 """
@@ -19,28 +20,28 @@ from torch import Tensor
 from p2pgan.gan.latents import to_device
 
 TARGET: Final = 0.6
-"""Mean sign of the logits of real images that counts as no overfitting."""
+"""The target for the mean sign of real images' logits. Higher values indicate overfitting."""
 
 PROBABILITY_MAX: Final = 0.8
-"""Above this the source saw transformations leak into the generator."""
+"""The highest probability. Above it, Karras et al. saw transformations leak into the generator."""
 
 RAMP_IMAGES: Final = 50_000
-"""Real images in which the probability can go from 0 to 1: a tenth of the source's, whose runs are
-far longer."""
+"""The number of real images over which the probability can rise from 0 to 1. It is a tenth of the
+paper's, whose runs are far longer."""
 
 TRANSLATION: Final = 1 / 8
 """Largest shift, as a fraction of an image's side."""
 
 BRIGHTNESS: Final = 0.3
-"""Largest shift of all values, which lie in [-1, 1]."""
+"""The largest brightness shift, for pixel values in [-1, 1]."""
 
 
 @dataclass(frozen=True)
 class Distortion:
-    """One transformation of each image of a batch."""
+    """A random transformation for each image of a batch."""
 
     source_NBX: Tensor
-    """The pixel that each pixel is taken from."""
+    """For each output pixel, the index of the input pixel that it is copied from."""
     shift_NB: Tensor
 
     def __call__(self, images: Tensor) -> Tensor:
@@ -48,7 +49,7 @@ class Distortion:
         return moved.add_(self.shift_NB[..., None, None]).view(images.shape)
 
     def pull(self, gradient: Tensor) -> Tensor:
-        """The gradient of the plain images from that of the distorted ones."""
+        """Backpropagates a gradient from the augmented images to the original ones."""
         flat = gradient.flatten(3)
         plain = flat.new_zeros(flat.shape).scatter_add_(3, self._index(gradient), flat)
         return plain.view(gradient.shape)
@@ -58,7 +59,7 @@ class Distortion:
 
 
 class Augmenter:
-    """The probabilities of a block's nodes, which begin at 0."""
+    """Draws augmentations for a block of nodes, and adapts each node's probability from 0."""
 
     def __init__(self, nodes: int, device: torch.device) -> None:
         self.probability_N = torch.zeros(nodes, device=device)
@@ -70,7 +71,7 @@ class Augmenter:
         return to_device(np.array(self.places), self.probability_N.device)
 
     def draw(self, images: Tensor, uniforms: Iterator[Tensor]) -> Distortion:
-        """A flip, a translation with mirrored edges and a shift of brightness, each by chance.
+        """Draws a random flip, translation (with mirrored edges) and brightness shift per image.
 
         Args:
             images: `(N, B, C, H, W)`, for their shape.
@@ -93,7 +94,7 @@ class Augmenter:
 
 
 def _moved(side: int, uniform_NB: Tensor, moves_NB: Tensor) -> Tensor:
-    """Where each of so many pixels in a line is taken from, `(N, B, side)`."""
+    """Returns the source index of each pixel along one axis after a shift, `(N, B, side)`."""
     most = round(side * TRANSLATION)
     offset_NB = ((uniform_NB * (2 * most + 1)).long() - most) * moves_NB
     places = torch.arange(side, device=offset_NB.device) + offset_NB.unsqueeze(-1)

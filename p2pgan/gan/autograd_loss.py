@@ -1,4 +1,4 @@
-"""A user's loss as training takes it: derivatives by autograd, and every result checked.
+"""Wraps a user's loss for training: autograd gives the derivatives, and every result is checked.
 
 Shape letters: N nodes, B images of a batch, M = N B.
 """
@@ -17,11 +17,11 @@ from p2pgan.gan.losses import Critic, Curve, Loss
 from p2pgan.user_code import blamed, defined_at
 
 DIVERGED_LOGIT: Final = 1e9
-"""From here on, a loss that overflows is the fault of the networks."""
+"""The logit size from which a non-finite loss is blamed on diverged networks, not on the loss."""
 
 
 def differentiated(own: own_loss.Loss, name: str, place: str) -> Loss:
-    """The loss with its derivatives, after a trial on a few logits.
+    """Returns a user's loss with its derivatives, after testing it on a few logits.
 
     Raises:
         ConfigError: if a function raises, or is not elementwise, finite and differentiable.
@@ -47,7 +47,7 @@ def differentiated(own: own_loss.Loss, name: str, place: str) -> Loss:
 
 @dataclass(frozen=True)
 class _Term:
-    """One of the three functions of logits."""
+    """One of a user's three loss functions (`real`, `fake` or `generator`), with checks."""
 
     function: Callable[[Tensor], Tensor]
     role: str
@@ -57,30 +57,31 @@ class _Term:
         return self._finite(self._call(logits).detach(), logits, "loss")
 
     def slope(self, logits: Tensor) -> Tensor:
-        # A copy: training runs in inference mode, whose tensors autograd does not take.
+        # Clone, because autograd rejects the inference-mode tensors that training uses.
         with torch.inference_mode(False), torch.enable_grad():
             leaf = logits.detach().clone().requires_grad_()
-            with blamed(f"a `{self.role}` that autograd can differentiate", self.place):
+            with blamed(f"a `{self.role}` loss that autograd can differentiate", self.place):
                 (slope,) = torch.autograd.grad(self._call(leaf).sum(), leaf)
         return self._finite(slope.contiguous(), logits, "derivative")
 
     def check(self) -> None:
-        """The logits of many nodes come in one tensor, so none may depend on another."""
+        """Raises `ConfigError` unless the function is elementwise, as batching over nodes
+        requires."""
         logits = torch.linspace(-2.9, 3.4, 12).view(2, 6, 1)
         for function in (self.value, self.slope):
             together = function(logits).flatten()
             alone = torch.cat([function(one).flatten() for one in logits.view(-1, 1, 1, 1)])
             if not torch.allclose(together, alone, atol=1e-5):
                 raise ConfigError(
-                    expected=f"a `{self.role}` that treats each logit on its own",
-                    got="one that depends on the other logits, or on chance",
+                    message=f"the `{self.role}` loss depends on other logits or on random numbers",
                     at=self.place,
+                    hint="compute each loss from its own logit only",
                 )
 
     def _call(self, logits: Tensor) -> Tensor:
-        with blamed(f"a `{self.role}` that runs", self.place):
-            made = self.function(logits.clone())
-        return _shaped(made, logits, self.role, self.place)
+        with blamed(f"`{self.role}` to run without an error", self.place):
+            losses = self.function(logits.clone())
+        return _shaped(losses, logits, self.role, self.place)
 
     def _finite(self, made: Tensor, logits: Tensor, what: str) -> Tensor:
         if made.sum().isfinite():
@@ -91,7 +92,7 @@ class _Term:
                 expected=f"a finite {what} from `{self.role}`",
                 got=f"`{made[wrong][0]:g}` for the logit `{logits[wrong][0]:g}`",
                 at=self.place,
-                hint="logits are any numbers, not probabilities; `softplus(-a)` is `-log D`",
+                hint="the inputs are logits, not probabilities; write `-log D` as `softplus(-a)`",
             )
         return made
 
@@ -104,7 +105,7 @@ def _penalty(
     fake: Tensor,
     share_NB: Tensor,
 ) -> Tensor:
-    """As `losses.gradient_penalty`, of a function that knows nothing of nodes."""
+    """Calls a user's penalty on all nodes' images as one batch, and returns each node's mean."""
     seen: list[Tensor] = []
 
     def discriminator(images: Tensor) -> Tensor:
@@ -112,19 +113,20 @@ def _penalty(
         return seen[-1]
 
     both = [images.flatten(0, 1).detach().requires_grad_() for images in (real, fake)]
-    with blamed("a `penalty` that runs", place):
-        made = function(discriminator, *both, share_NB.reshape(-1, 1, 1, 1))
-    made_M = _shaped(made, share_NB.flatten(), "penalty", place)
-    if not made_M.requires_grad:
+    with blamed("`penalty` to run without an error", place):
+        result = function(discriminator, *both, share_NB.reshape(-1, 1, 1, 1))
+    penalties_M = _shaped(result, share_NB.flatten(), "penalty", place)
+    if not penalties_M.requires_grad:
         raise ConfigError(
-            expected="a `penalty` that autograd can differentiate",
-            got="a constant",
+            message="`penalty` returned a constant, which autograd cannot differentiate",
             at=place,
-            hint="`torch.autograd.grad` needs `create_graph=True`",
+            hint="pass `create_graph=True` to `torch.autograd.grad`",
         )
-    if not made_M.isfinite().all() and all(logits.abs().max() < DIVERGED_LOGIT for logits in seen):
-        raise ConfigError(expected="a finite `penalty`", got="NaN or infinity", at=place)
-    return made_M.reshape(share_NB.shape).mean(1)
+    if not penalties_M.isfinite().all() and all(
+        logits.abs().max() < DIVERGED_LOGIT for logits in seen
+    ):
+        raise ConfigError(message="`penalty` returned NaN or infinity", at=place)
+    return penalties_M.reshape(share_NB.shape).mean(1)
 
 
 def _shaped(made: object, like: Tensor, role: str, place: str) -> Tensor:
@@ -137,5 +139,5 @@ def _shaped(made: object, like: Tensor, role: str, place: str) -> Tensor:
         if isinstance(made, Tensor)
         else f"`{type(made).__name__}`",
         at=place,
-        hint="leave out the mean over the batch: training takes it" if is_mean else "",
+        hint="do not average over the batch; p2pgan does that" if is_mean else "",
     )

@@ -1,7 +1,7 @@
-"""Saved networks: a node's vectors in one safetensors file, with what they belong to.
+"""Saves and loads a node's networks, with their metadata, as one safetensors file.
 
-`G` and `D`, and `G_ema` where the generator has a running mean. In MD-GAN the coordinator has no
-`D`, and workers have no `G`. A checkpoint to resume from also has named tensors,
+The file holds `G` and `D`, and `G_ema` if the generator has a running mean. In MD-GAN the
+coordinator has no `D`, and workers have no `G`. A resumable checkpoint also holds named tensors,
 such as Adam's moments, and a state in bytes.
 """
 
@@ -32,11 +32,11 @@ EMA: Final = "G_ema"
 """Name of the running mean in the file."""
 
 KEPT: Final = "kept."
-"""What the names of other tensors begin with in the file."""
+"""The name prefix of all other tensors in the file."""
 
 
 class Rating(msgspec.Struct, frozen=True, kw_only=True):
-    """The FID of a saved generator, and what it depends on."""
+    """The FID of a saved generator, with the scorer and the number of samples that produced it."""
 
     fid: float
     scorer: str
@@ -56,41 +56,40 @@ class Checkpoint:
     kept: Mapping[str, Tensor] = field(default_factory=dict)
     """Further named tensors that resuming needs."""
     state: bytes = b""
-    """The rest of what resuming needs; empty if the checkpoint is not resumable."""
+    """The remaining state needed to resume; empty if the checkpoint is not resumable."""
     rating: Rating | None = None
-    """The score of networks that are kept as the best."""
+    """The generator's score, if this checkpoint was kept as the best so far."""
 
     @property
     def generator(self) -> Tensor:
         """The generator that is sampled and scored.
 
         Raises:
-            CheckpointError: if there is none, as at a worker of MD-GAN.
+            CheckpointError: if the checkpoint has no generator, as at an MD-GAN worker.
         """
         if "G" not in self.vectors:
             raise CheckpointError(
-                expected="a generator",
-                got="a discriminator alone",
+                message="the checkpoint holds only a discriminator, and no generator",
                 at=f"checkpoint of node `{self.node}`",
-                hint="the coordinator has the generator",
+                hint="use the coordinator's checkpoint, which has the generator",
             )
         return self.vectors["G"] if self.ema is None else self.ema
 
 
 def diverged(at: str) -> CheckpointError:
-    """The error for a generator that makes no images any more."""
+    """Returns the error for a generator that has diverged."""
     return CheckpointError(
-        expected="a generator that makes images",
-        got="one that has diverged",
+        message="cannot generate images: the generator has diverged",
         at=at,
-        hint="take another node's; without `--node` it is the one with the best score",
+        hint="choose another node, or omit `--node` to use the one with the best score",
     )
 
 
 class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
     """A file's header, as JSON in one metadata value.
 
-    One value, since safetensors writes several in no fixed order: equal networks make equal files.
+    It is a single value because safetensors writes several in arbitrary order, and equal networks
+    must give equal files.
     """
 
     model: str
@@ -99,17 +98,17 @@ class CheckpointHeader(msgspec.Struct, frozen=True, kw_only=True):
     node: str
     iterations: int
     sha256: str
-    """Of the bytes of G, D, G_ema, the other tensors by name, and the state: safetensors itself
-    checks no more than sizes."""
+    """The hash of G, D, G_ema, the other tensors in name order, and the state. It is needed because
+    safetensors checks only sizes."""
     state: str = ""
-    """In base 64."""
+    """The state for resuming, in base 64."""
     outline: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
-    """The structure of a user's networks, to show how others differ."""
+    """The structure of a user's networks, used to report how other networks differ."""
     rating: Rating | msgspec.UnsetType = msgspec.UNSET
 
 
 def about_of(path: Path) -> CheckpointHeader | None:
-    """A file's header, without reading its vectors; `None` if it is missing or no checkpoint."""
+    """Reads only a checkpoint's header. Returns `None` if the file is missing or invalid."""
     try:
         with safetensors.safe_open(path, framework="np") as file:
             return msgspec.json.decode(
@@ -120,16 +119,16 @@ def about_of(path: Path) -> CheckpointHeader | None:
 
 
 def save(path: Path, checkpoint: Checkpoint, model: Model) -> None:
-    """Writes a checkpoint, all of it or nothing.
+    """Writes a checkpoint atomically.
 
     Raises:
-        CheckpointError: if the disk refuses; the file that was there stays.
+        CheckpointError: if writing fails. An existing file is then left intact.
     """
     write_atomic(path, encode(checkpoint, model), CheckpointError)
 
 
 def encode(checkpoint: Checkpoint, model: Model) -> bytes:
-    """The content of a checkpoint's file."""
+    """Returns the content of a checkpoint file."""
     vectors: dict[str, Tensor] = {
         net: checkpoint.vectors[net] for net in NETS if net in checkpoint.vectors
     }
@@ -153,34 +152,35 @@ def encode(checkpoint: Checkpoint, model: Model) -> bytes:
 
 
 def load(path: Path, model: Model) -> Checkpoint:
-    """Reads a checkpoint of that model.
+    """Reads a checkpoint and verifies that it belongs to `model`.
 
     Raises:
         CheckpointError: if the file is missing, corrupt, or of another model.
     """
     if not path.is_file():
-        raise CheckpointError(expected="a checkpoint", got="no file", at=str(path))
+        raise CheckpointError(message="the checkpoint file does not exist", at=str(path))
     try:
         with safetensors.safe_open(path, framework="pt") as file:
-            told = (file.metadata() or {}).get(METADATA_KEY, "")
-            about = msgspec.json.decode(told, type=CheckpointHeader)
+            header = (file.metadata() or {}).get(METADATA_KEY, "")
+            about = msgspec.json.decode(header, type=CheckpointHeader)
             _check_model(path, about, model)
-            there = file.keys()
-            names = [name for name in (*NETS, EMA) if name in there]
-            names += sorted(name for name in there if name.startswith(KEPT))
+            stored = file.keys()
+            names = [name for name in (*NETS, EMA) if name in stored]
+            names += sorted(name for name in stored if name.startswith(KEPT))
             tensors: dict[str, Tensor] = {name: file.get_tensor(name) for name in names}
             state = base64.b64decode(about.state, validate=True)
     except (SafetensorError, OSError, ValueError, RecursionError) as error:
         raise CheckpointError(
-            expected="a readable checkpoint", got=f"`{error}`", at=str(path)
+            message=f"cannot read the checkpoint: `{error}`", at=str(path)
         ) from None
     if not tensors.keys() & {*NETS}:
-        raise CheckpointError(expected="a network", got="none", at=str(path))
+        raise CheckpointError(message="the checkpoint holds no network", at=str(path))
     for name, tensor in tensors.items():
         _check_vector(path, name, tensor, model)
     if _digest(tensors, state) != about.sha256:
         raise CheckpointError(
-            expected=f"vectors of SHA-256 `{about.sha256[:12]}…`", got="others", at=str(path)
+            message="the checkpoint is damaged: its content does not match its SHA-256",
+            at=str(path),
         )
     return Checkpoint(
         vectors={net: tensors[net] for net in NETS if net in tensors},
@@ -199,7 +199,7 @@ def load(path: Path, model: Model) -> Checkpoint:
 
 
 def _digest(tensors: Mapping[str, Tensor], state: bytes) -> str:
-    """In the order in which `save` and `load` list them."""
+    """Returns the SHA-256 of the tensors and the state. `encode` and `load` use the same order."""
     digest = hashlib.sha256()
     for tensor in tensors.values():
         digest.update(tensor.numpy().data)
@@ -213,22 +213,22 @@ def _check_model(path: Path, about: CheckpointHeader, model: Model) -> None:
         for saved, named in zip_longest(about.outline, model.outline, fillvalue="nothing more"):
             if saved != named:
                 raise CheckpointError(
-                    expected=f"the networks of {path}, with `{one_line(saved)}`",
-                    got=f"`{named}`",
+                    message=f"the networks differ from those saved in {path}: the checkpoint has "
+                    f"`{one_line(saved)}` where the code has `{named}`",
                     at=model.place,
-                    hint="name the code that they were trained with",
+                    hint="pass the model code that the run was trained with",
                 )
     elif ours != theirs:
         raise CheckpointError(
             expected=f"a checkpoint of model `{ours[0]}`, layout `{ours[1]}`",
             got=f"one of `{theirs[0]}`, layout `{theirs[1]}`",
             at=str(path),
-            hint="the run's `run.toml` names another model than the one that was trained",
+            hint="check that `run.toml` names the model that the run was trained with",
         )
 
 
 def _check_vector(path: Path, name: str, vector: Tensor, model: Model) -> None:
-    if name.startswith(KEPT):  # its reader knows the shape
+    if name.startswith(KEPT):  # only the caller knows the expected shape
         return
     size = model.networks["D" if name == "D" else "G"].size
     if vector.shape != (size,) or vector.dtype != torch.float32:
@@ -240,26 +240,26 @@ def _check_vector(path: Path, name: str, vector: Tensor, model: Model) -> None:
 
 
 # --------------------------------------------------------------------------------------------------
-# A node's training state beside its networks: optimisers and streams.
+# A node's training state apart from its networks: optimizers and random streams.
 #
 # With the networks, it lets training resume bit for bit.
 
 
 class Memory(msgspec.Struct, frozen=True, kw_only=True):
-    """One node's optimisers and random streams; empty for a fresh start."""
+    """One node's optimizers and random streams; empty for a fresh start."""
 
     moments: Mapping[Net, bytes] = {}
     """Adam's first and second moments of each network, as little-endian float32; 0 if absent."""
     steps: Mapping[Net, int] = {}
     """Adam's step count of each network."""
     followed: int = 0
-    """Steps of the running mean."""
+    """The number of updates of the generator's running mean."""
     streams: tuple[str, ...] = ()
     """Positions of the latent streams."""
     batches: str = ""
     """Position of the sampler of real images."""
     store: bytes = b""
-    """Generated images that some real ones are replaced by (`gan.stores`), if there is a store."""
+    """The node's encoded store of generated images (`gan.stores`), if it has one."""
     augmented: float = 0.0
     """Probability of each transformation of `train.augment`."""
 
@@ -269,17 +269,17 @@ class ResumableSampler(Protocol):
 
     @property
     def position(self) -> str:
-        """Where it stands, as text that `go_to` takes."""
+        """The sampler's position, as text that `go_to` accepts."""
 
     def go_to(self, position: str) -> None:
-        """Restores a position; `ValueError` if it is invalid."""
+        """Restores a position. Raises `ValueError` if it is invalid."""
 
 
 def to_bytes(moments: Sequence[Tensor]) -> bytes:
-    """Vectors of moments, one behind the other."""
+    """Concatenates moment vectors as little-endian float32 bytes."""
     return torch.cat([part.detach().cpu() for part in moments]).numpy().astype("<f4").tobytes()
 
 
 def to_tensor(moments: bytes) -> Tensor:
-    """The inverse of `to_bytes`, as one new tensor."""
+    """Decodes the output of `to_bytes` into one new tensor."""
     return torch.from_numpy(np.frombuffer(moments, dtype="<f4").astype(np.float32))

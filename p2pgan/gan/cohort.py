@@ -1,8 +1,8 @@
-"""A cohort: N nodes trained together, each on its own data.
+"""Trains a cohort: N nodes in one process, each on its own data.
 
-The simulator's cohort has many nodes, a daemon's has one; between two exchanges nodes are
-independent, so both compute the same up to the rounding of batched kernels. The cohort keeps the
-nodes' networks and takes them block by block (`p2pgan.gan.hardware`); a task says how a block
+The simulator's cohort has many nodes, and a daemon's has one. Nodes are independent between
+exchanges, so both compute the same results up to the rounding of batched kernels. The cohort holds
+the nodes' networks and trains them in blocks (`p2pgan.gan.hardware`). A task defines how a block
 trains (`p2pgan.gan.tasks`).
 
 Shape letters: N nodes, P parameters, B batch, Z latent, C H W image.
@@ -48,10 +48,10 @@ from p2pgan.types import NETS, Net
 
 @dataclass(frozen=True)
 class Inputs:
-    """What N nodes train on."""
+    """The data and random streams that N nodes train on."""
 
     batches: Callable[[Sequence[int], int], Iterator[Batch]]
-    """Yields a number of real batches for some nodes, by index."""
+    """`batches(nodes, count)` yields `count` real batches for the nodes with these indices."""
     latents: LatentSource
     batch: int
     """B: images per step."""
@@ -60,11 +60,11 @@ class Inputs:
     asking: "optional.judges.Asking | None" = None
     """How the nodes judge each other's images; `None`: each trains alone."""
     stores: Stores | None = None
-    """Generated images that some of the real ones are replaced by, if any are."""
+    """The stores of generated images that replace some real ones; `None` if there are none."""
     private: Sequence[list[np.random.Generator]] = ()
-    """Each node's streams of differential privacy, which no `Memory` holds."""
+    """Each node's random streams for differential privacy, which `Memory` does not save."""
     task: Task | None = None
-    """How the nodes train; `None`: as a GAN or a single network, whichever the model is."""
+    """The training step. `None` selects the default for a GAN or a single network."""
 
 
 class RowViews(NamedTuple):
@@ -73,18 +73,18 @@ class RowViews(NamedTuple):
     vectors: dict[Net, Tensor]
     """The networks, `(N, P)` each."""
     exchanged: dict[Net, Tensor]
-    """What changes hands: the vectors, or `(N, 3P)` with Adam's moments behind them."""
+    """The exchanged columns: the vectors, or `(N, 3P)` if Adam's moments follow them."""
     judged: Tensor
-    """The generators that are scored and sampled, `(N, P)`: those, or with `train.ema` their
-    running means, which are the last columns."""
+    """The generators that are scored and sampled, `(N, P)`. With `train.ema` these are the running
+    means, which are the last columns."""
     corrections: dict[Net, Tensor]
-    """What is added to the networks in every iteration, `(N, P)` each; empty: nothing is."""
+    """The gradient-tracking corrections added per iteration, `(N, P)` each; empty if unused."""
     anchors: dict[Net, Tensor]
-    """Where they are pulled to, `(N, P)` each; empty: nowhere."""
+    """The targets of the proximal pull, `(N, P)` each; empty if unused."""
 
     @classmethod
     def of(cls, model: Model, config: TrainConfig, rows: dict[Net, Tensor]) -> "RowViews":
-        """Splits rows as `Cohort` takes them."""
+        """Splits rows in the layout that `Cohort` takes into named views."""
         sizes = {net: model.networks[net].size for net in NETS}
         vectors = {net: rows[net][:, : sizes[net]] for net in NETS}
         exchanged, scored = dict(rows), vectors["G"]
@@ -106,7 +106,7 @@ def _cut(rows_NE: Tensor, size: int) -> tuple[Tensor, Tensor]:
 
 
 def game_of(config: TrainConfig, generated_share: float = 0.0) -> Game:
-    """What both players minimise; `generated_share` is as in `losses.relative`."""
+    """Builds the configured GAN objective. For `generated_share`, see `losses.relative`."""
     return Game(
         relative(loss(config.loss), generated_share),
         config.gradient_penalty,
@@ -117,11 +117,11 @@ def game_of(config: TrainConfig, generated_share: float = 0.0) -> Game:
 
 
 USUAL_RATES: Final = {"adam": 1e-3, "sgd": 0.05}
-"""Of a single network that names none."""
+"""The default learning rate of each optimizer, for a single network that sets none."""
 
 
 def adam_of(config: TrainConfig, model: Model, net: Net) -> Adam:
-    """The optimiser of one network of a pair."""
+    """Returns the configured optimizer for the generator or the discriminator."""
     rate = config.learning_rate_g if net == "G" else config.learning_rate_d
     rate = rate or config.learning_rate or model.learning_rate or USUAL_RATES[config.optimizer]
     return (Sgd if config.optimizer == "sgd" else Adam)(rate, config.beta1, config.beta2)
@@ -133,41 +133,41 @@ class Trainees(Protocol):
     vectors: dict[Net, Tensor]
     """Their networks, `(N, P)` each."""
     exchanged: dict[Net, Tensor]
-    """What exchanges change in place: `vectors`, or wider rows that begin with them."""
+    """The rows that exchanges change in place: `vectors`, or wider rows that start with them."""
     scored: Tensor
     """The generators that are scored and sampled, `(N, P)`."""
     corrections: dict[Net, Tensor]
-    """With `train.tracking` what is added to the networks in every iteration, `(N, P)` each."""
+    """With `train.tracking`, the corrections added in every iteration, `(N, P)` each."""
     anchors: dict[Net, Tensor]
     """With `train.proximal` the networks at the round's start, `(N, P)` each."""
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
-        """So many iterations of every node, or of those with these indices."""
+        """Trains the nodes with these indices (default: all) for `iterations` iterations."""
 
     def forget(self, nodes: Collection[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Starts Adam of these networks again at every node, or at those with these indices."""
+        """Resets Adam for these networks at the nodes with these indices (default: all)."""
 
     def replay(self, nodes: Collection[int]) -> None:
-        """Fills the stores of those with these indices with images of their own generators."""
+        """Fills these nodes' stores with images from their own generators."""
 
     def pack(self, node: int, round_: int) -> bytes:
-        """Generated images that a node sends in a round."""
+        """Returns the generated images that a node sends in a round."""
 
     def take(self, node: int, images: bytes) -> None:
-        """Puts images that were sent into a node's store."""
+        """Puts received images into a node's store."""
 
     def remember(self, node: int) -> Memory:
-        """A node's training state beside its networks."""
+        """Returns a node's training state, without its networks."""
 
     def recall(self, node: int, memory: Memory) -> None:
-        """Restores a node's state; `ValueError` if it does not fit."""
+        """Restores a node's state. Raises `ValueError` if it does not fit the node."""
 
 
 class Cohort:
-    """N nodes with their networks, optimisers, data and random streams.
+    """N nodes with their networks, optimizers, data and random streams.
 
     `vectors`, `exchanged`, `scored`, `corrections` and `anchors` are views of the rows that it was
-    given (`RowViews`); exchanges change them in place. All other optimiser state is indexed by
+    given (`RowViews`); exchanges change them in place. All other optimizer state is indexed by
     node and stays where it is.
     """
 
@@ -179,16 +179,16 @@ class Cohort:
         inputs: Inputs,
         machine: Hardware,
     ) -> None:
-        """A cohort that has not trained yet.
+        """Creates a cohort that has not trained yet.
 
         Args:
             model: the pair of networks.
-            config: losses, steps and optimiser settings.
-            rows: the networks at the start, `(N, P)` each, or `(N, 3P)` with Adam's moments, which
-                are 0, behind them. With `train.tracking` 2P zeros follow, with `train.proximal` the
-                networks once more, and with `train.ema` the generators. Used in place.
+            config: losses, steps and optimizer settings.
+            rows: the initial networks, `(N, P)` each, or `(N, 3P)` if Adam's moments (zeros)
+                follow. Then come 2P zeros with `train.tracking`, a copy of the networks with
+                `train.proximal`, and a copy of the generators with `train.ema`. Used in place.
             inputs: the nodes' real images and latents, conditional if the configuration is.
-            machine: what the training may use.
+            machine: the hardware that training may use.
         """
         assert config.conditional == bool(inputs.latents.classes), "labels without a meaning"
         parts = RowViews.of(model, config, rows)
@@ -198,14 +198,16 @@ class Cohort:
         keep_freed_memory(model)
         self._rows = rows
         self._precision = machine.precision
-        self._arithmetic = "float32" if inputs.task else config.precision  # a task has its own
+        # A task sets its own precision.
+        self._arithmetic = "float32" if inputs.task else config.precision
         self._draws = bool(model.outline)
         self._inputs = inputs
         self._game = game_of(config, inputs.asking.generated_share if inputs.asking else 0.0)
         usual = SingleTask(model.objective, model.image_shape) if model.objective else None
         self.task = inputs.task or usual or GanTask(self._game)
         self._keeper: Any = self.task if model.step == "own" else inputs.stores
-        """What has state of a node that the cohort does not know."""
+        """The object that saves and restores any further state of a node: the task or the
+        stores."""
         adam = {net: adam_of(config, model, net) for net in NETS}
         ema: dict[Net, float] = {"G": config.ema, "D": 0.0}
 
@@ -231,14 +233,14 @@ class Cohort:
             block.augmenter = Augmenter(len(nodes), self.scored.device)
 
     def train(self, iterations: int, nodes: Collection[int] | None = None) -> Losses:
-        """So many iterations (at least 1) of every node: `L` discriminator steps, a generator step.
+        """Trains the nodes. An iteration is `L` discriminator steps and one generator step.
 
-        After an exception, a `KeyboardInterrupt` among them, nodes have done unequal numbers.
+        After an exception, including `KeyboardInterrupt`, nodes may be at different iterations.
 
         Args:
-            iterations: how many.
-            nodes: the indices of those that train; the others stand still, draw nothing, and have
-                NaN losses. `None`: all.
+            iterations: the number of iterations, at least 1.
+            nodes: the indices of the nodes to train, or `None` for all. The others draw no random
+                numbers and get NaN losses.
         """
         assert iterations >= 1
         trained = range(len(self.scored)) if nodes is None else frozenset(nodes)
@@ -259,26 +261,25 @@ class Cohort:
                 block.forget(places, nets)
 
     def replay(self, nodes: Collection[int]) -> None:
-        """Generative replay: from now on some real images of these nodes are replaced by such as
-        their generators make now."""
+        """Fills these nodes' stores from their current generators, for generative replay."""
         assert self._inputs.stores is not None, "nothing is replayed"
         with products_in(self._precision), calls_on(self._threads), torch.inference_mode():
             for node in nodes:
                 self._inputs.stores.replay(node, self.vectors["G"][node])
 
     def pack(self, node: int, round_: int) -> bytes:
-        """Images that a node sends in a round; new ones are of the generator that is scored."""
+        """Returns the images that a node sends in a round; new ones come from `scored`."""
         assert self._inputs.stores is not None, "no images are sent"
         with products_in(self._precision), calls_on(self._threads), torch.inference_mode():
             return self._inputs.stores.pack(node, self.scored[node], round_)
 
     def take(self, node: int, images: bytes) -> None:
-        """From now on some of a node's real images are replaced by these."""
+        """Stores received images, which from now on replace some of the node's real ones."""
         assert self._inputs.stores is not None, "no images are sent"
         self._inputs.stores.take(node, images)
 
     def remember(self, node: int) -> Memory:
-        """A copy of a node's training state beside its networks."""
+        """Returns a copy of a node's training state, without its networks."""
         inputs, moments, clocks = self._inputs, dict[Net, bytes](), dict[Net, StepCounts]()
         for net, player, place in self._players(node):
             parts, clocks[net] = player.remembered(place)
@@ -295,12 +296,12 @@ class Cohort:
         )
 
     def state(self, node: int) -> bytes:
-        """All of a node, for a simulation that resumes all its nodes together."""
+        """Serializes a node's whole state, for a simulation that resumes all nodes together."""
         in_step = [net for net, player, _ in self._players(node) if player.is_in_step]
         return packed([self.remember(node), in_step, self._beside_memory(node)])
 
     def restore(self, node: int, state: bytes) -> None:
-        """Goes on from a `state`; to be called for all nodes in order."""
+        """Restores a node from the result of `state`. Call it for all nodes in order."""
         memory, in_step, rest = unpacked(state, self.scored.device)
         self.recall(node, msgspec.convert(memory, Memory), in_step)
         restored(self._beside_memory(node), rest)
@@ -309,18 +310,18 @@ class Cohort:
         return [*(self._rows[net][node] for net in NETS), *self._inputs.private[node : node + 1]]
 
     def recall(self, node: int, memory: Memory, in_step: Collection[Net] = ()) -> None:
-        """Restores a node's state; `in_step` are the networks whose clock its block shares.
+        """Restores a node's state. The networks in `in_step` share their block's step counter.
 
         Raises:
-            ValueError: if it is of a node with other networks or streams.
+            ValueError: if the state belongs to a node with different networks or streams.
         """
         inputs = self._inputs
         for net, player, place in self._players(node):
             size, device = player.network.size, self.scored.device
-            told = memory.moments.get(net)
-            both = torch.zeros(2 * size) if told is None else to_tensor(told)
+            saved = memory.moments.get(net)
+            both = torch.zeros(2 * size) if saved is None else to_tensor(saved)
             if len(both) != 2 * size:
-                raise ValueError(f"{len(both)} moments of a network of {size}")
+                raise ValueError(f"expected {2 * size} saved Adam moments, got {len(both)}")
             steps = torch.tensor(float(memory.steps.get(net, 0)), device=device)
             clock = StepCounts(steps, memory.followed if net == "G" else 0)
             with torch.inference_mode():
@@ -336,14 +337,14 @@ class Cohort:
         self._augmented(node).fill_(memory.augmented)
 
     def _augmented(self, node: int) -> Tensor:
-        """A view of a node's probability of augmentation."""
+        """Returns a view of a node's augmentation probability."""
         for nodes, block in self.blocks.items():
             if node in nodes and block.augmenter is not None:
                 return block.augmenter.probability_N[node - nodes.start]
         return torch.zeros(())
 
     def _players(self, node: int) -> list[tuple[Net, Player, int]]:
-        """Both networks of a node, each with its place among those that it is trained with."""
+        """Returns the player of each of a node's networks, with the node's row in its block."""
         for nodes, block in self.blocks.items():
             if node in nodes:
                 place = node - nodes.start
@@ -375,7 +376,7 @@ class Cohort:
 
     def _feed(self, nodes: Sequence[int], iterations: int) -> Feed:
         inputs, steps = self._inputs, self._game.discriminator_steps
-        batches = steps + 1 if inputs.asking is None else 1  # what is judged is learned from
+        batches = steps + 1 if inputs.asking is None else 1  # asking reuses the judged batch
         real = inputs.batches(nodes, iterations * steps)
         if inputs.stores is not None:
             real = inputs.stores.mixed(real, nodes, (iterations * steps, inputs.batch))
@@ -389,7 +390,7 @@ class Cohort:
 
 @contextmanager
 def calls_on(threads: int) -> Iterator[None]:
-    """Lets so many threads share the work of single calls of this thread, for a while."""
+    """Temporarily sets the number of threads that PyTorch uses within one operation."""
     before = torch.get_num_threads()
     torch.set_num_threads(threads)
     try:

@@ -1,4 +1,4 @@
-"""Convolutions of N networks of one shape.
+"""Implements convolution layers for N networks of the same shape.
 
 A convolution maps an image to its features, a transposed convolution ("deconvolution") features to
 an image, and the gradient of either's inputs is the other. So both layers, forwards and backwards,
@@ -17,9 +17,9 @@ from torch.nn import functional
 from p2pgan.gan.layers import Layer, Pullback, Slot
 
 THIN = 4
-"""Images of up to so many channels, as pictures are, get a product of their own.
+"""The most channels for which an image is computed with our own matrix product.
 
-oneDNN's takes two to five times longer for them, and is the faster one above eight channels.
+oneDNN takes two to five times longer for such images, but is faster above eight channels.
 """
 
 
@@ -64,7 +64,7 @@ class Conv(Layer):
         return self.apply(tensors, x, training=True), _pullback(pull, pull_weight)
 
     def squared_lengths(self, tensors: Sequence[Tensor], x: Tensor, gradient: Tensor) -> Tensor:
-        """Every sample's gradient by one product with the patches that the kernel has seen."""
+        """Returns each sample's squared gradient norm, using one product with the input patches."""
         patches = functional.unfold(
             x.flatten(0, 1), self.kernel, padding=self.padding, stride=self.stride
         )
@@ -78,7 +78,8 @@ class Conv(Layer):
 
     @property
     def _turned(self) -> "Deconv | None":
-        """The same as a transposed convolution, of turned weights, if its outputs are a picture."""
+        """The equivalent transposed convolution with flipped weights, if the output has few
+        channels."""
         if self.stride > 1 or self.outputs > min(THIN, self.inputs) or self.padding >= self.kernel:
             return None
         return Deconv(self.inputs, self.outputs, self.kernel, 1, self.kernel - 1 - self.padding)
@@ -96,7 +97,7 @@ class Deconv(Layer):
     output_padding: int = 0
 
     def slots(self) -> tuple[Slot, ...]:
-        # An output pixel hears from kernel² / stride² pixels of each input channel, on average.
+        # An output pixel depends on kernel² / stride² pixels of each input channel, on average.
         area = self.kernel * self.kernel
         shape = (self.inputs, self.outputs, self.kernel, self.kernel)
         fan_in = max(1, self.inputs * area // (self.stride * self.stride))
@@ -110,7 +111,7 @@ class Deconv(Layer):
         smallest = self.kernel - 2 * self.padding + self.output_padding
         size = [(side - 1) * self.stride + smallest for side in x.shape[-2:]]
         y = self._products.image(x, weight_NCOKK, size)
-        # oneDNN adds it too, but takes up to a quarter longer then.
+        # oneDNN could add the bias, but then takes up to a quarter longer.
         return y.add_(bias_NO[:, None, :, None, None])
 
     def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
@@ -131,16 +132,17 @@ class Deconv(Layer):
 
 @dataclass(frozen=True)
 class Products:
-    """What images `(N, B, C, H, W)`, features `(N, B, F, h, w)` and weights `(N, F, C, K, K)` make.
+    """Computes the three products that a convolution and its gradients need.
 
-    Autograd can differentiate `features` and `image` as often as is needed.
+    Images are `(N, B, C, H, W)`, features `(N, B, F, h, w)` and weights `(N, F, C, K, K)`. Autograd
+    can differentiate `features` and `image` to any order.
     """
 
     stride: int
     padding: int
 
     def features(self, image: Tensor, weight: Tensor, *bias: Tensor) -> Tensor:
-        """The convolved image, plus a bias `(N, F)` if there is one."""
+        """Returns the convolved image, plus a bias `(N, F)` if one is given."""
 
         def convolve(
             image: Tensor, weight: Tensor, bias: Tensor | None = None, *, groups: int
@@ -152,7 +154,7 @@ class Products:
         return _per_node(convolve, [image], [weight, *bias])
 
     def image(self, features: Tensor, weight: Tensor, size: Sequence[int]) -> Tensor:
-        """The transpose of `features`: an image of that height and width."""
+        """Applies the transposed convolution, and returns an image of height and width `size`."""
         if weight.shape[2] <= THIN:
             return self._thin_image(features, weight, size)
         reach = weight.shape[-1] - 2 * self.padding - self.stride
@@ -167,7 +169,7 @@ class Products:
         return _per_node(transpose, [features], [weight])
 
     def weight(self, image: Tensor, features: Tensor, like: Tensor) -> Tensor:
-        """The gradient of `(features(image, weight) * features).sum()` in the weight."""
+        """Returns the gradient of `(features(image, weight) * features).sum()` for the weight."""
 
         def differentiate(image: Tensor, features: Tensor, like: Tensor, *, groups: int) -> Tensor:
             where = ([self.stride] * 2, [self.padding] * 2, [1, 1], False, [0, 0], groups)
@@ -176,12 +178,12 @@ class Products:
             )[1]
             return gradient
 
-        if torch.is_autocast_enabled(image.device.type):  # it does not cover this operation
+        if torch.is_autocast_enabled(image.device.type):  # autocast skips this operation
             image, features, like = (one.bfloat16() for one in (image, features, like))
         return _per_node(differentiate, [image, features], [like], to_weight=True).contiguous()
 
     def _thin_image(self, features: Tensor, weight: Tensor, size: Sequence[int]) -> Tensor:
-        """`image` by one product of matrices, whose values are then added where they overlap."""
+        """Computes `image` with one matrix product, and sums the overlapping patches."""
         patches = torch.matmul(weight.flatten(2).mT.unsqueeze(1), features.flatten(3))
         height, width = size
         image = functional.fold(
@@ -201,10 +203,11 @@ def _per_node(
     *,
     to_weight: bool = False,
 ) -> Tensor:
-    """The product of every node's images and weights: an image or, `to_weight`, a weight.
+    """Applies `product` to each node's tensors. The result is an image, or a weight if `to_weight`.
 
-    Node after node on the CPU, where oneDNN can take up to four times longer for groups. A GPU
-    would wait for that many calls: there nodes are groups of channels in one (not measured).
+    On the CPU it loops over nodes, because oneDNN's grouped convolutions can take four times
+    longer. On a GPU the overhead of so many calls would dominate, so nodes become channel groups of
+    one call (not measured).
     """
     n = len(images[0])
     if not _is_grouped(images[0].device):
@@ -221,8 +224,10 @@ def _per_node(
 
 
 def _channels_last(tensor: Tensor) -> Tensor:
-    """The layout that oneDNN computes in; it copies images of any other there and back, each time.
-    Elementwise layers keep it, so a network converts once."""
+    """Converts to the memory layout of oneDNN, which would otherwise copy in every call.
+
+    Elementwise layers keep the layout, so a network converts only once.
+    """
     return tensor.to(memory_format=torch.channels_last) if tensor.dim() == 4 else tensor
 
 
@@ -233,7 +238,7 @@ def _is_grouped(device: torch.device) -> bool:
 def _pullback(
     pull: Callable[[Tensor], Tensor], pull_weight: Callable[[Tensor], Tensor]
 ) -> Pullback:
-    """The pullback of a layer with a weight and a bias."""
+    """Builds the pullback of a layer with a weight and a bias."""
 
     def pullback(
         gradient: Tensor, *, inputs: bool, parameters: bool
@@ -247,12 +252,12 @@ def _pullback(
 
 
 def _turn(weight: Tensor) -> Tensor:
-    """Every kernel turned by half a turn, and inputs for outputs; its own inverse."""
+    """Rotates each kernel by 180 degrees and swaps inputs with outputs. It is its own inverse."""
     return weight.transpose(1, 2).flip(3, 4).contiguous()
 
 
 def _turn_weight(pullback: Pullback) -> Pullback:
-    """The pullback of a layer whose weight was turned first."""
+    """Wraps the pullback of a layer that used `_turn(weight)`, to turn the gradient back."""
 
     def turned(
         gradient: Tensor, *, inputs: bool, parameters: bool

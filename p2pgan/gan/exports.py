@@ -1,5 +1,4 @@
-"""A generator as a file for use without p2pgan (PyTorch, ONNX or safetensors), with three lines of
-Python that load it."""
+"""Exports a generator as a PyTorch, ONNX or safetensors file for use without p2pgan."""
 
 import inspect
 import io
@@ -40,14 +39,14 @@ from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.user_code import blamed
 
 # --------------------------------------------------------------------------------------------------
-# A generator as a module of plain PyTorch, and the Python text that builds the same one.
+# Conversion of a generator to a plain PyTorch module, and to Python code that builds it.
 #
-# Networks of p2pgan are layers of many nodes with gradients of their own; here one node's becomes
-# an `nn.Sequential` of PyTorch's layers, whose tensors have PyTorch's usual names and layout.
+# The layers of p2pgan are batched over nodes and have explicit gradients. Here one node's network
+# becomes an `nn.Sequential` of PyTorch layers, with the usual tensor names and layout.
 
 
 class Conditional(nn.Module):
-    """Makes an image of the wanted class (a number from 0 on) out of each latent."""
+    """Generates an image of the requested class (numbered from 0) from each latent."""
 
     def __init__(self, layers: nn.Module, classes: int) -> None:
         super().__init__()
@@ -62,7 +61,7 @@ class Conditional(nn.Module):
 
 
 class Skip(nn.Sequential):
-    """Adds what its layers make of an image to that image."""
+    """Adds the output of its layers to their input (a residual connection)."""
 
     def forward(self, image: Tensor) -> Tensor:
         change: Tensor = super().forward(image)  # type: ignore[no-untyped-call]
@@ -74,16 +73,16 @@ class PlainGenerator:
     """A generator that needs nothing but PyTorch."""
 
     layers: nn.Module
-    """Maps latents, with the code of a class at their end if it is `conditional`, to images."""
+    """The module that maps latents to images. If conditional, latents end in a one-hot class."""
     code: str
-    """A Python expression that builds `layers`, with other weights; `nn` is `torch.nn`. Empty
-    for a user's module."""
+    """A Python expression that builds `layers` with untrained weights, where `nn` is `torch.nn`. It
+    is empty for a user's module."""
     latent: int
-    """Normal random numbers that an image is made from."""
+    """The number of Gaussian values from which an image is generated."""
     classes: int
-    """How many can be asked for; 0: it takes latents alone."""
+    """The number of classes that can be requested; 0 if the generator is unconditional."""
     input_shape: tuple[int, ...] = ()
-    """What a single network takes in the place of latents; empty: it is a generator."""
+    """The shape of one input of a single network; empty for a generator."""
 
     @property
     def module(self) -> nn.Module:
@@ -92,20 +91,23 @@ class PlainGenerator:
 
     @property
     def own(self) -> Adapter | None:
-        """What holds the user's module; `None`: the layers are built in."""
+        """The adapter around the user's module, or `None` if the layers are built in."""
         return self.layers if isinstance(self.layers, Adapter) else None
 
     @property
     def native(self) -> nn.Module:
-        """The user's module, with its own inputs and outputs. `module` if there is none, or it
-        cannot be asked for a class by itself."""
+        """The user's module with its original inputs and outputs.
+
+        It falls back to `module` for built-in layers, or if the user's module takes no class label
+        but the generator is conditional.
+        """
         own = self.own
         labels = own.form.labels if isinstance(own, GeneratorAdapter) else 0
         return own.module if own and labels == self.classes else self.module
 
     @property
     def inputs(self) -> dict[str, Tensor]:
-        """Inputs of `module` by name, for two images."""
+        """Example inputs for `module` by name, with a batch size of 2."""
         if self.input_shape:
             return {"inputs": torch.ones(2, *self.input_shape)}
         latents = {"latents": torch.ones(2, self.latent)}
@@ -118,7 +120,7 @@ class PlainGenerator:
 
     @property
     def text(self) -> str:
-        """Python that makes `generator`, as `module` is, from the file of `layers` beside it."""
+        """Python source that rebuilds `module` as `generator` from the weights file next to it."""
         parts = {"torch": "", "names": "nn", "definition": "", "code": self.code, "made": "layers"}
         if self.classes:
             parts["torch"], parts["names"] = "import torch\n", "Tensor, nn"
@@ -151,17 +153,17 @@ generator = {made}.eval().requires_grad_(False)
 
 
 def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> PlainGenerator:
-    """One node's generator.
+    """Converts one node's generator to plain PyTorch.
 
     Args:
-        model: the pair that it belongs to.
-        vector_P: its vector.
+        model: the model that the generator belongs to.
+        vector_P: the generator's weights.
         conditional: whether it was trained with classes.
     Raises:
-        CheckpointError: if it has diverged, and makes no images.
+        CheckpointError: if the generator has diverged.
     """
     classes = model.classes if conditional else 0
-    with seeded(0):  # new layers and noise draw from the caller's generator
+    with seeded(0):  # protects the caller's global random state
         if isinstance(model.generator, ModuleNetwork | TaskNetwork):
             layers, code = model.generator.with_weights(vector_P), ""
             if model.sites:
@@ -179,7 +181,7 @@ def plain_generator(model: Model, vector_P: Tensor, *, conditional: bool) -> Pla
 
 
 def plain_discriminator(model: Model, vector_P: Tensor) -> nn.Module:
-    """One node's discriminator; of a user's networks, a copy of that module."""
+    """Returns one node's discriminator as a module; for a user's model, a copy of their module."""
     network = model.discriminator
     if isinstance(network, ModuleNetwork):
         return network.with_weights(vector_P).get_submodule("module")
@@ -197,16 +199,16 @@ class _Applied(nn.Module):
 
 
 # --------------------------------------------------------------------------------------------------
-# Layer by layer.
+# Translation of individual layers.
 
 
 class TorchLayer(NamedTuple):
-    """A layer of PyTorch: `nn.KIND(*arguments)`."""
+    """Describes the PyTorch layer `nn.KIND(*arguments)`."""
 
     kind: str
     arguments: tuple[float | tuple[int, ...], ...] = ()
     branch: "tuple[TorchLayer, ...]" = ()
-    """If there is one, the layer is a `Skip` around it."""
+    """The layers of a residual branch. If there are any, this layer is a `Skip` around them."""
 
     def __str__(self) -> str:
         if self.branch:
@@ -214,7 +216,7 @@ class TorchLayer(NamedTuple):
         return f"nn.{self.kind}({', '.join(map(repr, self.arguments))})"
 
     def build(self) -> nn.Module:
-        """The layer, with initial weights of PyTorch's."""
+        """Creates the layer with PyTorch's default initial weights."""
         if self.branch:
             return Skip(*(part.build() for part in self.branch))
         module: nn.Module = getattr(nn, self.kind)(*self.arguments)
@@ -229,7 +231,7 @@ ACTIVATIONS: Final = {
 
 
 def translated(network: Network) -> list[TorchLayer]:
-    """PyTorch's layers for those of a network, which takes latents."""
+    """Returns the PyTorch equivalents of a generator's layers."""
     parts, is_image = [], False
     for layer in network.layers:
         parts.append(_translated(layer, is_image=is_image))
@@ -249,7 +251,7 @@ def _translated(layer: Layer, *, is_image: bool) -> TorchLayer:
             kernel = (layer.kernel, layer.stride, layer.padding)
             sizes = (layer.inputs, layer.outputs, *kernel, layer.output_padding)
             return TorchLayer("ConvTranspose2d", sizes)
-        case BatchNorm():  # whose constants are PyTorch's defaults
+        case BatchNorm():  # our constants are PyTorch's defaults
             return TorchLayer("BatchNorm2d" if is_image else "BatchNorm1d", (layer.channels,))
         case Reshape():
             return (
@@ -264,11 +266,11 @@ def _translated(layer: Layer, *, is_image: bool) -> TorchLayer:
             return TorchLayer("MaxPool2d", (2,))
         case Activation():
             return ACTIVATIONS[layer.name]
-    raise NotImplementedError(f"{layer} in plain PyTorch")
+    raise NotImplementedError(f"{layer} has no equivalent in plain PyTorch")
 
 
 def with_weights(network: Network, parts: Sequence[TorchLayer], vector_P: Tensor) -> nn.Sequential:
-    """The layers that `parts` describe, with the weights of a vector, ready to make images."""
+    """Builds the layers in `parts` with the weights of a vector, in evaluation mode."""
     views = network.views(vector_P.detach().cpu().unsqueeze(0))
     layers = nn.Sequential(*(part.build() for part in parts)).eval().requires_grad_(False)
     for (layer, places), module in zip(network.placed, layers, strict=True):
@@ -289,33 +291,32 @@ def _code(parts: Sequence[TorchLayer]) -> str:
 # File formats.
 
 ABOUT: Final = "about"
-"""Name, within a file, of the JSON that says what the generator is."""
+"""The key under which an exported file stores the generator's JSON description."""
 
 Encoder = Callable[[PlainGenerator, str], bytes]
-"""The content of a file, of a generator and the JSON about it."""
+"""A function that returns a file's content, given a generator and its JSON description."""
 
 
 class ExportFormat(NamedTuple):
-    """A kind of file, and how Python loads it."""
+    """An export file format, with the Python code that loads it."""
 
     encode: Encoder
     imports: str
     loads: str
-    """An expression with `{path}` and `{code}`, the file with Python code beside it."""
+    """A loading expression, where `{path}` is the file and `{code}` the `.py` file next to it."""
 
 
 def encode(generator: PlainGenerator, ending: str, about: str) -> dict[str, bytes]:
-    """The files of a generator, by ending.
+    """Returns the content of each exported file, by file extension.
 
     Args:
-        generator: what to write.
+        generator: the generator to export.
         ending: one of `KINDS`.
-        about: JSON that says what it is. It stands within the file, and beside it in one of its
-            own.
+        about: the JSON description, which is stored both in the file and as a separate file.
     Raises:
         ConfigError: if a package is missing.
     """
-    hint = f"`{TENSORS}` holds the weights of any"
+    hint = f"export as `{TENSORS}`, which works for any module"
     with blamed(f"a generator that PyTorch can write as `{ending}`", "--out", hint):
         files = {ending: KINDS[ending].encode(generator, about), ".json": about.encode()}
     has_code = ".py" in endings(ending, is_own=generator.own is not None)
@@ -323,18 +324,18 @@ def encode(generator: PlainGenerator, ending: str, about: str) -> dict[str, byte
 
 
 def endings(ending: str, *, is_own: bool = False) -> tuple[str, ...]:
-    """Endings of the files that `encode` makes; of their own modules users have the code."""
+    """Returns the extensions of the files that `encode` makes. A user's module gets no `.py`."""
     return (ending, ".json", ".py") if ending == TENSORS and not is_own else (ending, ".json")
 
 
 def usage(generator: PlainGenerator, path: Path, label: int = 0, note: str = "") -> str:
-    """Three lines of Python that make 16 images, on a machine that need not know of p2pgan.
+    """Returns three lines of Python that generate 16 images from an export, without p2pgan.
 
     Args:
-        generator: what is in the file.
-        path: the file, from where the lines are to run.
-        label: the class that they ask for, if there are any.
-        note: a remark at their end, without a line break.
+        generator: the exported generator.
+        path: the file, relative to where the lines will run.
+        label: the class to request, if the generator is conditional.
+        note: a one-line comment to append.
     """
     if generator.own and path.suffix == TENSORS:
         return (
@@ -362,13 +363,13 @@ def usage(generator: PlainGenerator, path: Path, label: int = 0, note: str = "")
 
 
 def _quoted(path: Path) -> str:
-    """A path in Python, in double quotes where it is as simple as most."""
+    """Returns a path as a Python string literal, in double quotes where possible."""
     text = str(path)
     return f'"{text}"' if repr(text) == f"'{text}'" and '"' not in text else repr(text)
 
 
 def _traced(generator: PlainGenerator) -> torch.export.ExportedProgram:
-    """The generator traced for any batch size."""
+    """Traces the generator with a dynamic batch size."""
     batch = torch.export.Dim("batch")
     sizes = tuple({0: batch} for _ in generator.inputs)
     module, inputs = generator.module, tuple(generator.inputs.values())
@@ -411,15 +412,14 @@ def _onnx(generator: PlainGenerator, about: str) -> bytes:
     for package in ("onnx", "onnxscript"):
         if find_spec(package) is None:
             raise ConfigError(
-                expected="the packages `onnx` and `onnxscript`, for ONNX",
-                got=f"no `{package}`",
+                message=f"cannot export as ONNX: the package `{package}` is not installed",
                 at="--out",
-                hint="`pip install 'p2pgan[onnx]'`, or a file named `.pt2`",
+                hint="run `pip install 'p2pgan[onnx]'`, or export to a `.pt2` file",
             )
     batch = torch.export.Dim("batch")
     with _quiet():
         program = torch.onnx.export(
-            # Left to itself, the exporter fixes the batch size where it cannot follow it.
+            # The ONNX exporter would silently fix the batch size where it cannot trace it.
             _traced(generator) if generator.own else generator.module,
             tuple(generator.inputs.values()),
             input_names=list(generator.inputs),
@@ -451,7 +451,7 @@ def _quiet() -> Iterator[None]:
 
 def _tensors(generator: PlainGenerator, about: str) -> bytes:
     state = (generator.own.module if generator.own else generator.layers).state_dict()
-    # The format has neither tied tensors nor strides.
+    # safetensors supports neither tied nor strided tensors.
     apart = {name: t.clone(memory_format=torch.contiguous_format) for name, t in state.items()}
     return safetensors.torch.save(apart, {ABOUT: about})
 
@@ -464,4 +464,4 @@ KINDS: Final[Mapping[str, ExportFormat]] = {
     ONNX: ExportFormat(_onnx, "numpy, onnxruntime", "onnxruntime.InferenceSession({path})"),
     TENSORS: ExportFormat(_tensors, "runpy, torch", 'runpy.run_path({code})["generator"]'),
 }
-"""By ending."""
+"""The export formats, by file extension."""

@@ -1,4 +1,4 @@
-"""Use of the hardware: blocks of nodes, processes, threads, and precision.
+"""Decides how training uses the hardware: blocks of nodes, processes, threads and precision.
 
 Between two exchanges nodes are independent, so a block of nodes can run all its iterations of a
 round before the next block starts. Small networks are bound by the overhead of calls, so blocks
@@ -9,8 +9,7 @@ Several processors are best used by several processes with whole blocks each. Th
 work of single calls wait for each other tens of times in an iteration, and Python threads with a
 block each wait for the interpreter's lock after every call.
 
-The rules ask for sizes alone and measure nothing, so that the same run is cut in the same way every
-time.
+These rules use only sizes and measure nothing, so the same run is always split in the same way.
 """
 
 import ctypes
@@ -35,17 +34,17 @@ from p2pgan.gan.models import MIXTURE, Model
 Precision = Literal["float32", "tf32"]
 
 _entered: list[tuple[str, bool]] = []
-"""The switches as each `products_in` has found them. Threads leave in any order, and the last one
-restores what the first has found."""
+"""The TF32 settings that each active `products_in` found on entry. Threads exit in any order, and
+the last one restores the settings that the first one found."""
 
 
 @contextmanager
 def products_in(precision: Precision) -> Iterator[None]:
-    """Sets PyTorch's TF32 switches for CUDA devices, and sets them back.
+    """Sets PyTorch's TF32 switches for CUDA devices, and restores them on exit.
 
-    They belong to the whole process. PyTorch has two sets of them, and code that reads the older
-    set fails once the newer one is changed. So this sets the older ones, and leaves all alone in a
-    program that uses the newer ones.
+    The switches are global to the process. PyTorch has an old and a new API for them, and reading
+    the old one fails once the new one has been used. So this function uses the old API, and changes
+    nothing in a program that uses the new one.
 
     Raises:
         ConfigError: if the GPU runs out of memory meanwhile.
@@ -75,11 +74,11 @@ def _switch(products: str, rounds_convolutions: bool) -> None:
 
 @cache
 def has_bfloat16(device: torch.device) -> bool:
-    """Returns whether a device multiplies in bfloat16 itself. Emulation is slower than float32."""
+    """Returns whether a device supports bfloat16 natively. Emulation is slower than float32."""
     if device.type == "cuda":
         return bool(torch.cuda.is_bf16_supported(including_emulation=False))
-    found: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()
-    return bool(found.get("avx512_bf16") or found.get("amx_bf16"))
+    capabilities: dict[str, object] = getattr(torch.cpu, "get_capabilities", dict)()
+    return bool(capabilities.get("avx512_bf16") or capabilities.get("amx_bf16"))
 
 
 def arithmetic(precision: str, device: torch.device) -> AbstractContextManager[object]:
@@ -100,7 +99,7 @@ def cores(limits: Path = Path("/sys/fs/cgroup")) -> int:
 
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
-"""From glibc's `malloc.h`."""
+"""The `mallopt` parameter numbers from glibc's `malloc.h`."""
 
 
 def _has_kernels(model: Model) -> bool:
@@ -120,17 +119,17 @@ def keep_freed_memory(model: Model) -> None:
 
 
 BYTES_PER_PARAMETER = 12
-"""Weight and two moments in float32; gradients are there for one layer at a time."""
+"""A weight and two moments in float32. Gradients exist for only one layer at a time."""
 
 BLOCK_BYTES_MAX = 6 * 2**20
-"""With gradients and activations, a few such blocks share a last-level cache of 32 MiB. Larger ones
-gain little: nine nodes of `mlp-digits` share each call."""
+"""The largest block size. With gradients and activations, a few such blocks fit a last-level cache
+of 32 MiB. Larger blocks gain little: this already batches nine `mlp-digits` nodes per call."""
 
 BLOCK_BYTES_MIN = 2 * 2**20
-"""Nodes of less are not worth a process of their own (four nodes of `mlp-digits`)."""
+"""The least total node size that is worth its own process (four `mlp-digits` nodes)."""
 
 SHARED_WORK_MIN = 50_000_000
-"""Parameters times batch above which single calls are worth several threads."""
+"""The product of parameters and batch size above which one operation is worth several threads."""
 
 
 @dataclass(frozen=True)
@@ -139,22 +138,22 @@ class Hardware:
 
     threads: int = 1
     block_nodes: int | None = None
-    """Nodes of a block; `None`: as many as fit the cache."""
+    """The number of nodes per block; `None` for as many as fit the cache."""
     is_gpu: bool = False
-    """A GPU takes all nodes in one block: it is only busy when there is much to do at once. While
-    they are trained, their networks are in its memory twice."""
+    """Whether training runs on a GPU, which takes all nodes in one block to stay busy. During
+    training the networks are in its memory twice."""
     precision: Precision = "float32"
     share: float = 1.0
     """The fraction of nodes that train in a round; the others take no room in the cache."""
 
 
 def node_bytes(model: Model) -> int:
-    """What a node keeps in memory while it is trained."""
+    """Returns the bytes that a node's weights and moments take during training."""
     return BYTES_PER_PARAMETER * sum(network.size for network in model.networks.values())
 
 
 def blocks(model: Model, nodes: int, machine: Hardware) -> tuple[range, ...]:
-    """The blocks of a cohort, by index: consecutive, and as equal as can be."""
+    """Splits the node indices into consecutive blocks of nearly equal size."""
     if model.sites or model.step:
         most = 1
     elif machine.block_nodes is not None:
@@ -167,27 +166,28 @@ def blocks(model: Model, nodes: int, machine: Hardware) -> tuple[range, ...]:
 
 
 def workers(model: Model, nodes: int, machine: Hardware) -> int:
-    """Processes that are worth it for so many nodes on a machine's threads, one thread each."""
-    # Beside a GPU autograd has threads, and refuses to work in a fork; modules need it.
+    """Returns the number of single-threaded processes worth starting for this many nodes."""
+    # Modules need autograd, which fails in a forked process if the machine has a GPU.
     if machine.is_gpu or ((model.outline or model.sites) and torch.accelerator.device_count()):
         return 1
-    # A mixture has no steps to share out, and a user's loader may start processes of its own.
+    # A mixture has no training steps to distribute, and a user's loader may start its own
+    # processes.
     if model.name.startswith(MIXTURE) or model.step == "own":
         return 1
     if model.sites and 1 < machine.threads < nodes < 2 * machine.threads:
-        return nodes  # the system shares the processors more evenly than whole nodes could
-    least = -(-BLOCK_BYTES_MIN // node_bytes(model))  # nodes of a process
+        return nodes  # let the OS balance the load across cores
+    least = -(-BLOCK_BYTES_MIN // node_bytes(model))  # fewest nodes per process
     return max(1, min(machine.threads, int(nodes * machine.share) // least))
 
 
 def threads_of_calls(model: Model, batch: int, machine: Hardware) -> int:
-    """Threads that share the work of single calls, where there is one process."""
+    """Returns the number of threads per PyTorch operation when training in one process."""
     work = batch * sum(network.size for network in model.networks.values())
     is_large = _has_kernels(model) and (bool(model.step) or min(model.image_shape[1:]) >= 64)
     return machine.threads if is_large or model.sites or work >= SHARED_WORK_MIN else 1
 
 
 def even(nodes: int, count: int) -> tuple[range, ...]:
-    """`count` consecutive ranges, as equal as can be."""
+    """Splits `range(nodes)` into `count` consecutive ranges of nearly equal size."""
     cuts = [nodes * i // count for i in range(count + 1)]
     return tuple(range(a, b) for a, b in itertools.pairwise(cuts))

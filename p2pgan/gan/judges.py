@@ -1,10 +1,10 @@
-"""How a generator learns from several discriminators, each with data of its own.
+"""Combines the feedback of several discriminators, each with its own data, for one generator.
 
-A discriminator that knows one class finds all others generated. So the mean of all losses tells a
-generator little where shards differ; other rules ask whether *any* discriminator finds an image
-real. Each rule makes of the discriminators' logits a coefficient for every discriminator and image,
-by which the gradient of its logit in the image counts. With equal discriminators all rules are the
-game against one of them.
+A discriminator that knows one class rejects all others as generated. If shards differ, the mean of
+all losses is therefore a poor signal, and other rules ask whether *any* discriminator finds an
+image real. Each rule turns the logits into one coefficient per discriminator and image, which
+weights the gradient of that logit with respect to the image. With identical discriminators, every
+rule reduces to training against one of them.
 
 Shape letters: J discriminators, B images, C H W image; any dimensions may stand between J and B.
 """
@@ -24,25 +24,25 @@ from p2pgan.gan.players import Player
 from p2pgan.gan.training_step import Block, DiscriminatorStep, Feed, Game, Logits
 
 LOGIT = Curve(torch.clone, torch.ones_like)
-"""The identity as a loss: its gradient is sent where logits are combined first."""
+"""The identity as a loss. Its gradient is sent if the logits are combined before the loss."""
 
 
 class Opinion(NamedTuple):
     """One discriminator's feedback on a batch."""
 
     gradient: Tensor
-    """The gradient of its mean loss or mean logit in the images, `(B, C, H, W)`."""
+    """The gradient of the mean loss or mean logit with respect to the images, `(B, C, H, W)`."""
     logits_B: Tensor | None = None
-    """The logits, if the gradient is theirs."""
+    """The logits, if `gradient` is the gradient of the logits and not of the loss."""
 
 
 JudgingRule = Callable[[Tensor, Tensor, Curve], Tensor]
-"""From logits `(J, ..., B)`, weights of at least 0 that can be spread to that shape, and the
-generator's loss: the loss's derivative in each logit, `(J, ..., B)`."""
+"""A function of logits `(J, ..., B)`, non-negative weights that broadcast to that shape, and the
+generator's loss. It returns the joint loss's derivative for each logit, `(J, ..., B)`."""
 
 
 def rule_of(config: JudgesConfig) -> JudgingRule:
-    """The configured rule."""
+    """Returns the configured rule for combining discriminators."""
     rules: dict[str, JudgingRule] = {
         "mean": mean,
         "odds": odds,
@@ -53,42 +53,43 @@ def rule_of(config: JudgesConfig) -> JudgingRule:
 
 
 def mean(logits: Tensor, weights: Tensor, loss: Curve) -> Tensor:
-    """The weighted mean of the losses, as in MD-GAN (thesis, section 5.2.2)."""
+    """Differentiates the weighted mean of the losses, as in MD-GAN (thesis, section 5.2.2)."""
     return weights / _total(logits, weights) * loss.slope(logits)
 
 
 def odds(logits: Tensor, weights: Tensor, loss: Curve) -> Tensor:
-    """The loss where the odds `D / (1 - D)` are the weighted mean of all odds.
+    """Differentiates the loss of a joint `D` whose odds `D / (1 - D)` are the weighted mean odds.
 
-    The best discriminator has the odds `p / q`, densities of real and of generated images. So the
-    mean of them, weighted by how much data each has, is that of all the data; if all have learned
-    from the same generated images. Source: Zhang et al. 2021 (arXiv 2102.04655), UA-GAN's central
-    discriminator. The generator's loss is the configured one.
+    An optimal discriminator has the odds `p / q`, the densities of real and generated images. If
+    all have learned from the same generated images, their mean odds, weighted by data size, are
+    therefore those of the pooled data. Source: Zhang et al. 2021 (arXiv 2102.04655), UA-GAN's
+    central discriminator. The generator's loss is the configured one.
     """
     shares = logits + (weights / _total(logits, weights)).log()
     return loss.slope(shares.logsumexp(0)) * shares.softmax(0)
 
 
 def forgiver_first(logits: Tensor, weights: Tensor, loss: Curve) -> Tensor:
-    """The loss of the discriminator that finds an image most real, whose weight is not 0.
+    """Differentiates the loss of the discriminator that rates each image as most real.
 
-    Source: Yonetani et al. 2019 (arXiv 1905.09684), forgiver-first update.
+    Discriminators with weight 0 are ignored. Source: Yonetani et al. 2019 (arXiv 1905.09684),
+    forgiver-first update.
     """
     most, first = logits.where(weights > 0, -torch.inf).max(0, keepdim=True)
     return torch.zeros_like(logits).scatter_(0, first, loss.slope(most))
 
 
 def forgiving(logits: Tensor, weights: Tensor, loss: Curve, *, sharpness: float) -> Tensor:
-    """The loss where `D` is `Σ_j s_j D_j`, with `s` the softmax of `λ D_j`.
+    """Differentiates the loss of the joint `D = Σ_j s_j D_j`, with `s` the softmax of `λ D_j`.
 
     Source: Yonetani et al. 2019 (arXiv 1905.09684), forgiver-first aggregation. There λ is learned;
     here it is given, and weights multiply the exponentials.
 
     Args:
-        logits, weights, loss: as of every rule.
-        sharpness: λ.
+        logits, weights, loss: see `JudgingRule`.
+        sharpness: λ, the inverse temperature of the softmax.
     """
-    # In logarithms: D and 1 - D are soon 0 in float32.
+    # Work with logarithms, because D and 1 - D soon underflow in float32.
     real, generated = logsigmoid(logits), logsigmoid(-logits)
     shares = (sharpness * real.exp() + weights.log()).log_softmax(0)
     all_real, all_generated = ((shares + part).logsumexp(0) for part in (real, generated))
@@ -100,7 +101,7 @@ def forgiving(logits: Tensor, weights: Tensor, loss: Curve, *, sharpness: float)
 def together(
     opinions: Sequence[Opinion], weights_J: Tensor, rule: JudgingRule, loss: Curve
 ) -> Tensor:
-    """The gradient of the joint loss of a batch in its images, `(B, C, H, W)`."""
+    """Returns the gradient of a batch's joint loss with respect to its images, `(B, C, H, W)`."""
     logits_JB = torch.stack([one.logits_B for one in opinions if one.logits_B is not None])
     shares_JB = rule(logits_JB, weights_J[:, None], loss)
     total = torch.zeros_like(opinions[0].gradient)
@@ -116,17 +117,16 @@ def _total(logits: Tensor, weights: Tensor) -> Tensor:
 # --------------------------------------------------------------------------------------------------
 # Reminding: keeps a generator near its former self after a discriminator is lost.
 #
-# Source: Qu et al. 2020, *Learn distributed GAN with temporary discriminators* (arXiv
-# 2007.09221): beside what the discriminators say that are there, the generator's loss has a
-# *reminding* term, the distance of its images from those that it made of the same latents before.
-# Theirs is the mean absolute difference, together with one of features of another network; ours
-# the mean square.
+# Source: Qu et al. 2020, *Learn distributed GAN with temporary discriminators* (arXiv 2007.09221).
+# Besides the remaining discriminators' feedback, the generator's loss has a *reminding* term: the
+# distance of its images from those that it used to make from the same latents. They use the mean
+# absolute difference plus a feature distance; we use the mean square.
 #
 # Shape letters: K batches, B batch, Z latent, C H W image.
 
 
 class Reminder:
-    """A frozen copy of a generator, and the weight of its term in the loss."""
+    """Penalizes a generator for moving away from a frozen copy of itself."""
 
     STATE = ("_vector_1P",)
 
@@ -135,9 +135,9 @@ class Reminder:
         self._vector_1P = vector_1P.clone()
 
     def gradient(self, images: Tensor, z_KBZ: Tensor) -> Tensor:
-        """The term's gradient in the `images` `(K, B, C, H, W)` that the latents give now."""
+        """Returns the penalty's gradient for `images` `(K, B, C, H, W)`, generated from `z_KBZ`."""
         views = self._network.views(self._vector_1P)
-        # Each batch apart: batch norm takes the statistics of one.
+        # Run each batch separately, because batch norm uses the statistics of one batch.
         before = [
             self._network.apply(views, z_1BZ, training=True) for z_1BZ in torch.split(z_KBZ, 1)
         ]
@@ -156,28 +156,28 @@ class Reminder:
 
 
 class Turns(NamedTuple):
-    """Who judges whose images in an iteration."""
+    """Assigns each node's images to discriminators for one iteration."""
 
     judges_TN: Tensor
-    """For each turn and node the node whose discriminator it asks; a permutation each, and the
-    first is the nodes themselves."""
+    """For each turn and node, the node whose discriminator it asks. Each turn is a permutation, and
+    in the first turn every node asks itself."""
     weights_TN: Tensor
-    """How much the answers count."""
+    """The weight of each answer."""
 
 
 class Asking(NamedTuple):
-    """How a block's nodes ask each other."""
+    """The settings by which the nodes of a block ask each other for feedback."""
 
     turns: Callable[[], Turns]
     """Draws the turns of the next iteration."""
     rule: JudgingRule
     """Combines the answers."""
     generated_share: float = 0.0
-    """The share of generated images among those that discriminators take for real."""
+    """The fraction of generated images among those that discriminators are trained to call real."""
 
 
 class AskingBlock(Block):
-    """All nodes of a run, which have to be one block."""
+    """Trains nodes that ask each other for feedback. It must hold all nodes of the run."""
 
     def __init__(
         self, asking: Asking, game: Game, generator: Player, discriminator: Player
@@ -186,11 +186,11 @@ class AskingBlock(Block):
         self._asking = asking
 
     def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Logits]:
-        """An answer of every discriminator to all who ask it, its `L` steps, and a generator step.
+        """Runs one iteration: feedback, `L` discriminator steps, and a generator step.
 
-        Answers come first, so that one message has the images and no node waits for a step. All
-        steps of a discriminator see as many generated images as real ones, in equal parts of the
-        batches that it was shown.
+        Feedback comes first, so one message carries the images and no node waits for a step. Each
+        discriminator step sees as many generated images as real ones, taken equally from the
+        batches that the discriminator was shown.
         """
         turns, latents = self._asking.turns(), next(feed.latents)
         generated, tape = self.generator(latents.z_NBZ)
@@ -213,8 +213,8 @@ class AskingBlock(Block):
     def _answers(
         self, turns: Turns, askers_TN: Tensor, generated: Tensor, labels_NB: Tensor
     ) -> tuple[Logits, Tensor]:
-        """What each node's own discriminator says, and the gradient of the joint loss in the
-        images, `(N, B, C, H, W)`."""
+        """Returns the logits of each node's own discriminator, and the joint loss's gradient with
+        respect to the images, `(N, B, C, H, W)`."""
         judged, gradients = [], []
         for judges_N, askers_N in zip(turns.judges_TN, askers_TN, strict=True):
             seen, gradient = self.critics.feedback(generated[askers_N], labels_NB[askers_N], LOGIT)

@@ -1,4 +1,4 @@
-"""Latents, drawn from each node's own streams, and the images that a generator makes of them."""
+"""Draws latents from each node's random streams, and generates images from them."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -12,16 +12,16 @@ from torch.nn import functional
 from p2pgan.gan.models import Model
 
 VALUES_AT_ONCE = 200_000
-"""Normal numbers that are drawn in one go: enough to amortise the calls, few enough to stay in the
-cache. What is drawn does not depend on it."""
+"""The number of Gaussian values drawn at a time: enough to amortize the calls, and few enough to
+stay in the cache. It does not affect the values."""
 
 GPU_AT_ONCE = 100
-"""A GPU takes so many times more in one go: its memory is large, and each copy costs a call."""
+"""The factor on `VALUES_AT_ONCE` for a GPU, where memory is ample and each copy costs a call."""
 
 
 @dataclass(frozen=True)
 class Latents:
-    """Latents `(N, B, Z)` and the classes `(N, B)` that they ask for (all 0 if unconditional)."""
+    """Latents `(N, B, Z)` and their requested classes `(N, B)`, which are 0 if unconditional."""
 
     z_NBZ: Tensor
     labels_NB: Tensor
@@ -29,7 +29,7 @@ class Latents:
 
 @dataclass(frozen=True)
 class LatentStreams:
-    """The streams of one node; their state advances with each draw."""
+    """The random streams of one node. Their state advances with each draw."""
 
     latents: np.random.Generator
     labels: np.random.Generator
@@ -61,23 +61,24 @@ class LatentSource:
         self._dtype = dtype
 
     def draws(self, nodes: Sequence[int], count: int, batch: int) -> Iterator[Latents]:
-        """`count` times `batch` latents of each of these nodes (by index)."""
+        """Yields `count` batches of latents for the nodes with these indices."""
         values = VALUES_AT_ONCE * (GPU_AT_ONCE if self._device.type == "cuda" else 1)
         at_once = max(1, values // (len(nodes) * batch * self._latent))
         for start in range(0, count, at_once):
             yield from self._drawn(nodes, min(at_once, count - start), batch)
 
     def proportions(self, nodes: Sequence[int], batch: int) -> Tensor:
-        """Uniform numbers in [0, 1), `(N, B)`: where the gradient penalty looks."""
+        """Draws uniform numbers in [0, 1), `(N, B)`, the gradient penalty's interpolation
+        points."""
         return to_device(self.on_host(nodes, batch), self._device).to(self._dtype)
 
     def on_host(self, nodes: Sequence[int], batch: int) -> Tensor:
-        """The same on the CPU."""
+        """Draws the same numbers as `proportions`, but keeps them on the CPU."""
         rows = [self._streams[node].proportions.random(batch, "f") for node in nodes]
         return torch.from_numpy(np.stack(rows))
 
     def streams_of(self, node: int) -> list[np.random.Generator]:
-        """The streams of one node, to save their positions."""
+        """Returns one node's random streams, so that their positions can be saved."""
         streams = self._streams[node]
         return [streams.latents, streams.labels, streams.proportions]
 
@@ -87,7 +88,7 @@ class LatentSource:
         return [stream for node in range(len(self._streams)) for stream in self.streams_of(node)]
 
     def _drawn(self, nodes: Sequence[int], count: int, batch: int) -> Iterator[Latents]:
-        """As `draws`, all in memory at a time."""
+        """Draws `count` batches of latents at once, and yields them one by one."""
         z_KNBZ = np.empty((count, len(nodes), batch, self._latent), np.float32)
         labels_KNB = np.zeros((count, len(nodes), batch), np.int64)
         for place, node in enumerate(nodes):
@@ -104,13 +105,13 @@ class LatentSource:
 
 
 def ask_for(labels: Tensor, z: Tensor, classes: int) -> None:
-    """Writes the wanted classes `(...)` into latents `(..., Z)`; there may be none to ask for."""
+    """Writes one-hot `labels` into the end of latents `(..., Z)`, unless `classes` is 0."""
     if classes:
         z[..., -classes:] = functional.one_hot(labels, classes)
 
 
 def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
-    """The values on a device; the copy to a GPU does not block."""
+    """Moves values to a device. A copy to a GPU does not block."""
     tensor = values if isinstance(values, Tensor) else torch.from_numpy(values)
     if device.type == "cuda" and tensor.is_cpu:
         return tensor.pin_memory().to(device, non_blocking=True)
@@ -118,10 +119,10 @@ def to_device(values: np.ndarray | Tensor, device: torch.device) -> Tensor:
 
 
 # --------------------------------------------------------------------------------------------------
-# Images out of a finished generator.
+# Sampling images from a trained generator.
 
 IMAGES_AT_ONCE = 500
-"""Bounds the memory of a large sample, together with the next."""
+"""The number of images sampled at a time. With `PIXELS_AT_ONCE` it limits memory use."""
 
 PIXELS_AT_ONCE = 2_500_000
 """Pixels generated at a time; activations take ten times as much memory."""
@@ -136,17 +137,17 @@ def images(
     conditional: bool = False,
     label: int | None = None,
 ) -> Tensor:
-    """`count` images of one generator, `(K, C, H, W)` float32 in [-1, 1], on the CPU.
+    """Returns `count` images from one generator: `(K, C, H, W)` float32 in [-1, 1], on the CPU.
 
     Batch norm uses its running statistics, and nothing of the network changes.
 
     Args:
         model: the pair that the generator belongs to.
         vector_P: the generator's vector.
-        count: K.
+        count: K, the number of images.
         rng: draws the latents, and the classes if conditional.
         conditional: whether the generator was trained with classes.
-        label: the class of all of them, if conditional; `None`: each has one that is drawn.
+        label: the class of all images, if conditional; `None` draws a class for each.
     """
     return torch.cat(
         list(image_parts(model, vector_P, count, rng, conditional=conditional, label=label))
@@ -162,14 +163,14 @@ def image_parts(
     conditional: bool = False,
     label: int | None = None,
 ) -> Iterator[Tensor]:
-    """The same images, at most `IMAGES_AT_ONCE` at a time."""
+    """Yields the same images as `images`, at most `IMAGES_AT_ONCE` at a time."""
     classes = model.classes if conditional else 0
     for z_KZ in latent_parts(model.latent, count, rng, classes, label):
         yield from generated(model, vector_P, z_KZ if label is not None else unasked(model, z_KZ))
 
 
 def unasked(model: Model, z_KZ: Tensor) -> Tensor:
-    """Latents for images of any class. A site model draws classes as often as they occur."""
+    """Clears a site model's class codes in place, so that it draws classes by their frequency."""
     if model.sites and model.classes:
         z_KZ[:, -model.classes :] = 0
     return z_KZ
@@ -178,7 +179,7 @@ def unasked(model: Model, z_KZ: Tensor) -> Tensor:
 def latent_parts(
     latent: int, count: int, rng: np.random.Generator, classes: int, label: int | None
 ) -> Iterator[Tensor]:
-    """The latents of those images, `(K, Z)` on the CPU."""
+    """Yields `count` latents in chunks `(K, Z)` on the CPU."""
     streams = LatentStreams(latents=rng, labels=rng, proportions=rng)
     source = LatentSource([streams], latent, classes=classes)
     for part in _parts(count):
@@ -190,7 +191,7 @@ def latent_parts(
 
 @torch.no_grad()
 def generated(model: Model, vector_P: Tensor, z_KZ: Tensor) -> Iterator[Tensor]:
-    """A generator's images of these latents, on the CPU, some at a time."""
+    """Yields a generator's images for these latents in chunks, on the CPU."""
     views = model.generator.views(vector_P.unsqueeze(0))
     at_once = max(1, PIXELS_AT_ONCE // math.prod(model.image_shape))
     for z_BZ in torch.split(z_KZ.to(vector_P.device), at_once):

@@ -1,8 +1,8 @@
-"""Layers of N networks of one shape, applied together.
+"""Implements layers that are applied to N networks of the same shape at once.
 
-A layer is a value: it says which tensors it needs and how to apply them, and holds none. Its
-tensors come with a leading node axis, so that one call works for every node of a cohort, be it one
-or a thousand. Nodes never mix here: row i of the output depends on row i of the input only.
+A layer is immutable and holds no tensors: it declares which ones it needs and how to apply them.
+Its tensors have a leading node axis, so one call serves every node of a cohort. Nodes never
+interact here: row i of the output depends only on row i of the input.
 
 Shape letters: N nodes, B batch, C O channels, H W image, F features, K kernel.
 """
@@ -18,8 +18,8 @@ from torch import Tensor
 from torch.nn import functional
 
 Role = Literal["weight", "bias", "scale", "running_mean", "running_var", "buffer", "integer"]
-"""The last two are of users' modules: any other tensor that is not trained, and one of whole
-numbers."""
+"""The role of a tensor. Only users' modules have `buffer` (any other untrained tensor) and
+`integer`."""
 
 BATCH_NORM_MOMENTUM = 0.1
 """Share of the newest batch in the running statistics (PyTorch's default)."""
@@ -33,7 +33,7 @@ class Slot:
     """A tensor that a layer needs per node.
 
     Fans are the numbers of inputs and outputs of one unit, for the initial weights (Glorot and
-    Bengio 2010; He et al. 2015). Buffers are kept up to date by the layer, not by the optimiser.
+    Bengio 2010; He et al. 2015). Buffers are kept up to date by the layer, not by the optimizer.
     """
 
     shape: tuple[int, ...]
@@ -52,15 +52,15 @@ class Slot:
 
 
 class Pullback(Protocol):
-    """Takes a gradient of a layer's outputs back to its inputs and trained tensors."""
+    """A function that backpropagates an output gradient to a layer's inputs and parameters."""
 
     def __call__(
         self, gradient: Tensor, *, inputs: bool, parameters: bool
     ) -> tuple[Tensor | None, Sequence[Tensor]]:
-        """The vector-Jacobian product.
+        """Computes the vector-Jacobian product.
 
         Args:
-            gradient: of the outputs, `(N, B, ...)`; may be overwritten.
+            gradient: the gradient of the outputs, `(N, B, ...)`; it may be overwritten.
             inputs: whether the gradient of the inputs is wanted.
             parameters: whether those of the trained tensors are wanted.
         Returns:
@@ -72,33 +72,33 @@ class Pullback(Protocol):
 class Layer(ABC):
     """One layer of N networks at once.
 
-    `apply` says what the layer computes, and autograd can differentiate it as often as is needed.
-    Training calls `vjp`, which computes the same and keeps what the gradient needs; layers that
-    matter for speed write it out, the others leave it to autograd.
+    `apply` defines what the layer computes, and autograd can differentiate it to any order.
+    Training calls `vjp`, which computes the same and keeps what the gradient needs. Speed-critical
+    layers implement it explicitly, and the others use autograd.
     """
 
     def slots(self) -> tuple[Slot, ...]:
-        """The tensors that `apply` takes, without the node axis; none by default."""
+        """Returns the slots of the tensors that `apply` takes, without the node axis."""
         return ()
 
     @abstractmethod
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
-        """The layer's output.
+        """Returns the layer's output.
 
         Args:
             tensors: one tensor per slot, shape `(N, *slot.shape)`.
             x: inputs, shape `(N, B, ...)`.
-            training: batch statistics (and their running means updated) or running statistics.
+            training: whether to use batch statistics and update the running ones.
         Returns:
             Outputs, shape `(N, B, ...)`.
         """
 
     def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
-        """The output in training mode, with its pullback (as in `torch.func.vjp`).
+        """Returns the output in training mode and its pullback, like `torch.func.vjp`.
 
-        Args: as of `apply`; neither is changed, buffers apart.
+        The arguments are those of `apply`. Only buffers are modified.
         """
-        # Copies: training runs in inference mode, whose tensors autograd does not take.
+        # Clone, because autograd rejects the inference-mode tensors that training uses.
         with torch.inference_mode(False), torch.enable_grad():
             x = x.clone().requires_grad_()
             copies = [tensor.clone() for tensor in tensors]
@@ -124,15 +124,15 @@ class Layer(ABC):
         return y.detach(), pullback
 
     def squared_lengths(self, tensors: Sequence[Tensor], x: Tensor, gradient: Tensor) -> Tensor:
-        """Squared norm of every sample's own gradient in the trained tensors, `(N, B)`.
+        """Returns the squared norm of each sample's gradient for the trained tensors, `(N, B)`.
 
-        Every sample takes the place of a node, which works for all layers that do not couple
-        samples; those that matter for speed write it out.
+        This default treats every sample as a node, which works for any layer that does not couple
+        samples. Speed-critical layers override it.
 
         Args:
-            tensors: as of `apply`.
+            tensors: the same as for `apply`.
             x: inputs, `(N, B, ...)`.
-            gradient: of the outputs, `(N, B, ...)`.
+            gradient: the gradient of the outputs, `(N, B, ...)`.
         """
         n, batch = x.shape[:2]
         copies = [tensor.repeat_interleave(batch, 0) for tensor in tensors]
@@ -149,13 +149,13 @@ class Layer(ABC):
 
     @property
     def is_random(self) -> bool:
-        """Whether it draws random numbers, as dropout does."""
+        """Whether the layer draws random numbers, as dropout does."""
         return False
 
 
 @dataclass(frozen=True)
 class Linear(Layer):
-    """`y = x Wᵀ + c` for each node; weights `(inputs, outputs)` so that a batched product fits."""
+    """Computes `y = x W + c` for each node. Weights are `(inputs, outputs)`, to suit `bmm`."""
 
     inputs: int
     outputs: int
@@ -168,7 +168,7 @@ class Linear(Layer):
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         weight_NIO, bias_N1O = tensors
-        if self.outputs == 1:  # a batched product with one column is an order slower
+        if self.outputs == 1:  # a batched product with one column is about ten times slower
             return (x * weight_NIO.mT).sum(-1, keepdim=True) + bias_N1O
         return torch.baddbmm(bias_N1O, x, weight_NIO)
 
@@ -196,14 +196,14 @@ class Linear(Layer):
         return self.apply(tensors, x, training=True), pullback
 
     def squared_lengths(self, tensors: Sequence[Tensor], x: Tensor, gradient: Tensor) -> Tensor:
-        """The weight's gradient is `x gᵀ`, whose norm is that of x times that of g; the bias's is g
-        (Goodfellow 2015, section 2)."""
+        """Returns `(‖x‖² + 1) ‖g‖²`, because a sample's gradient is `x gᵀ` for the weight and `g`
+        for the bias (Goodfellow 2015, section 2)."""
         return (x.square().sum(-1) + 1) * gradient.square().sum(-1)
 
 
 @dataclass(frozen=True)
 class BatchNorm(Layer):
-    """Batch normalisation per node, over the batch and, for images, the pixels.
+    """Batch normalization per node, over the batch and, for images, the pixels.
 
     The running mean and variance are part of a network's vector: they are averaged, sent and saved
     with the weights, because a mixed generator with one node's statistics is not the mixed
@@ -254,7 +254,7 @@ class BatchNorm(Layer):
     def _normalise(
         self, tensors: Sequence[Tensor], x: Tensor, *, training: bool
     ) -> tuple[Tensor, Tensor, Tensor]:
-        """Outputs, and the batch's means and inverse deviations, each `(N C,)`."""
+        """Returns the outputs, and the batch's means and inverse deviations, each `(N C,)`."""
         scale_NC, bias_NC, mean_NC, var_NC = tensors
         # The statistics may be rows of a larger matrix; the kernel wants them contiguous.
         running = [mean_NC.detach().flatten().clone(), var_NC.detach().flatten().clone()]
@@ -277,7 +277,7 @@ class BatchNorm(Layer):
 
 @dataclass(frozen=True)
 class Reshape(Layer):
-    """Every sample in another shape."""
+    """Reshapes every sample to `shape`."""
 
     shape: tuple[int, ...]
 
@@ -295,7 +295,7 @@ class Reshape(Layer):
 
 @dataclass(frozen=True)
 class MaxPool(Layer):
-    """The largest value of every 2 x 2 pixels."""
+    """Applies 2 x 2 max pooling."""
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         return torch.unflatten(functional.max_pool2d(x.flatten(0, 1), 2), 0, x.shape[:2])
@@ -303,12 +303,12 @@ class MaxPool(Layer):
 
 @dataclass(frozen=True)
 class Activation(Layer):
-    """An elementwise function whose derivative follows from its value; `name` stands for it."""
+    """An elementwise function whose derivative follows from its output, identified by `name`."""
 
     name: str
     function: Callable[[Tensor], Tensor] = field(compare=False, repr=False)
     pull: Callable[[Tensor, Tensor], Tensor] = field(compare=False, repr=False)
-    """Gradient and value of the output to the gradient of the input, in the gradient's memory."""
+    """`pull(gradient, output)` returns the input's gradient, overwriting `gradient`."""
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         return self.function(x)
@@ -352,7 +352,7 @@ def tanh() -> Activation:
 
 @dataclass(frozen=True)
 class MinibatchDiscrimination(Layer):
-    """Appends how close each sample lies to the others of its batch, so that collapse shows.
+    """Appends each sample's closeness to the rest of its batch, which exposes mode collapse.
 
     Source: Salimans et al. 2016, section 3.2: `o(x_i)_b = Σ_j exp(-‖M_i,b - M_j,b‖₁)`. Deviation:
     `j = i` is left out, which only takes away a constant 1.
@@ -380,30 +380,30 @@ class MinibatchDiscrimination(Layer):
 
 
 def widened(tensor: Tensor) -> Tensor:
-    """Converts bfloat16 to float32, as losses and optimisers need it. Other types stay."""
+    """Converts bfloat16 to float32, as losses and optimizers need it. Other types stay."""
     return tensor.float() if tensor.dtype == torch.bfloat16 else tensor
 
 
 def _laid_out_as(model: Tensor, values: Tensor) -> Tensor:
-    """The values in the memory order of another tensor; kernels are slow on mixed orders."""
+    """Returns `values` in the memory layout of `model`, since mixed layouts slow kernels down."""
     if model.is_contiguous():
         return values.contiguous()
     return values if values.stride() == model.stride() else torch.empty_like(model).copy_(values)
 
 
 def _nodes_to_channels(x: Tensor) -> Tensor:
-    """`(N, B, C, ...)` to `(B, N C, ...)`, the form that grouped kernels take."""
+    """Reshapes `(N, B, C, ...)` to `(B, N C, ...)`, the form that grouped kernels take."""
     return x.transpose(0, 1).flatten(1, 2)
 
 
 def _channels_to_nodes(y: Tensor, n: int) -> Tensor:
-    """`(B, N C, ...)` back to `(N, B, C, ...)`."""
+    """Reshapes `(B, N C, ...)` back to `(N, B, C, ...)`."""
     return y.reshape(len(y), n, -1, *y.shape[2:]).transpose(0, 1)
 
 
 @dataclass(frozen=True)
 class Residual(Layer):
-    """`x + branch(x)`; the branch has no buffers, and begins and ends with a trained layer.
+    """Computes `x + branch(x)`. The branch has no buffers, and its end layers are trained.
 
     Its last layer starts at 0, so that a new block is the identity and depth needs no batch norm
     (Zhang et al. 2019, Fixup).
@@ -433,14 +433,14 @@ class Residual(Layer):
 def dealt(
     layers: Sequence[Layer], tensors: Sequence[Tensor]
 ) -> Iterator[tuple[Layer, list[Tensor]]]:
-    """Layers without buffers, each with its own tensors."""
+    """Yields each layer with its part of `tensors`. The layers must have no buffers."""
     rest = iter(tensors)
     for layer in layers:
         yield layer, [next(rest) for _ in layer.slots()]
 
 
 def around(tape: Sequence[Pullback]) -> Pullback:
-    """The pullback of a block, from those of its branch."""
+    """Builds the pullback of a residual block from the pullbacks of its branch."""
 
     def pullback(
         gradient: Tensor, *, inputs: bool, parameters: bool

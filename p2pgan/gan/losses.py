@@ -1,8 +1,8 @@
-"""Losses of both players, from the discriminator's logits.
+"""Defines the generator's and the discriminator's losses as functions of logits.
 
-Each is a loss of one image's logit, with its derivative; a node's loss is the mean over the batch,
-always to be minimised. `D` below is the sigmoid of the logit `a`, so that `-log D = softplus(-a)`
-and `-log(1 - D) = softplus(a)`, which does not overflow.
+Each loss is a function of one image's logit, with its derivative. A node minimizes the mean over
+the batch. `D` below is the sigmoid of the logit `a`, so `-log D = softplus(-a)` and
+`-log(1 - D) = softplus(a)`, which do not overflow.
 """
 
 from collections.abc import Callable
@@ -16,7 +16,7 @@ from p2pgan.errors import ConfigError, unknown_name
 from p2pgan.user_code import Registry, is_own
 
 Critic = Callable[[Tensor], Tensor]
-"""Images `(N, B, C, H, W)` to logits `(N, B)`."""
+"""A function from images `(N, B, C, H, W)` to logits `(N, B)`."""
 
 
 @dataclass(frozen=True)
@@ -31,8 +31,8 @@ class Curve:
     slope: Callable[[Tensor], Tensor]
 
 
-# Of D, the sigmoid of the logit: `-log D` and `-log(1 - D)`. Thesis section 4.1.1, Goodfellow et
-# al. 2014, eq. 1. Logarithms are natural; the thesis takes base 2, which only scales the loss.
+# `-log D` and `-log(1 - D)`, where D is the sigmoid of the logit. Thesis section 4.1.1, Goodfellow
+# et al. 2014, eq. 1. Logarithms are natural; the thesis uses base 2, which only scales the loss.
 _LOG_D = Curve(lambda a: softplus(-a), lambda a: torch.sigmoid(a) - 1)
 _LOG_1_MINUS_D = Curve(softplus, torch.sigmoid)
 _MINUS_LOGIT = Curve(torch.neg, lambda a: torch.full_like(a, -1))
@@ -40,7 +40,7 @@ _MINUS_LOGIT = Curve(torch.neg, lambda a: torch.full_like(a, -1))
 
 @dataclass(frozen=True, kw_only=True)
 class Loss:
-    """What the two players minimise: batch means of one curve per kind of image.
+    """A GAN loss: the three per-logit losses whose batch means the two networks minimize.
 
     `penalty`, if there is one, is added to the discriminator's loss with the configured weight; it
     takes the critic, real and generated images, and mixing proportions `(N, B)` in [0, 1].
@@ -48,21 +48,22 @@ class Loss:
 
     name: str
     real: Curve
-    """The discriminator's, of real images."""
+    """The discriminator's loss on real images."""
     fake: Curve
-    """The discriminator's, of generated images."""
+    """The discriminator's loss on generated images."""
     fooling: Curve
-    """The generator's, of its own images."""
+    """The generator's loss on its own images."""
     penalty: Callable[[Critic, Tensor, Tensor, Tensor], Tensor] | None = None
     is_paired: bool = False
-    """Whether an image's logit counts less that of a partner of the other kind. `real` and `fake`
-    are then one loss, seen from its two images."""
+    """Whether the loss is relativistic: each real image is paired with a generated one, and the
+    partner's logit is subtracted. `real` and `fake` are then the same loss seen from either
+    side."""
 
 
 def zero_centred_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: Tensor) -> Tensor:
-    """`(R1 + R2) / 2`: mean `‖∂critic/∂x‖²` of the real and of the generated images, `(N,)`.
+    """Returns `(R1 + R2) / 2`, the mean `‖∂critic/∂x‖²` of real and generated images, `(N,)`.
 
-    Source: Mescheder et al. 2018, eq. 9 and 10. `p2pgan.gan.zero_centred` is the fast way.
+    Source: Mescheder et al. 2018, eq. 9 and 10. `p2pgan.gan.zero_centred` has a faster version.
     """
     total_N = torch.zeros_like(share_NB[:, 0])
     for images in (real, fake):
@@ -73,7 +74,7 @@ def zero_centred_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: T
 
 
 def gradient_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: Tensor) -> Tensor:
-    """`mean (‖∂critic/∂x̂‖₂ - 1)²` at points x̂ between real and generated images, `(N,)`.
+    """Returns `mean (‖∂critic/∂x̂‖₂ - 1)²` at points x̂ between real and generated images, `(N,)`.
 
     Source: Gulrajani et al. 2017, eq. 3.
     """
@@ -85,19 +86,19 @@ def gradient_penalty(critic: Critic, real: Tensor, fake: Tensor, share_NB: Tenso
 
 
 def relative(game: Loss, share: float) -> Loss:
-    """The same game, in which the discriminator takes some generated images for real.
+    """Returns a variant of a loss in which some generated images are also labeled as real.
 
-    Of what it calls real a share `a` is generated. The best one then has the odds `(1 - a) p / q +
-    a` in the place of `p / q`, densities of real and of generated images: what it has never seen
-    has odds of `a` and not of 0, and a logit that stays small. So it goes on telling a generator
-    something. Generated images are the same ones, which count on both sides.
+    A fraction `a` of the discriminator's "real" images is generated. The optimal discriminator then
+    has the odds `(1 - a) p / q + a` instead of `p / q`, where p and q are the densities of real and
+    generated images. Images unlike its data get odds of `a` instead of 0, so their logits stay
+    bounded and still give the generator a gradient. The same generated images count on both sides.
 
     Source: the relative density ratio of Yamada et al. 2011 (*Relative density-ratio estimation for
     robust distribution comparison*), with the generated images as its denominator.
 
     Args:
         game: the loss.
-        share: a, from 0 up to 1; 0 changes nothing.
+        share: the fraction `a`, from 0 up to 1. With 0 the loss is unchanged.
     """
     if not share:
         return game
@@ -115,7 +116,7 @@ def relative(game: Loss, share: float) -> Loss:
 LOSSES = {
     loss.name: loss
     for loss in (
-        # The game as first written; its generator learns little from a winning discriminator.
+        # The original GAN loss, whose generator learns little from a winning discriminator.
         Loss(
             name="minimax",
             real=_LOG_D,
@@ -162,10 +163,10 @@ OWN_LOSSES = Registry[Loss]("the loss", "--set train.loss=FILE.py:NAME")
 
 
 def loss(name: str) -> Loss:
-    """The loss of that name.
+    """Returns the loss with this name.
 
     Raises:
-        ConfigError: if there is none, with the nearest match, or the user has not brought it.
+        ConfigError: if the name is unknown, or its user code has not been loaded.
     """
     if is_own(name):
         return OWN_LOSSES[name]

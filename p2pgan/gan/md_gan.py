@@ -1,8 +1,8 @@
-"""A GAN that is split between machines: one generator, discriminators elsewhere (MD-GAN).
+"""Trains MD-GAN, whose one generator and many discriminators are on different machines.
 
-Source: thesis, chapter 5, sections 5.2.1 and 5.2.2. What the two sides send each other are images
-and the loss's gradient in them. Simulator and daemons call the same functions, the one for all
-discriminators at once, the others each for its own.
+Source: thesis, chapter 5, sections 5.2.1 and 5.2.2. The generator's side sends images, and gets
+back the loss's gradient with respect to them (the feedback). The simulator calls these functions
+for all discriminators at once, and each daemon for its own.
 
 Shape letters: K batches, N discriminators, B batch, Z latent, C H W image.
 """
@@ -22,7 +22,7 @@ from p2pgan.gan.training_step import Batch, Critics, DiscriminatorStep, Logits
 
 @dataclass(frozen=True)
 class Fakes:
-    """Generated images `(N, B, C, H, W)` and what they were asked to be, `(N, B)`."""
+    """Generated images `(N, B, C, H, W)` and their requested classes `(N, B)`."""
 
     images: Tensor
     labels_NB: Tensor
@@ -33,11 +33,11 @@ class Criticism:
     """The discriminators' results of one iteration."""
 
     steps: Sequence[DiscriminatorStep]
-    """Their training steps."""
+    """The discriminators' training steps."""
     judged: Logits
-    """Their logits of the judged images."""
+    """The discriminators' logits for the judged images."""
     opinions: Sequence[Opinion]
-    """What each of the N says of its batch."""
+    """Each discriminator's feedback on its batch."""
 
 
 def criticise(
@@ -49,25 +49,26 @@ def criticise(
     *,
     logits: bool = False,
 ) -> Criticism:
-    """An iteration of the discriminators: `L` steps, and then the feedback.
+    """Runs one iteration of the discriminators: `L` training steps, then the feedback.
 
     All `L` steps see the same two batches (thesis, algorithm 3).
 
     Args:
         critics: the discriminators.
-        real: a batch of each one's worker.
+        real: a batch from each discriminator's worker.
         learnt: the batches to learn from, `X^(d)`.
         judged: the batches to judge, `X^(g)`.
-        proportions: where a gradient penalty looks.
-        logits: whether they tell their logits, and nothing of the loss, which others have a say in.
+        proportions: the interpolation points of a gradient penalty.
+        logits: whether to return the logits and their gradient instead of the loss's gradient, for
+            rules that combine logits first.
     """
     steps = [
         critics.learn(real, learnt.images, learnt.labels_NB, proportions)
         for _ in range(critics.game.discriminator_steps)
     ]
     seen, feedback = critics.feedback(judged.images, judged.labels_NB, LOGIT if logits else None)
-    told = seen.logits[..., 0] if logits else [None] * len(feedback)
-    return Criticism(steps, seen, list(map(Opinion, feedback, told)))
+    sent_logits = seen.logits[..., 0] if logits else [None] * len(feedback)
+    return Criticism(steps, seen, list(map(Opinion, feedback, sent_logits)))
 
 
 @dataclass(frozen=True)
@@ -75,51 +76,52 @@ class Batches:
     """K batches of generated images, with what the generator needs to learn from them."""
 
     images: Tensor
-    """`(K, B, C, H, W)`."""
+    """The images, `(K, B, C, H, W)`."""
     labels_KB: Tensor
     z_KBZ: Tensor
     tapes: Sequence[Tape]
-    """One per batch, or one for all of them."""
+    """The recorded forward passes: one per batch, or one for all batches."""
     reading: UpdateCounts
-    """How often the generator had been updated before."""
+    """The generator's update counts at the time when the batches were generated."""
 
 
 class Source:
-    """MD-GAN's generator: it makes batches, and learns from the feedback on them."""
+    """MD-GAN's generator, which generates batches and learns from the feedback on them."""
 
     STATE = ("player", "_staleness")
 
     def __init__(
         self, player: Player, latents: LatentSource, batch: int, staleness: StalenessRule = "none"
     ) -> None:
-        """`player` is one loaded network, and `staleness` the rule that shortens late updates."""
+        """`player` is one loaded network, and `staleness` the rule that scales down late
+        updates."""
         self.player, self.latents, self._batch = player, latents, batch
         self._staleness = Staleness(staleness, player.tensors[: player.network.trained])
 
     def generate(self, count: int) -> Batches:
-        """K = `count` new batches."""
+        """Generates `count` new batches."""
         drawn = list(self.latents.draws(range(1), count, self._batch))
         z_KBZ = torch.cat([latents.z_NBZ for latents in drawn])
         labels_KB = torch.cat([latents.labels_NB for latents in drawn])
         return self._made(z_KBZ, labels_KB, self._staleness.reading())
 
     def again(self, batches: Batches, count: int) -> Batches:
-        """The first batches made again by the generator as it is now; the reading stays the old.
+        """Regenerates the first `count` batches with the current generator, keeping `reading`.
 
-        Gradients have to be taken where the generator is: it may have moved since the batches were
-        made, and to keep it as it was would take a copy for every discriminator.
+        Gradients must be taken at the current weights, which may have changed since the batches
+        were generated. Keeping the old weights would need a copy per discriminator.
         """
         return self._made(batches.z_KBZ[:count], batches.labels_KB[:count], batches.reading)
 
     def learn(self, batches: Batches, feedback_KBCHW: Tensor) -> None:
-        """One Adam step along `Σ_q e_q ∂x_q / ∂λ`, in one backward pass (thesis, section 5.2.2).
+        """Takes an Adam step along `Σ_q e_q ∂x_q / ∂λ` in one backward pass (thesis, 5.2.2).
 
-        The thesis divides by `n b` as well; the feedback carries `1 / b` already, and `1 / n` is in
-        what `combined` makes of it.
+        The thesis also divides by `n b`. Here the feedback already includes `1 / b`, and `combined`
+        applies `1 / n`.
 
         Args:
-            batches: made by `generate` or `again`, and not learned from before.
-            feedback_KBCHW: for each batch; overwritten.
+            batches: a result of `generate` or `again` that has not been used for a step yet.
+            feedback_KBCHW: the feedback on each batch, which is overwritten.
         """
         pieces = feedback_KBCHW.flatten(0, 1).unsqueeze(0).chunk(len(batches.tapes), 1)
         passes = [
@@ -132,10 +134,10 @@ class Source:
     def _made(self, z_KBZ: Tensor, labels_KB: Tensor, reading: UpdateCounts) -> Batches:
         # Batch norm takes each batch's own statistics, so its batches cannot share a pass.
         passes = len(z_KBZ) if self.player.network.couples_samples else 1
-        made = [self.player(z) for z in z_KBZ.flatten(0, 1).unsqueeze(0).chunk(passes, 1)]
-        images = torch.cat([images for images, _ in made], 1)
+        outputs = [self.player(z) for z in z_KBZ.flatten(0, 1).unsqueeze(0).chunk(passes, 1)]
+        images = torch.cat([images for images, _ in outputs], 1)
         images = images.view(*labels_KB.shape, *images.shape[2:])
-        return Batches(images, labels_KB, z_KBZ, [tape for _, tape in made], reading)
+        return Batches(images, labels_KB, z_KBZ, [tape for _, tape in outputs], reading)
 
 
 def combined(
@@ -144,16 +146,15 @@ def combined(
     batches: int,
     merge: Callable[[Tensor], Tensor] | None = None,
 ) -> Tensor:
-    """The mean of the discriminators' feedback, summed per batch: `(K, B, C, H, W)`.
+    """Sums the feedback per batch and divides by the number of discriminators: `(K, B, C, H, W)`.
 
     Args:
-        feedback_NBCHW: of each discriminator, in order of slots, so that sums are the same to the
-            bit in any order of arrival.
-        batch_of_N: the batch that each has judged.
-        batches: K.
-        merge: what makes one of the M vectors `(M, B C H W)` of those who judged the same batch, in
-            the place of their mean. It counts as M, so that the gradient keeps its size; `None`:
-            the mean.
+        feedback_NBCHW: each discriminator's feedback in slot order, so that the sums do not depend
+            on the order of arrival.
+        batch_of_N: the index of the batch that each discriminator judged.
+        batches: K, the number of batches.
+        merge: an aggregator that replaces the mean of the M vectors `(M, B C H W)` for one batch.
+            Its result counts M times, so the gradient keeps its scale.
     """
     total = feedback_NBCHW[0].new_zeros(batches, *feedback_NBCHW[0].shape)
     if merge is not None:
@@ -168,12 +169,12 @@ def combined(
 
 
 def kept_values(values: int, share: float) -> int:
-    """How many of a feedback's values are sent; at least one."""
-    return max(1, math.ceil(round(share * values, 6)))  # 0.07 of 100 are 7, in binary as well
+    """Returns how many values of a sparse feedback are sent, at least one."""
+    return max(1, math.ceil(round(share * values, 6)))  # else 0.07 * 100 would give 8
 
 
 def sparse(feedback: Tensor, share: float) -> tuple[Tensor, Tensor]:
-    """The values that are largest in absolute value, and their positions in the flat feedback.
+    """Returns the feedback's values of largest magnitude, and their flat positions.
 
     Thesis, section 3.2.2, which keeps a share of each weight matrix's gradient; here it is a share
     of a batch's feedback, since that is what a worker has.
@@ -185,7 +186,7 @@ def sparse(feedback: Tensor, share: float) -> tuple[Tensor, Tensor]:
 
 
 def dense(values: Tensor, positions: Tensor, shape: Sequence[int]) -> Tensor:
-    """A feedback again, 0 where nothing was sent."""
+    """Rebuilds a feedback tensor from the result of `sparse`, with 0 for omitted values."""
     flat = values.new_zeros(math.prod(shape))
     flat[positions] = values
     return flat.view(*shape)

@@ -1,4 +1,4 @@
-"""The built-in pairs of networks, by name, with the settings each is usually trained with.
+"""Defines the built-in models by name, each with its default training settings.
 
 Parameter counts that we can reproduce are tested; where a description leaves something open
 (strides, paddings, batch norm), the docstring says what we chose.
@@ -56,40 +56,42 @@ class Model:
     generator: Network
     discriminator: Network
     batch_size: int
-    """Usual images per step."""
+    """The default number of images per step."""
     learning_rate: float
-    """Usual Adam step size of both networks."""
+    """The default Adam learning rate of both networks."""
     needs_labels: bool = False
-    """Whether the generator is made for conditional training alone."""
+    """Whether the generator can only be trained conditionally."""
     outline: tuple[str, ...] = ()
-    """The structure of a user's modules, a line for each step and tensor; empty: built in."""
+    """The structure of a user's modules, one line per operation and tensor; empty if built in."""
     fingerprint: str = ""
-    """A hash of what their name leaves out: initial weights, and steps in training mode."""
+    """A hash of what the name does not cover: initial weights and operations in training mode."""
     place: str = "--model"
-    """Where the user has made or chosen it, for errors."""
+    """The place where the user defined or chose the model, for error messages."""
     objective: Objective | None = None
-    """The loss of a single network; `None`: they are a GAN. See `single`."""
+    """The loss of a single network (see `single`), or `None` for a GAN."""
     sites: tuple[int, ...] = ()
     """The shape of a site model's table of groups (`p2pgan.gan.sites`); empty for other models."""
     step: Literal["", "own", "autograd"] = ""
-    """`own`: a user's `Task` trains it; `autograd`: a GAN whose discriminator takes labels, or has
-    several logits for an image."""
+    """The kind of training step: `own` for a user's `Task`, and `autograd` for a GAN whose
+    discriminator takes labels or returns several logits per image."""
     others: tuple[Callable[[], str], ...] = field(default=(), compare=False)
-    """They register other readings of the same code, which a stored run may have used."""
+    """Functions that register other interpretations of the user's code, which a stored run may have
+    used."""
 
     @property
     def networks(self) -> dict[Net, Network]:
         return {"G": self.generator, "D": self.discriminator}
 
     def digest(self) -> str:
-        """A short hash of both networks; equal digests mean exchangeable vectors."""
+        """Returns a short hash of both networks. Models with equal digests can exchange vectors."""
         return f"{self.generator.digest()}-{self.discriminator.digest()}"
 
     def with_classes(self, classes: int) -> "Model":
-        """The same for so many classes: the discriminator's last layer has an output for each.
+        """Returns this model adapted to `classes` classes, with a discriminator output for each.
 
         Raises:
-            ConfigError: if the latent has no room for them, or a user's modules are for others.
+            ConfigError: if the latent is too small for the class code, or a user's modules were
+                built for another number of classes.
         """
         if self.sites:
             return (_mixture_model if is_mixture(self.name) else _site_model)(self.name, classes)
@@ -97,14 +99,13 @@ class Model:
             if classes == self.classes:
                 return self
             raise ConfigError(
-                expected=f"modules for the run's {classes} classes",
-                got=f"such for {self.classes}",
+                message=f"the run has {classes} classes, but the model declares {self.classes}",
                 at=self.place,
-                hint=f"`p2pgan.Model(G, D, classes={classes})`; `classes` names all of the run",
+                hint=f"count the classes of all nodes: `p2pgan.Model(G, D, classes={classes})`",
             )
         if classes >= self.latent:
             raise ConfigError(
-                expected=f"fewer than {self.latent} classes, which are a part of the latent",
+                expected=f"fewer than {self.latent} classes (the size of the model's latent)",
                 got=f"`{classes}`",
                 at=f"classes, with `{self.name}`",
             )
@@ -115,7 +116,7 @@ class Model:
 
 
 def _mlp(widths: tuple[int, ...]) -> list[Layer]:
-    """Fully connected layers with leaky ReLU between them."""
+    """Returns fully connected layers with leaky ReLU between them."""
     layers: list[Layer] = []
     for inputs, outputs in itertools.pairwise(widths):
         layers += [Linear(inputs, outputs), leaky_relu()]
@@ -123,7 +124,7 @@ def _mlp(widths: tuple[int, ...]) -> list[Layer]:
 
 
 def mlp_digits() -> Model:
-    """The embedded default: small enough that hundreds of nodes train in a minute."""
+    """Builds the default model for the digits; hundreds of nodes train it in a minute."""
     return Model(
         name="mlp-digits",
         latent=32,
@@ -137,7 +138,7 @@ def mlp_digits() -> Model:
 
 
 def mlp_mnist() -> Model:
-    """Thesis section 5.3.1: 716,560 and 670,219 parameters."""
+    """Builds the MLP of thesis section 5.3.1, with 716,560 and 670,219 parameters."""
     return Model(
         name="mlp-mnist",
         latent=100,
@@ -151,7 +152,7 @@ def mlp_mnist() -> Model:
 
 
 def mlp_mnist_small() -> Model:
-    """`mlp_mnist` with a quarter of its units: a hundred nodes train in minutes."""
+    """Builds `mlp_mnist` with a quarter of its units, so a hundred nodes train in minutes."""
     return Model(
         name="mlp-mnist-small",
         latent=64,
@@ -165,7 +166,7 @@ def mlp_mnist_small() -> Model:
 
 
 def _small_cnn(name: str, channels: int, side: int) -> Model:
-    """`cnn_mnist_ch4` with a quarter of its filters and without its widest layers.
+    """Builds `cnn_mnist_ch4` with a quarter of its filters and without its widest layers.
 
     Args:
         side: pixels in height and width of an image, a multiple of 4.
@@ -199,17 +200,17 @@ def _small_cnn(name: str, channels: int, side: int) -> Model:
 
 
 def cnn_mnist_small() -> Model:
-    """Convolutions for short runs on MNIST."""
+    """Builds a small convolutional GAN for short runs on MNIST."""
     return _small_cnn("cnn-mnist-small", 1, 28)
 
 
 def cnn_cifar10_small() -> Model:
-    """Convolutions for short runs on CIFAR-10."""
+    """Builds a small convolutional GAN for short runs on CIFAR-10."""
     return _small_cnn("cnn-cifar10-small", 3, 32)
 
 
 def cnn_mnist_ch4() -> Model:
-    """Thesis section 4.2.1, which names units and filters only.
+    """Builds the GAN of thesis section 4.2.1, which specifies only units and filters.
 
     Our choices: kernels of 4x4 with stride 2, except the last convolution, which keeps the image's
     size (5x5, stride 1); batch norm in the generator only, after all but its last layer.
@@ -245,7 +246,7 @@ def cnn_mnist_ch4() -> Model:
 def _chapter5_discriminator(
     channels: int, side: int, outputs: int = 11, strides: tuple[int, ...] = (2, 1, 2, 1, 2, 1)
 ) -> Network:
-    """Six 3x3 convolutions, mini-batch discrimination, and a fully connected layer.
+    """Builds six 3x3 convolutions, mini-batch discrimination, and a fully connected layer.
 
     The thesis leaves strides and the size of the mini-batch discrimination open.
     """
@@ -260,10 +261,11 @@ def _chapter5_discriminator(
 
 
 def cnn_mnist() -> Model:
-    """Thesis section 5.3.1: 6,272 units, then deconvolutions of 32 and 1 filters of 5x5.
+    """Builds the MNIST CNN of thesis section 5.3.1.
 
-    Our choices: strides of 2, batch norm between deconvolutions. The thesis counts 628,058
-    parameters, fewer than the fully connected layer alone has with biases and 100 inputs.
+    The generator has 6,272 units, then deconvolutions of 32 and 1 filters of 5x5. We chose strides
+    of 2 and batch norm between deconvolutions. The thesis counts 628,058 parameters, fewer than the
+    fully connected layer alone has with biases and 100 inputs.
     """
     generator = Network(
         (
@@ -285,10 +287,10 @@ def cnn_mnist() -> Model:
 
 
 def cnn_cifar10() -> Model:
-    """Thesis section 5.3.1: 6,144 units, then deconvolutions of 192, 96 and 3 filters of 5x5.
+    """Builds the CIFAR-10 CNN of thesis section 5.3.1.
 
-    Our choices are those of `cnn_mnist`. The thesis counts 628,110 parameters, fewer than these
-    filters have.
+    The generator has 6,144 units, then deconvolutions of 192, 96 and 3 filters of 5x5. Our choices
+    are those of `cnn_mnist`. The thesis counts 628,110 parameters, fewer than these filters have.
     """
     generator = Network(
         (
@@ -311,14 +313,14 @@ def cnn_cifar10() -> Model:
 
 
 def cnn_celeba() -> Model:
-    """Thesis section 5.3.2: 16,384 units, then deconvolutions of 128 and 3 filters of 5x5, for
-    pictures of 128x128 pixels without labels.
+    """Builds the CNN of thesis section 5.3.2, for unlabeled images of 128x128 pixels.
 
-    It is called a variant of `cnn_cifar10`, whose mini-batch discrimination is not repeated in its
-    description and kept here. Our choices are those made there, but for the discriminator's
-    strides: all 2 but the last, which leaves as many features as there. The batch and the
-    generator's step size are those of the thesis for MD-GAN; its discriminators learn with 0.004,
-    and both with betas of 0 and 0.9 (`train.learning_rate_d`, `train.beta1`, `train.beta2`).
+    The generator has 16,384 units, then deconvolutions of 128 and 3 filters of 5x5. The thesis
+    calls it a variant of `cnn_cifar10` and does not mention mini-batch discrimination again; we
+    keep it. Our choices are those of `cnn_cifar10`, except that all discriminator strides but the
+    last are 2, which gives the same number of features. The batch size and the generator's learning
+    rate are the thesis's for MD-GAN. There the discriminators learn with 0.004, and both networks
+    with betas of 0 and 0.9 (`train.learning_rate_d`, `train.beta1`, `train.beta2`).
     """
     generator = Network(
         (
@@ -340,7 +342,7 @@ def cnn_celeba() -> Model:
 
 
 def _residual(name: str, channels: int, side: int, widths: tuple[int, ...]) -> Model:
-    """Residual networks without normalisation, made for the `relativistic` loss.
+    """Builds residual networks without normalization, designed for the `relativistic` loss.
 
     They keep no statistics of a node's images, which neighbors with other data would disturb.
     After Huang et al. 2024, with strided convolutions in the place of resampling. The finest stage
@@ -374,10 +376,10 @@ def _residual(name: str, channels: int, side: int, widths: tuple[int, ...]) -> M
 
 
 def single(network: Network, inputs: Any, objective: Objective, **more: Any) -> Model:
-    """A single network in the generator's place, beside two values that are never trained.
+    """Wraps a single network as a model, in the generator's place and with a dummy discriminator.
 
-    So it is exchanged, scored and saved as a generator is. `image_shape` is that of its `inputs`,
-    with any number of axes; a `learning_rate` of 0 stands for the optimiser's usual one.
+    The network is thus exchanged, scored and saved like a generator. `image_shape` holds the shape
+    `inputs`, with any number of axes. A `learning_rate` of 0 selects the optimizer's default.
     """
     return Model(
         latent=1,
@@ -391,8 +393,8 @@ def single(network: Network, inputs: Any, objective: Objective, **more: Any) -> 
 
 
 def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0) -> Model:
-    """Thesis chapter 3: fully connected layers with ReLU, after two pooled convolutions if there
-    are `filters`."""
+    """Builds a classifier of thesis chapter 3: fully connected layers with ReLU, preceded by two
+    pooled convolutions if `filters` is not 0."""
     layers: list[Layer] = []
     for channels in (1, filters) if filters else ():
         layers += [Conv(channels, filters, 3, 1, 1), relu(), MaxPool()]
@@ -404,7 +406,7 @@ def _classifier(name: str, side: int, widths: tuple[int, ...], filters: int = 0)
 
 
 PROJECTED, PIXEL = "projected-", "pixel-"
-"""How the names of site models begin, with and without a pretrained network."""
+"""The name prefixes of site models with and without a pretrained network."""
 
 _SITE_MODEL: Final = re.compile(rf"({PROJECTED}|{PIXEL})([1-9][0-9]{{0,2}})(-gray)?")
 
@@ -415,9 +417,9 @@ _MIXTURE: Final = re.compile(rf"{MIXTURE}([1-9][0-9]{{0,2}})(-gray)?-x([1-9][0-9
 
 
 def is_mixture(name: str | None) -> bool:
-    """Whether a name is that of a mixture model: `mixture-SIDE[-gray]-xSITES`."""
-    found = _MIXTURE.fullmatch(name or "")
-    return found is not None and 4 <= int(found[1]) <= 256 and int(found[3]) <= MIXTURE_SITES_MAX
+    """Returns whether `name` names a mixture model: `mixture-SIDE[-gray]-xSITES`."""
+    match = _MIXTURE.fullmatch(name or "")
+    return match is not None and 4 <= int(match[1]) <= 256 and int(match[3]) <= MIXTURE_SITES_MAX
 
 
 def _module_network(
@@ -435,11 +437,11 @@ def _module_network(
 
 @cache
 def _mixture_model(name: str, classes: int = 0) -> Model:
-    """The default with differential privacy; `p2pgan.gan.mixture` describes it."""
-    found, kind = _MIXTURE.fullmatch(name), optional.mixture.MixtureGenerator
-    assert found is not None
-    channels, side = 1 if found[2] else 3, int(found[1])
-    generator = _module_network(partial(kind, channels, side, classes, int(found[3])), name)
+    """Builds the default model for differential privacy, described in `p2pgan.gan.mixture`."""
+    match, kind = _MIXTURE.fullmatch(name), optional.mixture.MixtureGenerator
+    assert match is not None
+    channels, side = 1 if match[2] else 3, int(match[1])
+    generator = _module_network(partial(kind, channels, side, classes, int(match[3])), name)
     return Model(
         name=name,
         latent=kind.CHOOSERS + kind.NOISE + classes,
@@ -454,23 +456,24 @@ def _mixture_model(name: str, classes: int = 0) -> Model:
 
 
 def is_site_model(name: str | None) -> bool:
-    """Whether a name is that of a site model, whose side may be any from 8 to 256 pixels."""
-    found = _SITE_MODEL.fullmatch(name or "")
-    return found is not None and 8 <= int(found[2]) <= 256
+    """Returns whether `name` names a site model, whose image side may be 8 to 256 pixels."""
+    match = _SITE_MODEL.fullmatch(name or "")
+    return match is not None and 8 <= int(match[2]) <= 256
 
 
 def fitting_site_model(shapes: Collection[tuple[int, ...]], side: int | None = None) -> str:
-    """The site model that loses no color of images `(C, H, W)`, and no pixel up to 128."""
+    """Names the site model that keeps the color of images `(C, H, W)` and up to 128 pixels a
+    side."""
     side = side or min(128, max(min(shape[1:]) for shape in shapes))
     return f"{PROJECTED}{side}{'' if any(shape[0] >= 3 for shape in shapes) else '-gray'}"
 
 
 @cache
 def _site_model(name: str, classes: int = 0) -> Model:
-    """The default for a user's own images; `p2pgan.gan.sites` describes it."""
-    found = _SITE_MODEL.fullmatch(name)
-    assert found is not None
-    channels, side, is_projected = 1 if found[3] else 3, int(found[2]), found[1] == PROJECTED
+    """Builds the default model for a user's own images, described in `p2pgan.gan.sites`."""
+    match = _SITE_MODEL.fullmatch(name)
+    assert match is not None
+    channels, side, is_projected = 1 if match[3] else 3, int(match[2]), match[1] == PROJECTED
 
     generator = _module_network(partial(new_generator, channels, side, classes), name)
     heads = partial(SiteDiscriminator, channels, views_of(side), is_projected=is_projected)
@@ -480,7 +483,7 @@ def _site_model(name: str, classes: int = 0) -> Model:
         image_shape=(channels, side, side),
         classes=classes,
         generator=generator,
-        # With the digest of the pretrained weights in it, sites compare that in their handshake.
+        # The pretrained weights' hash goes into the digest, which sites compare in the handshake.
         discriminator=_module_network(heads, name, resnet.WEIGHTS.sha256 if is_projected else ""),
         batch_size=12,
         learning_rate=1e-3,
@@ -493,7 +496,7 @@ CLASSIFIERS: Final = {
     "classifier-mnist": (28, (784, 128, 64, 10), 0),
     "classifier-mnist-cnn": (28, (1568, 128, 10), 32),
 }
-"""Side, widths and filters."""
+"""The image side, layer widths and number of filters of each classifier."""
 
 RESIDUAL: Final = {
     "res-28-gray": (1, 28, (64, 32)),
@@ -504,7 +507,7 @@ RESIDUAL: Final = {
     "res-128-gray": (1, 128, (256, 192, 128, 64, 32)),
     "res-128": (3, 128, (256, 192, 128, 64, 32)),
 }
-"""Channels, side and widths, from small to large."""
+"""The channels, image side and stage widths of each residual model, from small to large."""
 
 MODELS: dict[str, Callable[[], Model]] = {
     "mlp-digits": mlp_digits,
@@ -524,7 +527,7 @@ BUILT_IN: Final = (
     *(f"{kind}{size}" for kind in (PROJECTED, PIXEL) for size in ("64-gray", "64", "128")),
     *CLASSIFIERS,
 )
-"""The names of all GANs and single networks; of the site models, some examples."""
+"""The names of all built-in GANs and single networks, with some example site models."""
 
 OWN_MODELS = Registry[Model]("the networks", "--model FILE.py:FUNCTION")
 
@@ -536,12 +539,14 @@ USUAL_MODEL = {
     "sites": "cnn-celeba",
     "own": "cnn-celeba",
 }
-"""The model of a data set when none is named."""
+"""The default model of each data set."""
 
 
 def fitting_model(shapes: Collection[tuple[int, ...]]) -> str:
-    """The smallest model that loses neither colors nor pixels of images `(C, H, W)`; else the
-    largest that keeps their colors."""
+    """Names the smallest model that keeps the color and resolution of images `(C, H, W)`.
+
+    If none is large enough, it names the largest one that keeps their color.
+    """
     is_color = any(channels >= 3 for channels, _, _ in shapes)
     side = min(128, max((min(height, width) for _, height, width in shapes), default=128))
     sizes = {"mlp-digits": (1, 8), **{name: size[:2] for name, size in RESIDUAL.items()}}
@@ -549,10 +554,10 @@ def fitting_model(shapes: Collection[tuple[int, ...]]) -> str:
 
 
 def model(name: str) -> Model:
-    """The model of that name: built in, or brought by the user of this process.
+    """Returns the built-in or registered user model with this name.
 
     Raises:
-        ConfigError: if there is none, with the nearest match.
+        ConfigError: if the name is unknown. The hint suggests the nearest match.
     """
     if is_own(name):
         return OWN_MODELS[name]
@@ -568,17 +573,20 @@ def model(name: str) -> Model:
 
 
 def as_stored(name: str, stored: str | None) -> str:
-    """Returns the reading of a user's networks that a stored run has, or else their usual name."""
+    """Returns the name of the interpretation of a user's code that matches a stored run's model.
+
+    If none matches, it returns `name`.
+    """
     others = OWN_MODELS[name].others if name in OWN_MODELS and stored else ()
     for other in others if identity(name) != identity(stored or "") else ():
         with suppress(ConfigError):
-            if identity(found := other()) == identity(stored or ""):
-                return found
+            if identity(candidate := other()) == identity(stored or ""):
+                return candidate
     return name
 
 
 def is_single(name: str | None) -> bool:
-    """Whether a name is that of a single network which this process knows."""
+    """Returns whether `name` names a known single network, as opposed to a GAN."""
     is_known = name is not None and (name in CLASSIFIERS or name in OWN_MODELS)
     return is_known and model(name or "").objective is not None
 

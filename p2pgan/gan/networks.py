@@ -1,7 +1,7 @@
-"""A network as a list of layers over one flat vector per node.
+"""Represents a network as a list of layers whose tensors lie in one flat vector per node.
 
-The rule for what a vector holds: all trained parameters in layer order, then all buffers
-(batch-norm's running statistics) in layer order. Nothing else of a network has a state.
+A vector holds all trained parameters in layer order, then all buffers (batch norm's running
+statistics) in layer order. A network has no other state.
 """
 
 import hashlib
@@ -42,7 +42,7 @@ class Network:
 
     @cached_property
     def parameters(self) -> int:
-        """Trained values per node; they fill the head of the vector."""
+        """The number of trained values per node. They come first in the vector."""
         return sum(slot.size for slot in self.slots if not slot.is_buffer)
 
     @cached_property
@@ -52,28 +52,28 @@ class Network:
 
     @property
     def matrices(self) -> Sequence[tuple[int, int]]:
-        """Rows and columns of every trained tensor, in vector order: its first dimension and all
-        others."""
+        """The shape of each trained tensor as a matrix (first axis by all others), in vector
+        order."""
         slots = self.slots[: self.trained]
         return [(slot.shape[0], slot.size // slot.shape[0]) for slot in slots]
 
     @property
     def batch_min(self) -> int:
-        """Smallest batch that it trains on: batch norm has no variance of a single sample."""
+        """The smallest batch size for training: 2 with batch norm, which needs a variance."""
         return 2 if any(slot.role == "running_var" for slot in self.slots) else 1
 
     def digest(self) -> str:
-        """A short hash of layers and layout; equal digests mean exchangeable vectors."""
+        """Returns a short hash of the layers. Networks with equal digests can exchange vectors."""
         return hashlib.blake2b(repr(self.layers).encode(), digest_size=8).hexdigest()
 
     def views(self, vector_NP: Tensor) -> list[Tensor]:
-        """One view per slot, in vector order, each `(N, *slot.shape)`, sharing the memory."""
+        """Returns one view `(N, *slot.shape)` of the vectors per slot, in vector order."""
         assert vector_NP.shape[1] == self.size, (vector_NP.shape, self.size)
         pieces = torch.split(vector_NP, [slot.size for slot in self.slots], dim=1)
         return [piece.view(-1, *slot.shape) for piece, slot in zip(pieces, self.slots, strict=True)]
 
     def apply(self, views: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
-        """All layers in turn.
+        """Applies all layers in order.
 
         Args:
             views: as `views` returns them.
@@ -100,7 +100,7 @@ class Network:
 
     @property
     def couples_samples(self) -> bool:
-        """Whether the batch that a sample is in matters to it, as with batch norm."""
+        """Whether a sample's output depends on the rest of its batch, as with batch norm."""
         return any(layer.couples_samples for layer in self.layers)
 
     @property
@@ -109,7 +109,7 @@ class Network:
         return any(layer.is_random for layer in self.layers)
 
     def initial_vector(self, rng: np.random.Generator, init: Init) -> Tensor:
-        """One node's initial vector, shape `(P,)`.
+        """Returns a randomly initialized vector `(P,)` for one node.
 
         Weights: `he` is normal with standard deviation `gain / sqrt(fan_in)`, the gain being that
         of the leaky ReLU (He et al. 2015, eq. 15); `glorot` is uniform in

@@ -1,4 +1,4 @@
-"""What a user writes to have a loss of their own."""
+"""Defines the public type for writing a custom GAN loss."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ __all__ = ["Loss"]
 
 @dataclass(frozen=True, kw_only=True)
 class Loss:
-    """What the two networks minimise, for `train.loss`.
+    """A custom loss for the generator and the discriminator, to be used as `train.loss`.
 
     Each function turns logits into losses of the same shape, element by element. Training takes
     the mean over the batch, and the derivatives by autograd.
@@ -23,15 +23,16 @@ class Loss:
     """
 
     real: Callable[[Tensor], Tensor]
-    """The discriminator's loss, of the logits of real images."""
+    """The discriminator's loss as a function of the logits of real images."""
     fake: Callable[[Tensor], Tensor]
-    """The discriminator's loss, of the logits of generated images."""
+    """The discriminator's loss as a function of the logits of generated images."""
     generator: Callable[[Tensor], Tensor]
-    """The generator's loss, of the logits of its images."""
+    """The generator's loss as a function of the logits of its images."""
     penalty: Callable[[Callable[[Tensor], Tensor], Tensor, Tensor, Tensor], Tensor] | None = None
-    """`penalty(discriminator, real, fake, uniform)`: a number for each image, `(M,)`, added to the
-    discriminator's loss times `train.gradient_penalty`. Images are `(M, C, H, W)` and require
-    gradients, `uniform` is `(M, 1, 1, 1)` random numbers in [0, 1), and `discriminator` turns M
-    images into M logits. They belong to several nodes, so their order has to stay."""
+    """`penalty(discriminator, real, fake, uniform)` returns one number per image, `(M,)`, which is
+    multiplied by `train.gradient_penalty` and added to the discriminator's loss. Images are
+    `(M, C, H, W)` and require gradients, `uniform` holds `(M, 1, 1, 1)` random numbers in [0, 1),
+    and `discriminator` maps M images to M logits. The images belong to several nodes, so do not
+    reorder them."""
     name: str = ""
-    """Label in logs, tables and figures; empty: its name in its file."""
+    """The label in logs, tables and figures. It defaults to the variable's name in its file."""

@@ -1,11 +1,11 @@
-"""The networks of a block of nodes, laid out for training: one contiguous tensor per layer.
+"""Holds one network of a block of nodes with its optimizer, in the memory layout for training.
 
-Between rounds the nodes' networks are rows of matrices `(N, P)`, which is what exchanges, scores
-and checkpoints work on. Batched kernels want the tensors of one layer side by side instead,
-`(N, *shape)` in one piece, so a block's networks are copied out of the matrices, trained for a
-whole round, and copied back. For a single node both layouts are the same memory, and nothing is
-copied. Adam's moments stay where they are, since only training reads them; but those that travel
-at exchanges lie in the matrices as well, and are taken and given back like the networks.
+Between rounds the nodes' networks are rows of matrices `(N, P)`, which exchanges, scores and
+checkpoints work on. Batched kernels need one contiguous tensor `(N, *shape)` per layer instead. So
+a block's networks are copied out of the matrices, trained for a whole round, and copied back. For a
+single node both layouts are the same memory, and nothing is copied. Adam's moments stay in the
+training layout, unless they are exchanged; then they lie in the matrices and are copied like the
+networks.
 """
 
 from collections.abc import Callable, Sequence
@@ -44,14 +44,14 @@ class Adam:
         moments: tuple[list[Tensor], list[Tensor]],
         counts: Sequence[Tensor],
     ) -> None:
-        """One step of some tensors, in place.
+        """Takes one optimizer step on the given tensors, in place.
 
         Args:
-            parameters: what is trained; contiguous, as all that follow.
-            gradients: of the same shapes.
+            parameters: the tensors to update. These and all other tensors must be contiguous.
+            gradients: their gradients, in the same shapes.
             moments: running means of gradients and of their squares, of the same shapes.
-            counts: steps so far, this one included; float32 scalars on the parameters' device: one
-                for all nodes, or one for each row of the tensors.
+            counts: the step counts including this step, as float32 scalars on the parameters'
+                device. There is one for all nodes, or one per row.
         """
         # The kernel walks through memory, and ignores strides.
         assert all(tensor.is_contiguous() for tensor in (*parameters, *gradients))
@@ -76,7 +76,7 @@ class Adam:
 
 
 class Sgd(Adam):
-    """Plain steps along the gradient; the moments stay 0."""
+    """Plain stochastic gradient descent. The moments stay 0."""
 
     def step(
         self,
@@ -89,13 +89,13 @@ class Sgd(Adam):
 
 
 # --------------------------------------------------------------------------------------------------
-# How much a late gradient counts: the learning rate divided by a delay, or by one per parameter.
+# Staleness: a late gradient's step is divided by its delay, overall or per parameter.
 #
 # Thesis, chapter 3: asynchronous SGD divides by the number of updates since the gradient's
 # parameters were read; AdaComp counts, for every parameter, only those updates that changed it.
 #
-# Deviation: our optimiser is Adam, to which a smaller gradient is the same gradient, so it is the
-# step that is divided.
+# Deviation: we divide the step and not the gradient, because Adam is invariant to the gradient's
+# scale.
 
 StalenessRule = Literal["none", "delay", "parameter"]
 
@@ -106,16 +106,16 @@ class UpdateCounts:
 
     updates: int
     touched: tuple[Tensor, ...]
-    """For each trained tensor, how often each of its values; empty unless the rule asks for it."""
+    """For each trained tensor, how often each value has changed; empty unless the rule needs it."""
 
 
 class Staleness:
-    """Counts the updates of one network, and shortens those whose gradients are late."""
+    """Counts the updates of one network, and scales down steps whose gradients are stale."""
 
     STATE = ("_updates", "_touched")
 
     def __init__(self, rule: StalenessRule, tensors: Sequence[Tensor]) -> None:
-        """`tensors` are the trained ones, in vector order."""
+        """`tensors` are the network's trained tensors, in vector order."""
         self._rule: StalenessRule = rule
         self._updates = 0
         counted = tensors if rule == "parameter" else ()
@@ -123,11 +123,11 @@ class Staleness:
         self._since = self.reading()
 
     def reading(self) -> UpdateCounts:
-        """The counts now, to be kept with what is made of the network as it is."""
+        """Returns a snapshot of the counts, to be kept with the batches generated now."""
         return UpdateCounts(self._updates, tuple(counts.clone() for counts in self._touched))
 
     def begin(self, since: UpdateCounts) -> None:
-        """An update follows, whose gradient is of the network as it was at that reading."""
+        """Starts an update whose gradient was computed for the network at the snapshot `since`."""
         self._since = since
         self._updates += 1
 
@@ -138,13 +138,13 @@ class Staleness:
         gradients: Sequence[Tensor],
         take: Callable[[], None],
     ) -> None:
-        """Takes the update's step of some tensors and shortens it.
+        """Takes an optimizer step on some tensors, and scales it down by their staleness.
 
         Args:
-            positions: of the tensors, in vector order.
-            tensors: what the step changes.
-            gradients: where they are 0, a parameter does not count as changed.
-            take: takes the full step.
+            positions: the tensors' indices in vector order.
+            tensors: the tensors that the step changes.
+            gradients: their gradients. A parameter with gradient 0 does not count as changed.
+            take: a callback that takes the full step.
         """
         if self._rule == "none":
             take()
@@ -162,22 +162,22 @@ class Staleness:
 
 
 Tape = Sequence[Pullback]
-"""What a forward pass leaves for its gradients: one pullback per layer."""
+"""The record of a forward pass for backpropagation: one pullback per layer."""
 
 
 @dataclass
 class Placed:
-    """One layer of a block's nodes."""
+    """One layer of a block's nodes, with its tensors and their positions in the vector."""
 
     layer: Layer
     positions: list[int]
     """Indices of its tensors in the vector, the trained ones first."""
     trained: int
-    """How many are trained."""
+    """The number of the layer's tensors that are trained."""
     tensors: list[Tensor] = field(default_factory=list)
-    """All that the layer takes, `(N, *slot.shape)`, contiguous; there while it is trained."""
+    """The layer's contiguous tensors `(N, *slot.shape)`; empty unless loaded for training."""
     moments: tuple[list[Tensor], list[Tensor]] = field(default_factory=lambda: ([], []))
-    """Adam's first and second, of the trained ones; there while it is trained."""
+    """Adam's first and second moments of the trained tensors; empty unless loaded."""
 
 
 @dataclass
@@ -189,11 +189,11 @@ class StepCounts:
     steps: Tensor
     """Adam's steps, a float32 scalar on the network's device."""
     followed: int = 0
-    """Steps of the running mean."""
+    """The number of updates of the running mean."""
 
 
 class Player:
-    """One network of a block's nodes, with its optimiser."""
+    """One network of a block's nodes, with its optimizer."""
 
     STATE = ("_moments", "_clocks")
 
@@ -207,19 +207,19 @@ class Player:
         is_corrected: bool = False,
         proximal: float = 0.0,
     ) -> None:
-        """Nodes that have not trained yet.
+        """Creates a player for nodes that have not trained yet.
 
         Args:
-            network: what they are.
-            rows_NE: the nodes' vectors `(N, P)`, or `(N, 3P)` with Adam's moments behind them, the
-                first and then the second, in the layout of a vector. If they are corrected, 2P more
-                follow: movements, which are left alone, and corrections; with a proximal pull P
-                more, where it goes; and with `ema` P more, the running mean. Changed by `store`
-                alone, or in training for one node; moments by `forget` as well.
-            adam: the optimiser's settings.
-            ema: decay of the running mean that `follow` moves; 0: there is none.
-            is_corrected: whether `correct` has anything to add.
-            proximal: the share of the way that `correct` pulls; 0: it does not.
+            network: the nodes' architecture.
+            rows_NE: the nodes' vectors `(N, P)`, or `(N, 3P)` if Adam's first and second moments
+                follow in the same layout. Then come 2P values if `is_corrected` (movements, which
+                are not touched here, and corrections), P anchors with `proximal`, and P running
+                means with `ema`. Only `store` and `forget` change the rows, and training itself if
+                there is one node.
+            adam: the optimizer's settings.
+            ema: the decay of the running mean that `follow` updates; 0 for none.
+            is_corrected: whether `correct` adds gradient-tracking corrections.
+            proximal: the fraction of the distance to the anchor that `correct` removes.
         """
         self.network = network
         self._adam, self._ema = adam, ema
@@ -240,7 +240,7 @@ class Player:
         self._first = next(n for n, placed in enumerate(self._layers) if placed.trained)
         trained = self._views[: network.trained]
         self._travelling = moments_NP
-        """Moments that lie behind the networks, where they do: all of the two rows."""
+        """The two moment matrices, if they are part of the exchanged rows; otherwise empty."""
         self._moments = [network.views(part)[: network.trained] for part in moments_NP] or [
             [torch.zeros_like(view, memory_format=torch.contiguous_format) for view in trained]
             for _ in range(2)
@@ -271,7 +271,7 @@ class Player:
             placed.tensors, placed.moments = [], ([], [])
 
     def _choose(self, places: Sequence[int]) -> None:
-        """From the first time that not all are trained, every node has a clock of its own."""
+        """Selects the rows to train. Once a subset is trained, each node gets its own counter."""
         self._chosen: Tensor | None = None
         if len(places) < len(self._clocks):
             self._chosen = torch.tensor(places, device=self._clocks[0].steps.device)
@@ -280,7 +280,7 @@ class Player:
         self._running = running[:1] if running[0] is running[-1] else running
 
     def _part_clocks(self) -> None:
-        """Gives every node a clock of its own."""
+        """Gives every node its own step counter."""
         if self._clocks[0] is self._clocks[-1]:
             self._clocks = [StepCounts(c.steps.clone(), c.followed) for c in self._clocks]
 
@@ -297,13 +297,13 @@ class Player:
                 view.copy_(tensor)
 
     def correct(self) -> None:
-        """Keeps local training from drifting, if that is asked for; after every iteration.
+        """Applies the configured corrections against client drift. Call it after every iteration.
 
-        It adds the nodes' corrections (`p2pgan.mixing.drift`), and pulls `x <- x + p (x̂ - x)` to
-        where the networks were after the last exchange. FedProx (Li et al. 2020, equation 2) has
-        `μ/2 ‖x - x̂‖²` in the loss, and `p` is μ times the learning rate. Adam would divide that
-        gradient by its own mean size, as it does a weight decay in the loss; so we pull apart from
-        it, as AdamW decays (Loshchilov and Hutter 2019).
+        It adds the gradient-tracking corrections (`p2pgan.mixing.drift`), and pulls
+        `x <- x + p (x̂ - x)` toward the networks after the last exchange. FedProx (Li et al. 2020,
+        equation 2) has `μ/2 ‖x - x̂‖²` in the loss, and `p` is μ times the learning rate. Adam
+        would normalize that gradient away, so the pull is decoupled from it, like AdamW's weight
+        decay (Loshchilov and Hutter 2019).
         """
         trained = self.tensors[: self.network.trained]
         if self._correction:
@@ -312,12 +312,12 @@ class Player:
             torch._foreach_lerp_(trained, self._anchor, self._proximal)
 
     def follow(self) -> None:
-        """Moves the running mean, if there is one, towards the network as it is now.
+        """Updates the running mean of the weights, if there is one.
 
-        `m <- e m + (1 - e) w` for what is trained (Yazıcı et al. 2019, exponential moving average);
-        running statistics are means already, and are copied. Early on it looks back over a tenth of
-        the way only, since the initial weights would otherwise stay in it for long: step `t` has
-        the decay `min(e, t / (t + 9))`.
+        Trained values follow `m <- e m + (1 - e) w` (Yazıcı et al. 2019, exponential moving
+        average). Running statistics are already means, and are copied. Step `t` uses the decay
+        `min(e, t / (t + 9))`, so that early on the mean covers only the last tenth of training and
+        soon forgets the initial weights.
         """
         if self._ema:
             trained = self.network.trained
@@ -335,7 +335,7 @@ class Player:
 
     @property
     def steps(self) -> int:
-        """Steps that Adam has made, where all nodes have made the same."""
+        """The number of Adam steps taken. All nodes must share one step counter."""
         assert self._clocks[0] is self._clocks[-1]
         return int(self._clocks[0].steps)
 
@@ -345,14 +345,16 @@ class Player:
             clock.steps.fill_(count)
 
     def resume(self, steps: int) -> None:
-        """Goes on after so many steps of Adam and of the running mean."""
+        """Sets the step counts of Adam and of the running mean, to resume training."""
         self.steps = steps
         for clock in self._clocks:
             clock.followed = steps
 
     def remembered(self, place: int) -> tuple[list[Tensor], StepCounts]:
-        """One node's moments, the first `(P,)` and the second, and its clock; copied. Not while it
-        is trained."""
+        """Returns copies of one node's two moments, `(P,)` each, and of its step counts.
+
+        It must not be called while the player is loaded.
+        """
         clock = self._clocks[place]
         moments = [part[place].clone() for part in self._travelling] or [
             self._vector([view[place] for view in views]) for views in self._moments
@@ -361,14 +363,17 @@ class Player:
 
     @property
     def is_in_step(self) -> bool:
-        """Whether all nodes share one clock; Adam rounds otherwise where each has its own."""
+        """Whether all nodes share one step counter. Adam rounds differently if they do not."""
         return self._clocks[0] is self._clocks[-1]
 
     def recall(
         self, place: int, moments: Sequence[Tensor], clock: StepCounts, *, is_in_step: bool = False
     ) -> None:
-        """Goes on with one node's moments and clock, as `remembered` has them; `is_in_step`: the
-        clock is shared with the nodes before it, if they have made as many steps."""
+        """Restores one node's moments and step counts from the result of `remembered`.
+
+        With `is_in_step`, the node shares its counter with earlier nodes that have the same
+        counts.
+        """
         if is_in_step and self.is_in_step and (place == 0 or self._clocks[0] == clock):
             self._clocks = [clock] * len(self._clocks)
         else:
@@ -382,7 +387,7 @@ class Player:
                 view[place].copy_(value[0])
 
     def _vector(self, trained: Sequence[Tensor]) -> Tensor:
-        """What belongs to the trained tensors of one node, `(P,)`; 0 where nothing does."""
+        """Packs one value per trained parameter into a vector `(P,)`, with 0 for the buffers."""
         vector_P = torch.zeros(self.network.size, device=trained[0].device)
         views = self.network.views(vector_P[None])
         for view, value in zip(views, trained, strict=False):
@@ -390,8 +395,7 @@ class Player:
         return vector_P
 
     def forget(self, places: Sequence[int] | None = None) -> None:
-        """Resets Adam's moments and steps for the rows `places` (default: all). Not while
-        loaded."""
+        """Resets Adam for the rows `places` (default: all). The player must not be loaded."""
         chosen = range(len(self._clocks)) if places is None else places
         if len(chosen) < len(self._clocks):
             self._part_clocks()
@@ -403,11 +407,12 @@ class Player:
             self._clocks[place].steps.zero_()
 
     def __call__(self, x: Tensor, inputs: list[Tensor] | None = None) -> tuple[Tensor, Tape]:
-        """The network of every node on its inputs `(N, B, ...)`, with what gradients need.
+        """Runs each node's network on its inputs `(N, B, ...)`, and returns outputs and tape.
 
         Args:
-            x: of the first layer.
-            inputs: is given those of every layer; `None`: what no gradient needs is free at once.
+            x: the inputs of the first layer.
+            inputs: a list that receives every layer's inputs. Without it, activations that no
+                gradient needs are freed at once.
         """
         tape = []
         for placed in self._layers:
@@ -418,12 +423,12 @@ class Player:
         return widened(x), tape
 
     def lengths(self, tape: Tape, inputs: Sequence[Tensor], gradient: Tensor) -> Tensor:
-        """Norm of every sample's own gradient over all trained tensors, `(N, B)`.
+        """Returns the norm of each sample's gradient over all trained tensors, `(N, B)`.
 
         Args:
-            tape: of a network that does not couple samples; it can be used again.
-            inputs: of every layer, as a call gives them.
-            gradient: of the outputs, `(N, B, ...)`.
+            tape: the tape of a network that does not couple samples. It can be used again.
+            inputs: every layer's inputs, as collected by `__call__`.
+            gradient: the gradient of the outputs, `(N, B, ...)`.
         """
         gradient, squared = gradient.clone(), []
         for number in range(len(self._layers) - 1, self._first - 1, -1):
@@ -439,7 +444,7 @@ class Player:
         return torch.stack(squared).sum(0).sqrt()
 
     def pull(self, tape: Tape, gradient: Tensor) -> Tensor:
-        """Gradient of the inputs from that of the outputs."""
+        """Backpropagates a gradient of the outputs to the inputs."""
         for pullback in reversed(tape):
             pulled, _ = pullback(gradient, inputs=True, parameters=False)
             assert pulled is not None
@@ -452,12 +457,12 @@ class Player:
         extra: Sequence[Tensor] | None = None,
         staleness: Staleness | None = None,
     ) -> None:
-        """One Adam step of every node, layer by layer from the last one down.
+        """Backpropagates and takes one optimizer step for every node, from the last layer down.
 
         Args:
-            passes: forward passes with the gradients of their outputs; their sum counts.
-            extra: a further gradient of every trained tensor, in vector order.
-            staleness: shortens the step.
+            passes: the tapes of forward passes with their output gradients, which are summed.
+            extra: an additional gradient for every trained tensor, in vector order.
+            staleness: scales down the step if the gradients are stale.
         """
         for clock in self._running:
             clock.steps += 1
@@ -477,7 +482,7 @@ class Player:
                 self._step(placed, _sum(total), staleness)
 
     def step(self, gradients: Sequence[Tensor]) -> None:
-        """One optimiser step of every node, given the gradient of each trained tensor."""
+        """Takes one optimizer step for every node, given the gradient of each trained tensor."""
         for clock in self._running:
             clock.steps += 1
         for placed in self._layers:
@@ -497,7 +502,7 @@ class Player:
 
 
 def _sum(parts: Sequence[list[Tensor]]) -> list[Tensor]:
-    """Tensor by tensor, into the first part's memory."""
+    """Sums lists of tensors elementwise, overwriting the first list's tensors."""
     total, *others = parts
     for other in others:
         torch._foreach_add_(total, other)

@@ -1,10 +1,10 @@
 """Differential privacy: the accounting of ε, and the clipping and noise of DP-SGD.
 
-The arithmetic is Opacus's: Rényi differential privacy of the Gaussian mechanism on Poisson samples
-(Mironov et al. 2019), which adds up over steps of any kind, turned into (ε, δ) at the end (Balle et
-al. 2020). Two data sets are neighbors if one has an image more than the other. Opacus is a lighter
-dependency than dp-accounting, which pins attrs; a PRV accountant proves 4 to 9 % less, but takes up
-to 30 s.
+The accounting uses Opacus: Rényi differential privacy of the Gaussian mechanism on Poisson samples
+(Mironov et al. 2019), summed over all steps and converted to (ε, δ) at the end (Balle et al. 2020).
+Two data sets are neighbors if one has one more image than the other. Opacus is a lighter dependency
+than dp-accounting, which pins attrs. A PRV accountant proves a 4 to 9 % smaller ε, but takes up to
+30 s.
 """
 
 import math
@@ -34,28 +34,28 @@ ORDERS: Final = (
     *range(6, 64),
     *(64, 128, 256, 512),
 )
-"""Orders of the Rényi divergences; ε is the least that any of them proves. There are fewer of the
-slow fractional ones than in Opacus, and higher ones for ε well below 1."""
+"""The orders of the Rényi divergences; ε is the best bound among them. Compared with Opacus there
+are fewer of the slow fractional orders, and higher orders for ε well below 1."""
 
 NOISE_MAX: Final = 1e4
 """The largest σ that is tried."""
 
 
 class Spending(msgspec.Struct, frozen=True, kw_only=True):
-    """Steps of one kind that some data has been used for."""
+    """A number of DP steps with the same noise multiplier and sampling rate."""
 
     noise: float
-    """σ: standard deviation of the noise over the longest gradient."""
+    """The noise multiplier σ: the noise's standard deviation divided by the clipping norm."""
     rate: float
-    """q: probability of an image to be in a batch."""
+    """The sampling rate q: the probability that an image is in a batch."""
     steps: int
 
 
 def epsilon(spent: Iterable[Spending], delta: float) -> float:
-    """The total ε; infinity if a step had no noise.
+    """Returns the total ε of these steps, or infinity if a step had no noise.
 
     Raises:
-        ConfigError: if Opacus is not there.
+        ConfigError: if Opacus is not installed.
     """
     spent = [part for part in spent if part.steps]
     if spent and all(part.rate == 1 and part.noise for part in spent):
@@ -73,7 +73,8 @@ def epsilon(spent: Iterable[Spending], delta: float) -> float:
 
 
 def _exact(mu: float, delta: float) -> float:
-    """The ε of a Gaussian mechanism whose sensitivity is `mu` deviations (Balle and Wang 2018)."""
+    """Returns the exact ε of a Gaussian mechanism with sensitivity / σ = `mu` (Balle and Wang
+    2018)."""
 
     def delta_at(eps: float) -> float:
         ends = torch.tensor([mu / 2 - eps / mu, -mu / 2 - eps / mu], dtype=torch.float64)
@@ -88,10 +89,10 @@ def _exact(mu: float, delta: float) -> float:
 
 
 def noise_for(target: float, delta: float, rate: float, steps: int) -> float:
-    """The least σ, to a hundredth of itself, with which so many steps cost at most that ε.
+    """Returns the smallest σ, within 1 %, for which `steps` steps cost at most ε = `target`.
 
     Raises:
-        ConfigError: if no noise is enough, or Opacus is not there.
+        ConfigError: if no amount of noise is enough, or Opacus is not installed.
     """
 
     def is_enough(noise: float) -> bool:
@@ -102,10 +103,9 @@ def noise_for(target: float, delta: float, rate: float, steps: int) -> float:
         low, high = high, 2 * high
         if high > NOISE_MAX:
             raise ConfigError(
-                expected=f"an ε that {steps} steps can keep to",
-                got=f"`{target:g}`",
+                message=f"no amount of noise keeps {steps} steps within ε = {target:g}",
                 at="privacy.epsilon",
-                hint="allow more, make fewer `--iterations`, or give the nodes larger shards",
+                hint="raise `privacy.epsilon`, lower `--iterations`, or give the nodes more images",
             )
     while high > 1.01 * low:
         middle = math.sqrt(low * high)
@@ -115,34 +115,33 @@ def noise_for(target: float, delta: float, rate: float, steps: int) -> float:
 
 @lru_cache(maxsize=1024)
 def _of_a_step(noise: float, rate: float) -> tuple[float, ...]:
-    """The Rényi divergence of each order."""
-    found = _opacus().compute_rdp(q=rate, noise_multiplier=noise, steps=1, orders=ORDERS)
-    return tuple(map(float, found))
+    """Returns one step's Rényi divergence for each order."""
+    divergences = _opacus().compute_rdp(q=rate, noise_multiplier=noise, steps=1, orders=ORDERS)
+    return tuple(map(float, divergences))
 
 
 def _converted(divergences: Sequence[float], delta: float) -> float:
 
     with warnings.catch_warnings():
-        # It warns where the highest order is the best: a still higher one could prove less.
+        # Opacus warns if the highest order is the best, since a higher one might give a smaller ε.
         warnings.simplefilter("ignore", UserWarning)
-        found, _ = _opacus().get_privacy_spent(orders=ORDERS, rdp=divergences, delta=delta)
-    return max(0.0, float(found))
+        eps, _ = _opacus().get_privacy_spent(orders=ORDERS, rdp=divergences, delta=delta)
+    return max(0.0, float(eps))
 
 
 def check_library() -> None:
     """Raises a `ConfigError` if Opacus is not installed."""
     if find_spec("opacus") is None:
         raise ConfigError(
-            expected="Opacus, which counts ε",
-            got="none",
+            message="privacy accounting needs the package Opacus, which is not installed",
             at="privacy",
-            hint="`pip install 'p2pgan[privacy]'`",
+            hint="run `pip install 'p2pgan[privacy]'`",
         )
 
 
 @cache
 def _opacus() -> Any:
-    """Opacus's module for Rényi divergences.
+    """Imports Opacus's module for Rényi divergences.
 
     The package takes seconds to import, so the file is loaded alone wherever that works.
     """
@@ -158,55 +157,54 @@ def _opacus() -> Any:
 
 
 # --------------------------------------------------------------------------------------------------
-# DP-SGD: on what terms a discriminator may learn from the images of a node.
+# DP-SGD: the clipping and noise with which a discriminator learns from private images.
 #
-# The gradient of each image is clipped to a length of at most C, and the sum over a batch gets
-# Gaussian noise of standard deviation σ C in every value. What the networks then become tells
-# little of whether any one image was there, however often they are observed.
+# The gradient of each image is clipped to a norm of at most C, and every value of the batch's sum
+# gets Gaussian noise of standard deviation σ C. The networks then reveal little about whether any
+# one image was used, however often they are observed.
 #
-# Source: Abadi et al. 2016, algorithm 1. Deviations: Adam takes the step (the noise comes before
-# it); generated images are clipped as well, which costs no privacy and keeps the two halves of
-# the loss in balance; and the clipped sum is never put together from single gradients: a gradient
-# is linear in that of the logits, so that lengths suffice (Goodfellow 2015; Li et al. 2022,
-# "ghost clipping").
+# Source: Abadi et al. 2016, algorithm 1. Deviations: Adam takes the step, after the noise is added.
+# Generated images are clipped too, which costs no privacy and keeps the two halves of the loss in
+# balance. Per-image gradients are never materialized: they are linear in the logits' gradient, so
+# their norms suffice (Goodfellow 2015; Li et al. 2022, "ghost clipping").
 #
 # Shape letters: N nodes, B batch, P parameters.
 
 LENGTH_MIN = 1e-12
-"""A gradient of no length stays as it is."""
+"""The lower bound on gradient norms, which prevents division by 0 in clipping."""
 
 
 @dataclass(frozen=True)
 class PrivacyTerms:
-    """The clipping and noise with which a private batch must be learned from."""
+    """The DP-SGD clipping and noise settings for one batch of private images."""
 
     present_NB: Tensor
-    """1 for an image, 0 for padding."""
+    """A mask that is 1 for an image and 0 for padding."""
     streams: Sequence[NoiseSource]
-    """Where the noise of each node comes from."""
+    """Each node's source of noise."""
     clip: float
-    """C."""
+    """The clipping norm C."""
     noise: float
-    """σ."""
+    """The noise multiplier σ."""
     batch: int
-    """Images of a mean batch, by which sums are divided: how many there are is private, too."""
+    """The expected batch size. Sums are divided by it, because the actual size is private."""
 
     def part(self, rows: slice) -> "PrivacyTerms":
-        """The terms of some of the nodes."""
+        """Returns the terms for a slice of the nodes."""
         return replace(self, present_NB=self.present_NB[rows], streams=self.streams[rows])
 
     def shares(self, lengths_NB: Tensor) -> Tensor:
-        """What the gradient of each image is multiplied by, `(N, B)`.
+        """Returns the factor that clips and averages each image's gradient, `(N, B)`.
 
         Args:
-            lengths_NB: of the gradients: first those of real images, then of generated ones.
+            lengths_NB: the gradient norms of the real images, followed by the generated ones.
         """
         shares_NB = (self.clip / lengths_NB.clamp(min=LENGTH_MIN)).clamp_(max=1)
         shares_NB[:, : self.present_NB.shape[1]] *= self.present_NB
         return shares_NB.div_(self.batch)
 
     def noise_of(self, network: Network) -> list[Tensor]:
-        """Noise for the gradient of every trained tensor, in vector order."""
+        """Draws the noise for the gradient of every trained tensor, in vector order."""
         values_NP = np.empty((len(self.streams), network.size), np.float32)
         for stream, row_P in zip(self.streams, values_NP, strict=True):
             if isinstance(stream, SecretStream):

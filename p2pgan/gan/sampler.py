@@ -1,4 +1,4 @@
-"""Images of finished generators: of one or an ensemble, truncated, or along a path of latents.
+"""Samples images from trained generators, with ensembles, truncation and latent interpolation.
 
 Shape letters: K images, L latents on a path, Z latent, C H W image.
 """
@@ -22,64 +22,67 @@ from p2pgan.seeds import EVERYONE, stream
 from p2pgan.text.wording import names_text
 
 Shares = Mapping[int | None, int]
-"""Images of each class, by label; `None`: of no class in particular."""
+"""The number of images to sample, by class label. The key `None` stands for any class."""
 
 
 def even_shares(count: int, among: int, first: int = 0) -> list[int]:
-    """`count` in `among` parts; what is left over goes to those from `first` on, in a circle."""
+    """Splits `count` into `among` near-equal parts, giving the remainder to those from `first`
+    on."""
     each, more = divmod(count, among)
     return [each + ((place - first) % among < more) for place in range(among)]
 
 
 @dataclass(frozen=True, eq=False)
 class Sampler:
-    """Generators that make equally many images each, float32 in [-1, 1]."""
+    """Samples equally many images from each of its generators, as float32 in [-1, 1]."""
 
     model: Model
     generators: Mapping[str, Tensor]
-    """Vectors on the CPU, by node."""
+    """The generators' vectors on the CPU, by node."""
     class_names: tuple[str, ...] = ()
-    """By label; none if the generators are unconditional."""
+    """The class names, indexed by label; empty if the generators are unconditional."""
     seed: int = 0
     truncation: float = 1.0
-    """Factor of the latents, not of the class's code in them: below 1, images are more typical and
-    less varied. It is the ψ of Karras et al. 2019, on `z` since there is no mapping network."""
+    """The factor applied to latents, except their class code. Below 1, images are more typical and
+    less varied. It is the ψ of Karras et al. 2019, applied to `z` since there is no mapping
+    network."""
     stream: str = ""
-    """The name of the latents' random stream; empty: each node's own."""
+    """The name of the latents' random stream. If it is empty, each node uses its own."""
 
     def images(self, count: int, label: int | None = None) -> Floats:
-        """`(K, C, H, W)`, node after node; without a `label`, each has a class that is drawn."""
+        """Returns `count` images `(K, C, H, W)`, grouped by node; random classes without
+        `label`."""
         return np.concatenate([part for _, part in self._parts(count, label)])
 
     def finite_images(self, count: int, label: int | None = None) -> Floats:
-        """As `images`, but raises a `CheckpointError` if a generator has diverged."""
+        """Returns `images`, but raises a `CheckpointError` if a generator has diverged."""
         return np.concatenate([_finite(part, node) for node, part in self._parts(count, label)])
 
     def labelled(self, shares: Shares) -> Iterator[tuple[int | None, Floats]]:
-        """So many images of each class, some hundred at a time, with their label.
+        """Yields the requested images of each class with their label, a few hundred at a time.
 
         Raises:
             CheckpointError: if a generator has diverged.
         """
-        made = 0
+        sampled = 0
         for label, count in shares.items():
-            for node, part in self._parts(count, label, first=made):
+            for node, part in self._parts(count, label, first=sampled):
                 yield label, _finite(part, node)
-            made += count
+            sampled += count
 
     def interpolation(
         self, count: int, latents: int, frames: int, label: int | None = None
     ) -> Iterator[Floats]:
-        """`latents * frames` frames `(K, C, H, W)`, of which the last leads back to the first.
+        """Yields `latents * frames` frames `(K, C, H, W)` of a looping latent interpolation.
 
-        From latent `a` to `b` the path is `a cos t + b sin t`, on which every point is as normal as
-        the ends. A straight line would pass shorter latents than training has shown.
+        The path from latent `a` to `b` is `a cos t + b sin t`, so every point is standard normal. A
+        straight line would pass through shorter latents than any seen in training.
 
         Args:
-            count: K. Each image has a path of its own, and keeps its generator and its class.
-            latents: L, on each path.
-            frames: from one latent to the next.
-            label: the class of all images; `None`: the classes in turn.
+            count: K, the images per frame. Each has its own path, generator and class.
+            latents: L, the number of latents on each path.
+            frames: the number of frames from one latent to the next.
+            label: the class of all images; `None` cycles through the classes.
         Raises:
             CheckpointError: if a generator has diverged.
         """
@@ -93,7 +96,7 @@ class Sampler:
             t = math.pi / 2 * step / frames
             z_KZ = math.cos(t) * z_KLZ[:, start] + math.sin(t) * z_KLZ[:, (start + 1) % latents]
             ask_for(labels_K, z_KZ, classes)
-            if self.model.sites:  # an image keeps its group, since there is no path to another
+            if self.model.sites:  # groups are discrete, so each image keeps its own
                 z_KZ[:, : SiteGenerator.CHOOSERS] = z_KLZ[:, 0, : SiteGenerator.CHOOSERS]
             dealt = zip(self.generators, torch.split(z_KZ, counts), strict=True)
             yield np.concatenate(
@@ -105,10 +108,10 @@ class Sampler:
         for node, vector_P in self.generators.items() if count else ():
             if label in unknown_classes(self.model, vector_P) and label is not None:
                 raise CheckpointError(
-                    expected="a class that the generator has learned",
-                    got=f"`{self.class_names[label]}`, of which no site has enough images",
+                    message=f"the generator has not learned the class `{self.class_names[label]}`, "
+                    "because no site has enough images of it",
                     at=f"node `{node}`",
-                    hint="ask for the other classes with `--class`",
+                    hint="choose other classes with `--class`",
                 )
         for node, share in zip(self.generators, counts, strict=True):
             name = self.stream or node
@@ -136,13 +139,13 @@ def unknown_classes(model: Model, vector_P: Tensor) -> list[int]:
     if not (model.sites and model.classes):
         return []
     sizes_KSJ, slots = vector_P[model.generator.parameters :].view(model.sites), model.sites[1]
-    if is_mixture(model.name):  # its rows begin with a presence, and the sizes by class
+    if is_mixture(model.name):  # a row starts with its presence, then the sizes by class
         rows = slots * optional.mixture.MixtureGenerator.rows_of(model.classes, slots)
         sizes_KSJ = sizes_KSJ.view(rows, -1).T[1:]
     return [label for label in range(model.classes) if sizes_KSJ[label].sum() <= 0]
 
 
 def lacks_text(names: Sequence[str], labels: Iterable[int]) -> str:
-    """Returns the warning about `unknown_classes`."""
+    """Returns the warning that the generator cannot make the classes with these labels."""
     lacking = names_text([names[label] for label in labels])
     return f"warning: the generator makes no images of {lacking}: no site has enough of them"

@@ -1,4 +1,4 @@
-"""The changing parts of objects as plain data, and back.
+"""Serializes the mutable state of objects as plain data, and restores it.
 
 A class names the attributes that change during a run in `STATE`. Their values are restored into an
 object that was built from the same settings: the data names no class and holds no code.
@@ -15,16 +15,17 @@ from p2pgan.seeds import go_to, position
 
 ARRAY: Final = 1
 TENSOR: Final = 2
-"""Extension types of MessagePack; both hold type, shape and bytes."""
+"""The MessagePack extension types for arrays and tensors. Both hold dtype, shape and bytes."""
 
 
 def packed(value: object) -> bytes:
-    """MessagePack of plain values, arrays, tensors, streams, samplers and objects with `STATE`."""
+    """Encodes values, arrays, tensors, streams, samplers and objects with `STATE` as
+    MessagePack."""
     return msgspec.msgpack.encode(_plain(value))
 
 
 def unpacked(data: bytes, device: torch.device) -> Any:
-    """What `restored` takes, with its tensors on a device."""
+    """Decodes the output of `packed` for `restored`, and puts its tensors on `device`."""
 
     def array(code: int, content: memoryview) -> np.ndarray | Tensor:
         dtype, shape, raw = msgspec.msgpack.decode(content, type=tuple[str, list[int], bytes])
@@ -35,7 +36,8 @@ def unpacked(data: bytes, device: torch.device) -> Any:
 
 
 def restored(value: Any, saved: Any) -> Any:
-    """The value as it was saved; changed in place where it can be, so that views of it hold."""
+    """Restores `value` from `saved` and returns it, in place if possible so that views stay
+    valid."""
     if hasattr(value, "STATE"):
         for name in value.STATE:
             before = getattr(value, name)
@@ -60,10 +62,10 @@ def restored(value: Any, saved: Any) -> Any:
 
 
 def _entry(saved: dict[str, Any], name: str, value: Any) -> Any:
-    """An attribute's saved value, also from a snapshot that has it under a former name."""
+    """Returns an attribute's saved value, even if an older snapshot uses a former name."""
     if name in saved:
         return saved[name]
-    if value is None:  # of a setting that the snapshot's version does not have
+    if value is None:  # the snapshot's version lacks this setting
         return None
     if name == "_round":
         return {"tracked": dict(zip(value.tracked, saved["_tracked"], strict=True))}

@@ -1,18 +1,18 @@
-"""Generated images that a node's discriminator is shown as real ones.
+"""Stores generated images that a node's discriminator is shown as if they were real.
 
-A discriminator forgets what its node has no images of, and a generator then makes no more of it. So
-some images of every real batch are replaced by generated ones, out of a store at the node:
+A discriminator forgets whatever its node has no images of, and the generator then stops making it.
+So some images of every real batch are replaced by generated ones from a store at the node:
 
 - *Generative replay* (Shin et al., *Continual learning with deep generative replay*, 2017): the
-  store has images of the node's own generator, made when it had just been mixed with others, and so
-  knew what they know. There it is against forgetting between tasks, here between exchanges.
-- *Images in the place of networks* (Ferdowsi and Saad, *Brainstorming generative adversarial
-  networks*, arXiv 2002.00306): the store has images that others have sent. There each node sends
-  what its generator makes of late. Here it may also train alone first, and then send images of the
-  generator that has come of it, and those of others on; so they reach nodes that are no neighbors.
+  store holds images that the node's own generator made right after mixing, when it still knew the
+  others' data. The paper counters forgetting between tasks; we counter it between exchanges.
+- *Exchanging images instead of networks* (Ferdowsi and Saad, *Brainstorming generative adversarial
+  networks*, arXiv 2002.00306): the store holds images that others have sent. In the paper each node
+  sends its latest images. Here a node may also train alone first, and then send that generator's
+  images and forward those of others, so that they reach non-neighbors.
 
-Images are kept and sent by the node whose generator has made them (their origin), in packets of one
-size. A packet on its way is
+Images are stored and sent in fixed-size packets, indexed by the node that generated them (their
+origin). The wire format of a packet is:
 
     origin      8 bytes, a digest of the node's id
     labels      K bytes, 0 without classes, filled up with 0 to a multiple of 4
@@ -41,14 +41,14 @@ from p2pgan.seeds import go_to, position
 ORIGIN_BYTES: Final = 8
 
 ORIGINS_MAX: Final = 100
-"""Packets that a node keeps; a new one takes the place of the oldest. A hostile peer could invent
-any number of origins."""
+"""The most packets that a node keeps; a new one replaces the oldest. The limit is needed because an
+attacker could invent any number of origins."""
 
 IMAGES_AT_ONCE: Final = 500
-"""Bounds the memory of what a generator makes in one go."""
+"""The number of images generated at a time, which limits memory use."""
 
 BATCHES_AT_ONCE: Final = 50
-"""Bounds the memory of what is drawn in one go; what is drawn does not depend on it."""
+"""The number of batches drawn at a time. It limits memory use and does not affect the draws."""
 
 
 class Packet(NamedTuple):
@@ -59,16 +59,16 @@ class Packet(NamedTuple):
 
 
 class Drawn(NamedTuple):
-    """What takes the place of real images in S batches, of one node or, between S and B, of N."""
+    """The replacement images for S batches. For a single node, the N axis is absent."""
 
     images: Tensor
-    """`(S, N, B, C, H, W)`."""
+    """The images, `(S, N, B, C, H, W)`."""
     labels_SNB: Tensor
     is_used_SNB: Tensor
     """Whether each one replaces a real image."""
 
     def put_into(self, real: Batch, places: Sequence[int], step: int) -> Batch:
-        """One of the batches, in which these nodes have a place."""
+        """Writes the replacements for batch `step` into the rows `places` of `real`, in place."""
         device, is_used_NB = real.images.device, self.is_used_SNB[step]
         rows_R, columns_R = is_used_NB.nonzero(as_tuple=True)
         where = (to_device(torch.tensor(places)[rows_R], device), to_device(columns_R, device))
@@ -79,16 +79,16 @@ class Drawn(NamedTuple):
 
 
 class SavedStore(msgspec.Struct, frozen=True, kw_only=True):
-    """What a node has in its store, and where its stream stands."""
+    """The saved form of a node's store, with the position of its random stream."""
 
     stream: str
     packets: tuple[bytes, ...] = ()
-    """As they travel, in the order in which they came."""
+    """The packets in wire format, in order of arrival."""
     own: bytes = b""
-    """What it sends of its own; empty: nothing yet."""
+    """The packet of the node's own images; empty if it has not made one yet."""
     made: int = 0
     sent: Mapping[bytes, int] = {}
-    """As in `Store`."""
+    """The round in which each origin's packet was last sent."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -98,10 +98,11 @@ class StoreSettings:
     images: int
     """K, the images of a packet."""
     share: float | None
-    """The fraction of a real batch that is replaced; `None`: each origin counts like the shard."""
+    """The fraction of a real batch that is replaced. With `None`, each origin gets the same share
+    as the node's real images."""
     passes_on: bool = False
-    """Whether a node makes the images that it sends once, and sends those of others on; else it
-    makes new ones each time, and sends no others."""
+    """Whether a node generates its packet once and also forwards those of others. Otherwise it
+    generates new images for each exchange and forwards none."""
 
 
 @dataclass
@@ -109,23 +110,23 @@ class Store:
     """The generated images of one node."""
 
     origin: bytes
-    """Digest of the node."""
+    """The digest of the node's id."""
     classes: np.ndarray
-    """What its generator is asked for, each class as often as it is in here."""
+    """The labels from which requested classes are drawn uniformly; repeats add weight."""
     rng: np.random.Generator
     packets: dict[bytes, Packet] = field(default_factory=dict)
-    """What the discriminator is shown, by origin, the oldest first."""
+    """The packets that the discriminator is shown, by origin, oldest first."""
     own: Packet | None = None
-    """What the node sends of its own, which it does not need itself."""
+    """The node's own images, which it sends but does not train on."""
     made: int = 0
-    """In which round that was made."""
+    """The round in which `own` was generated."""
     sent: dict[bytes, int] = field(default_factory=dict)
-    """In which round each was last sent."""
+    """The round in which each origin's packet was last sent."""
     _shown: Packet | None = None
-    """All packets in one."""
+    """A cache of all packets concatenated."""
 
     def keep(self, origin: bytes, packet: Packet) -> None:
-        """Takes images, in the place of older ones of the same generator."""
+        """Stores a packet, replacing an older one from the same origin."""
         self.packets.pop(origin, None)
         self.packets[origin] = packet
         if len(self.packets) > ORIGINS_MAX:
@@ -135,22 +136,22 @@ class Store:
         self._shown = None
 
     def next(self, round_: int) -> tuple[bytes, Packet]:
-        """The packet to send in a round, the same at every call: the least recently sent."""
+        """Returns the least recently sent packet and its origin, the same throughout a round."""
         assert self.own is not None
-        there = {self.origin: self.own, **self.packets}
-        chosen = [name for name in there if self.sent.get(name) == round_]
-        origin = chosen[0] if chosen else min(there, key=lambda name: self.sent.get(name, 0))
+        packets = {self.origin: self.own, **self.packets}
+        chosen = [name for name in packets if self.sent.get(name) == round_]
+        origin = chosen[0] if chosen else min(packets, key=lambda name: self.sent.get(name, 0))
         self.sent[origin] = round_
-        return origin, there[origin]
+        return origin, packets[origin]
 
     def draw(self, steps: int, batch: int, share: float | None) -> Drawn:
-        """Replacements for so many batches; the store must not be empty."""
+        """Draws the replacement images for `steps` batches. The store must not be empty."""
         if self._shown is None:
             self._shown = Packet(*map(torch.cat, zip(*self.packets.values(), strict=True)))
         count = len(self._shown.labels_K)
         if share is None:
             share = len(self.packets) / (len(self.packets) + 1)
-        # One number says both, so that what is drawn does not depend on how much at a time.
+        # One number decides both whether and by which image to replace, so chunking has no effect.
         drawn_SB = self.rng.random((steps, batch))
         chosen_SB = np.minimum(drawn_SB / share * count, count - 1).astype(np.int64)
         images, labels_SB = (part[torch.from_numpy(chosen_SB)] for part in self._shown)
@@ -174,7 +175,7 @@ class Stores:
     def mixed(
         self, batches: Iterator[Batch], nodes: Sequence[int], size: tuple[int, int]
     ) -> Iterator[Batch]:
-        """These nodes' real batches with some images replaced; `size` is their number and B."""
+        """Yields the nodes' real batches with some images replaced. `size` is `(count, B)`."""
         count, batch = size
         has_any = [bool(self._stores[node].packets) for node in nodes]
         places = [place for place, has in enumerate(has_any) if has and self._rule.share != 0]
@@ -193,8 +194,10 @@ class Stores:
         store.keep(store.origin, self._made(store, vector_P))
 
     def pack(self, node: int, vector_P: Tensor, round_: int) -> bytes:
-        """What a node sends in a round, the same whenever it is asked for. Its generator makes new
-        images, unless those that it has made are to stay."""
+        """Returns the packet that a node sends in a round, the same for every call in that round.
+
+        The generator makes new images in each round, unless `passes_on` is set.
+        """
         store = self._stores[node]
         if store.own is None or not (self._rule.passes_on or store.made == round_):
             store.own, store.made = self._made(store, vector_P), round_
@@ -203,13 +206,13 @@ class Stores:
         return self._encoded(store.origin, store.own)
 
     def take(self, node: int, data: bytes) -> None:
-        """Keeps what has come, unless it is the node's own, of which it has the originals."""
+        """Stores a received packet, unless it came from this node, which has the real images."""
         store, (origin, packet) = self._stores[node], self._decoded(data)
         if origin != store.origin:
             store.keep(origin, packet)
 
     def remember(self, node: int) -> bytes:
-        """A node's store, encoded."""
+        """Serializes a node's store for a checkpoint."""
         store = self._stores[node]
         saved = SavedStore(
             stream=position(store.rng),
@@ -224,7 +227,7 @@ class Stores:
         """Restores a node's store.
 
         Raises:
-            ValueError: if it is none of this run.
+            ValueError: if the data is not a store of this run.
         """
         old = self._stores[node]
         store = Store(old.origin, old.classes, old.rng)
@@ -237,8 +240,7 @@ class Stores:
         self._stores[node] = store
 
     def _made(self, store: Store, vector_P: Tensor) -> Packet:
-        """Images of a generator as it is, grey where it has diverged; batch norm uses its running
-        statistics."""
+        """Generates a packet in evaluation mode. NaN pixels of a diverged generator become gray."""
         count, generator = self._rule.images, self._model.generator
         z_KZ = torch.from_numpy(
             store.rng.standard_normal((count, self._model.latent), np.float32)
@@ -249,11 +251,11 @@ class Stores:
         ask_for(labels_K, z_KZ, self._classes)
         views = generator.views(vector_P[None])
         with torch.no_grad():
-            made = [
+            batches = [
                 generator.apply(views, part[None], training=False)[0].nan_to_num().cpu().numpy()
                 for part in torch.split(z_KZ, IMAGES_AT_ONCE)
             ]
-        return Packet(torch.from_numpy(to_uint8(np.concatenate(made))), labels_K.cpu())
+        return Packet(torch.from_numpy(to_uint8(np.concatenate(batches))), labels_K.cpu())
 
     def _encoded(self, origin: bytes, packet: Packet) -> bytes:
         labels = packet.labels_K.numpy().astype(np.uint8).tobytes()
@@ -261,10 +263,10 @@ class Stores:
         return b"".join((origin, labels, filling, packet.images.numpy().tobytes()))
 
     def _decoded(self, data: bytes) -> tuple[bytes, Packet]:
-        """Raises `ValueError` for a packet of another size."""
+        """Decodes a packet into its origin and images. Raises `ValueError` for a wrong size."""
         count, shape = self._rule.images, self._model.image_shape
         if len(data) != packet_bytes(self._model, count):
-            raise ValueError(f"{len(data)} bytes of images")
+            raise ValueError(f"a packet of images has the wrong size: {len(data)} bytes")
         labels = np.frombuffer(data, np.uint8, count, ORIGIN_BYTES).astype(np.int64)
         images = np.frombuffer(data, np.uint8, offset=len(data) - count * math.prod(shape))
         packet = Packet(
@@ -276,10 +278,10 @@ class Stores:
 
 
 def origin_of(node: str) -> bytes:
-    """What the packets of a node begin with."""
+    """Returns the digest of a node's id, which starts each of its packets."""
     return hashlib.blake2b(node.encode(), digest_size=ORIGIN_BYTES).digest()
 
 
 def packet_bytes(model: Model, images: int) -> int:
-    """Size of a packet of so many images."""
+    """Returns the size in bytes of a packet with this many images."""
     return ORIGIN_BYTES + images + -images % 4 + images * math.prod(model.image_shape)

@@ -1,6 +1,6 @@
 """Tasks: the ways in which a block of nodes can train.
 
-A cohort supplies the networks, optimisers, batches and random streams, and takes care of exchanges
+A cohort supplies the networks, optimizers, batches and random streams, and takes care of exchanges
 and checkpoints. A task supplies the training step and keeps no training state of its own. The task
 of the site models is in `p2pgan.gan.sites.task`.
 
@@ -28,17 +28,17 @@ class Losses:
 
     @classmethod
     def missing(cls, nodes: int) -> "Losses":
-        """NaN losses, for nodes that did not train."""
+        """Returns NaN losses, for nodes that did not train."""
         return cls(*np.full((2, nodes), np.nan, np.float32))
 
     @classmethod
     def mean_of(cls, steps: Sequence[tuple[Tensor, Tensor]]) -> "Losses":
-        """One node's means over the discriminator's and the generator's loss of each step."""
+        """Averages one node's (discriminator, generator) losses over its steps."""
         return cls(*torch.stack([*map(torch.stack, steps)]).float().mean(0)[:, None].cpu().numpy())
 
     @classmethod
     def joined(cls, parts: Sequence["Losses"]) -> "Losses":
-        """The losses of consecutive groups of nodes, concatenated."""
+        """Concatenates the losses of consecutive groups of nodes."""
         return cls(*(np.concatenate([getattr(part, net) for part in parts]) for net in "dg"))
 
 
@@ -69,7 +69,7 @@ class GanTask:
 
 @dataclass(frozen=True)
 class SingleTask:
-    """Trains a single network, which has the generator's place."""
+    """Trains a single network, which is stored as the model's generator."""
 
     objective: Objective
     input_shape: tuple[int, ...]
@@ -84,17 +84,17 @@ class SingleTask:
 
 
 def mean_losses(game: Game, steps: Sequence[DiscriminatorStep], judged: Sequence[Logits]) -> Losses:
-    """Means over all discriminator steps, and over what the generator's steps had judged.
+    """Returns each node's mean discriminator and generator loss over the given steps.
 
-    They are computed in one go: step by step takes as long as a layer. Of private images there is
-    no loss, and that of the discriminator is its loss of generated ones.
+    All steps are evaluated at once, because doing it per step costs as much as a layer. Private
+    images yield no loss, so the discriminator's loss then covers only generated images.
     """
     curves, conditional = game.loss, game.conditional
     d_KN = _stacked([step.fake for step in steps]).value(curves.fake, conditional=conditional)
     real = [step.real for step in steps if step.real is not None]
     if real:
         d_KN += _stacked(real).value(curves.real, conditional=conditional)
-    if curves.is_paired:  # both images of a pair have told its loss
+    if curves.is_paired:  # both images of a pair counted its loss
         d_KN -= _stacked(real).value(curves.real, conditional=False)
     penalties = [step.penalty_N for step in steps if step.penalty_N is not None]
     if penalties:

@@ -1,4 +1,4 @@
-"""A block of nodes: the training step, for all of them in one batched computation.
+"""Implements the GAN training step for a block of nodes, as one batched computation.
 
 This is the training step of all GANs but the site models. Gradients are taken layer by layer with
 pullbacks instead of being recorded by autograd, which for small networks takes longer than the
@@ -37,34 +37,34 @@ class Batch:
     """The DP-SGD terms, for private images."""
 
     def part(self, rows: slice) -> "Batch":
-        """The batch of some of the nodes."""
+        """Returns the batch for a slice of the nodes."""
         terms = self.terms and self.terms.part(rows)
         return Batch(self.images[rows], self.labels_NB[rows], terms)
 
 
 @dataclass(frozen=True)
 class Feed:
-    """What a block trains on; each draw is of the nodes' own data and streams."""
+    """The inputs that a block trains on, drawn from each node's own data and random streams."""
 
     real: Iterator[Batch]
     latents: Iterator[Latents]
     proportions: Iterator[Tensor]
     host_proportions: Iterator[Tensor] | None = None
-    """Draws of the same streams that stay on the CPU, for code that branches on them."""
+    """The same stream as `proportions`, kept on the CPU for code that branches on the values."""
 
 
 @dataclass(frozen=True)
 class Logits:
-    """The discriminator's outputs `(N, B, O)` for images that ask for `labels_NB`.
+    """The discriminator's outputs `(N, B, O)`, with the images' class labels.
 
-    Steps can be stacked: all that is computed here takes further dimensions in front.
+    Several steps can be stacked, because all methods accept extra leading dimensions.
     """
 
     logits: Tensor
     labels_NB: Tensor
 
     def value(self, curve: Curve, *, conditional: bool) -> Tensor:
-        """The loss, `(N,)`: the curve's mean and, if conditional, the class term.
+        """Returns the loss `(N,)`: the mean of `curve`, plus the class term if conditional.
 
         The class term is ACGAN's cross-entropy (Odena et al. 2017, eq. 3).
         """
@@ -75,11 +75,11 @@ class Logits:
         return value_N
 
     def gradient(self, curve: Curve, *, conditional: bool) -> Tensor:
-        """The gradient of `value` in the logits, `(N, B, O)`."""
+        """Returns the gradient of `value` with respect to the logits, `(N, B, O)`."""
         return self.slopes(curve, conditional=conditional).div_(self.logits.shape[-2])
 
     def slopes(self, curve: Curve, *, conditional: bool) -> Tensor:
-        """The gradient of each sample's own loss in its logits, `(N, B, O)`."""
+        """Returns the gradient of each sample's loss with respect to its logits, `(N, B, O)`."""
         if self.logits.shape[-1] == 1:
             return curve.slope(self.logits)
         classes = self.logits[..., 1:]
@@ -93,17 +93,17 @@ class Logits:
 
 @dataclass(frozen=True)
 class DiscriminatorStep:
-    """What a discriminator step saw, for its loss."""
+    """The logits and the penalty of one discriminator step, from which its loss is computed."""
 
     real: Logits | None
-    """`None` for private images, which a loss without noise would leak."""
+    """The logits of real images; `None` for private images, which an exact loss would leak."""
     fake: Logits
     penalty_N: Tensor | None = None
 
 
 @dataclass(frozen=True)
 class Game:
-    """What both players minimise, and who steps when."""
+    """The GAN's objective and its number of discriminator steps per iteration."""
 
     loss: Loss
     penalty_weight: float
@@ -117,7 +117,7 @@ class Game:
 
 
 class Critics:
-    """The discriminators of some nodes: how they learn, and what they tell a generator."""
+    """Trains the discriminators of a block, and computes their feedback for a generator."""
 
     def __init__(self, game: Game, player: Player) -> None:
         self.game, self.player = game, player
@@ -127,13 +127,13 @@ class Critics:
     def learn(
         self, real: Batch, fake: Tensor, labels_NB: Tensor, proportions: Iterator[Tensor]
     ) -> DiscriminatorStep:
-        """One discriminator step of every node.
+        """Takes one discriminator step at every node.
 
         Args:
             real: a batch of each node's own images.
             fake: generated images `(N, B, C, H, W)`.
-            labels_NB: what they were asked to be.
-            proportions: where a gradient penalty looks, `(N, B)`.
+            labels_NB: the requested classes of the generated images.
+            proportions: the interpolation points of a gradient penalty, `(N, B)`.
         """
         if real.terms is not None:
             return self._learn_privately(real, real.terms, fake, labels_NB)
@@ -165,7 +165,7 @@ class Critics:
     def _learn_privately(
         self, real: Batch, terms: "optional.privacy.PrivacyTerms", fake: Tensor, labels_NB: Tensor
     ) -> DiscriminatorStep:
-        """`learn` by DP-SGD: the same gradient, but each image's is clipped, and there is noise."""
+        """Takes the step of `learn` with DP-SGD: per-image gradients are clipped and noised."""
         loss, conditional = self.game.loss, self.game.conditional
         inputs: list[Tensor] = []
         y, tape = self.player(torch.cat([real.images, fake], 1), inputs)
@@ -194,16 +194,16 @@ class Critics:
         asked: Curve | None = None,
         real: Tensor | None = None,
     ) -> tuple[Logits, Tensor]:
-        """The logits, and the gradient of the generator's loss in its images, `(N, B, C, H, W)`.
+        """Returns the logits, and the gradient of the generator's loss for the images in `fake`.
 
-        It is the gradient of the batch's mean loss, so it carries `1 / B`. Thesis, section 5.2.2:
-        the vectors `e_q = ∂B̃ / ∂x_q`.
+        The gradient is that of the batch's mean loss, so it includes `1 / B`. These are the vectors
+        `e_q = ∂B̃ / ∂x_q` of thesis section 5.2.2.
 
         Args:
             fake: generated images `(N, B, C, H, W)`.
-            labels_NB: what they were asked to be.
-            asked: another loss in the generator's place.
-            real: their partners, which a paired loss needs.
+            labels_NB: their requested classes.
+            asked: a loss to use instead of the generator's.
+            real: the real images that a paired loss compares them with.
         """
         y, tape = self.player(fake)
         y = self._project(y, labels_NB)
@@ -216,16 +216,16 @@ class Critics:
         return judged, self.player.pull(tape, self._spread(gradient, labels_NB))
 
     def _project(self, y_NBO: Tensor, labels_NB: Tensor) -> Tensor:
-        """The outputs that the losses take: with projection one logit, `(N, B, 1)`."""
+        """Returns the outputs that the losses take: with projection, one logit `(N, B, 1)`."""
         if not self.game.projection:
             return y_NBO
         return y_NBO[..., :1] + y_NBO[..., 1:].gather(-1, labels_NB.unsqueeze(-1))
 
     def _spread(self, gradient: Tensor, labels_NB: Tensor) -> Tensor:
-        """The pullback of `_project`."""
+        """Backpropagates a gradient through `_project`."""
         if not self.game.projection:
             return gradient
-        outputs = self.player.network.layers[-1].slots()[-1].size  # of the last bias
+        outputs = self.player.network.layers[-1].slots()[-1].size  # the size of the last bias
         classes = gradient.new_zeros(*labels_NB.shape, outputs - 1)
         return torch.cat([gradient, classes.scatter_(-1, labels_NB.unsqueeze(-1), gradient)], -1)
 
@@ -239,12 +239,14 @@ class Critics:
     def _penalty(
         self, real: Tensor, fake: Tensor, proportions: Iterator[Tensor]
     ) -> tuple[Sequence[Tensor] | None, Tensor | None]:
-        """The penalty's gradients, in vector order, and its value `(N,)`; by autograd, since it
-        holds a gradient itself."""
+        """Returns the penalty's gradients in vector order, and its value `(N,)`.
+
+        It uses autograd, because the penalty itself contains a gradient.
+        """
         penalty, network = self.game.loss.penalty, self.player.network
         if penalty is None:
             return None, None
-        # Copies: training runs in inference mode, whose tensors autograd does not take.
+        # Clone, because autograd rejects the inference-mode tensors that training uses.
         with torch.inference_mode(False), torch.enable_grad():
             tensors = [tensor.clone() for tensor in self.player.tensors]
             trained = [tensor.requires_grad_() for tensor in tensors[: network.trained]]
@@ -261,12 +263,12 @@ class Critics:
 
 
 def _less(logits: Tensor, partners: Tensor) -> Tensor:
-    """Outputs `(N, B, O)` with the first of each less that of its partner."""
+    """Subtracts the partner's first logit from the first logit of outputs `(N, B, O)`."""
     return torch.cat([logits[..., :1] - partners[..., :1], logits[..., 1:]], -1)
 
 
 class Block:
-    """Some nodes of a cohort, with their networks laid out for training."""
+    """A group of a cohort's nodes that train together in one batched computation."""
 
     def __init__(self, game: Game, generator: Player, discriminator: Player) -> None:
         self._game = game
@@ -288,17 +290,17 @@ class Block:
                 player.store()
 
     def forget(self, places: Sequence[int] | None = None, nets: Collection[Net] = NETS) -> None:
-        """Resets Adam for the rows `places` (default: all). Not within `loaded`."""
+        """Resets Adam for the rows `places` (default: all). Do not call it within `loaded`."""
         for net, player in (("G", self.generator), ("D", self.critics.player)):
             if net in nets:
                 player.forget(places)
 
     def iterate(self, feed: Feed) -> tuple[list[DiscriminatorStep], Logits]:
-        """`L` discriminator steps and a generator step.
+        """Runs one iteration: `L` discriminator steps and a generator step.
 
-        Both networks are always in training mode: the generator's batch-norm statistics follow its
-        images in discriminator steps as well, where nothing else of it changes. To be called in
-        inference mode: gradients are taken here, and nothing is to be recorded.
+        Both networks are always in training mode, so the generator's batch-norm statistics are also
+        updated in discriminator steps. Call it in inference mode, because gradients are computed
+        explicitly and autograd should record nothing.
         """
         steps = []
         for _ in range(self._game.discriminator_steps):
@@ -310,7 +312,7 @@ class Block:
         return steps, self._generator_step(feed, real.images)
 
     def learn(self, objective: Objective, inputs: Tensor, targets: Tensor) -> Tensor:
-        """One step of a single network, which has the generator's place; its loss `(N,)`."""
+        """Takes one training step of a single network, and returns its loss `(N,)`."""
         outputs, tape = self.generator(inputs)
         loss_N, gradient = objective.gradient(outputs, targets)
         self.generator.descend([(tape, gradient)])

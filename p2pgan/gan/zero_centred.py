@@ -1,9 +1,9 @@
-"""The gradients of R1 and R2, written out for discriminators that are piecewise linear.
+"""Computes the gradients of the R1 and R2 penalties explicitly, for piecewise linear networks.
 
-The penalty of an image is `‖g‖² / 2`, where `g` is the gradient of its logit in the image. Around
-the image the network is linear, so the penalty's gradient in a layer's weights is the usual product
-of what comes from above and what comes from below: the gradient of the logit, and `g` pushed
-forwards through the layers without their biases. Both use the forward pass of the loss itself.
+The penalty of an image is `‖g‖² / 2`, where `g` is the gradient of its logit with respect to the
+image. The network is locally linear, so the penalty's gradient for a layer's weights is the usual
+product of a backward and a forward signal: the logit's gradient, and `g` pushed forward through the
+layers without biases. Both reuse the forward pass of the loss.
 
 Shape letters: N nodes, B batch, O outputs.
 """
@@ -18,7 +18,7 @@ from p2pgan.gan.layers import Activation, Layer, Linear, Pullback, Reshape, Resi
 
 
 def is_piecewise_linear(layers: Sequence[Layer]) -> bool:
-    """Whether `Trace` knows all of them."""
+    """Returns whether all layers are piecewise linear ones that `Trace` supports."""
     return all(
         isinstance(layer, Linear | Conv | Reshape)
         or (isinstance(layer, Activation) and "relu" in layer.name)
@@ -28,7 +28,7 @@ def is_piecewise_linear(layers: Sequence[Layer]) -> bool:
 
 
 class Trace:
-    """A forward pass that can be walked down, and then up again."""
+    """Records a forward pass, through which gradients can be sent backward and then forward."""
 
     def __init__(self, layers: Sequence[Layer], tensors: Sequence[Tensor], x: Tensor) -> None:
         self._layers = list(dealt(layers, tensors))
@@ -45,7 +45,7 @@ class Trace:
         self.y: Tensor = x
 
     def penalty(self, weight: float) -> tuple[list[Tensor], Tensor]:
-        """`weight / 2` times the sum of `‖g‖²` over the batch: gradients, and the value `(N,)`."""
+        """Returns the gradients and the value `(N,)` of `weight / 2` times the batch's `Σ ‖g‖²`."""
         first_NBO = torch.zeros_like(self.y)
         first_NBO[..., 0] = 1
         slope, gradients = self._down(first_NBO), list[Tensor]()
@@ -68,8 +68,10 @@ class Trace:
             elif own:
                 no_bias = torch.zeros_like(own[1])
                 tangent, pullback = layer.vjp([own[0], no_bias], tangent)
-                _, found = pullback(self._from_above.pop(number), inputs=False, parameters=True)
-                gradients += [found[0], no_bias]
+                _, own_gradients = pullback(
+                    self._from_above.pop(number), inputs=False, parameters=True
+                )
+                gradients += [own_gradients[0], no_bias]
             elif isinstance(layer, Activation):  # its Jacobian is its own transpose
                 tangent = self._pull(number, tangent)
             else:

@@ -1,2 +1,5 @@
-"""The arithmetic of an exchange, without I/O: `algorithms` lists the methods, `peer_selection`
-decides who receives a vector, and `averaging`, `weights` and `robust` decide what becomes of it."""
+"""Implements the arithmetic of an exchange, without I/O.
+
+`algorithms` lists the methods, and `peer_selection` decides who receives a vector. `averaging`,
+`weights` and `robust` combine the received vectors with a node's own.
+"""

@@ -1,4 +1,4 @@
-"""The built-in algorithms, and what each answers about its exchanges.
+"""Defines the built-in algorithms and the properties of their exchanges.
 
 To add one, add a row to `ALGORITHMS` and run `tools/make_reference.py`. A new draw or mixing rule
 goes into the row's `own`, written like a user's `p2pgan.Algorithm`, and runs under every clock.
@@ -21,8 +21,8 @@ from p2pgan.mixing.weights import Averaging, Merging, SumWeights, weighting
 from p2pgan.types import NETS, Net
 from p2pgan.user_code import Registry, is_own
 
-# The families of algorithms, and what each says of itself: the keys that it reads, and how its
-# vectors travel. `p2pgan.run.compatibility` derives what a family refuses.
+# Algorithms are grouped into families. Each family declares the configuration keys that it reads
+# and how it sends vectors. `p2pgan.run.compatibility` derives the settings that a family rejects.
 
 Family = Literal[
     "alone", "pooled", "average", "swap", "feedback", "images",
@@ -33,9 +33,9 @@ SystemName = Literal["peers", "federated", "split"]
 """The set of roles that nodes play (`p2pgan.node.roles`)."""
 
 Trade = Literal["push", "mass", "pair", "swap", "images"]
-"""How a peer's vectors get to others (`protocol.gossip.strategies`)."""
+"""The strategy by which a peer sends its vectors (`protocol.gossip.strategies`)."""
 
-# Keys of the configuration; one that ends in a dot stands for its table.
+# These are configuration keys. A key that ends in a dot stands for its whole table.
 PERIODS: Final = ("exchange_every", "exchange_epochs")
 _NODES: Final = ("partition", "final")
 _PARTNERS: Final = ("overlay", "allow_disconnected", "exchange.probability")
@@ -50,29 +50,30 @@ _OF_PUSHES: Final = ("fl.staleness", "fl.buffer")
 _OF_COORDINATORS: Final = ("coordinator.lost_", "coordinator.wait_", "coordinator.checkpoint_")
 
 OPTIONAL: Final = (*_PUSH, "exchange.", "fl.", "md.", "coordinator.", "swap.", "replay.", "judges.")
-"""What some algorithms do not read."""
+"""The configuration keys that only some algorithms read."""
 
 
 class Traits(NamedTuple):
-    """What the algorithms of a family have in common."""
+    """The properties that all algorithms of a family share."""
 
     reads: tuple[str, ...]
-    """Those of `OPTIONAL` that can change what a simulation comes to."""
+    """The keys in `OPTIONAL` that can affect the result of a simulation."""
     trade: Trade = "push"
     purpose: Literal["mass", "images"] | None = None
-    """What the log says its vectors are for; `None`: to be mixed."""
+    """The purpose that the log records for sent vectors; `None` if they are sent to be mixed."""
     carries_weights: bool = False
     """Whether a sender gives a part of its weight away with each vector."""
     last_step_reads: tuple[str, ...] = (*PERIODS, *_DRAW, *_VECTORS)
-    """What counts as read too where there is a last step."""
+    """The keys that are also read if the run has a last step (`final`)."""
     daemons_read: tuple[str, ...] = ()
-    """What only daemons read."""
+    """The keys that only daemons read."""
     system: SystemName = "peers"
     is_tuned: bool = True
-    """False if it exchanges discriminators, feedback or images; `node start` then holds more
-    defaults back (`run.defaults`)."""
+    """False if the family exchanges discriminators, feedback or images. `node start` then applies
+    fewer of its tuned defaults (`run.defaults`)."""
     keeps: str = ""
-    """The properties of `run.components` that its exchanges keep; all others count as lost."""
+    """The properties from `run.components` that the family's exchanges preserve. All others count
+    as lost."""
     needs: str = "member_table"
 
 
@@ -126,19 +127,19 @@ _OF_BUILT_IN_DRAWS = {
 
 @dataclass(frozen=True, kw_only=True)
 class Algorithm:
-    """What is exchanged and with whom (thesis, section 4.1.2).
+    """Describes which networks are exchanged and with whom (thesis, section 4.1.2).
 
-    Every group of networks is drawn for on its own: one group of both is the joint exchange, a
-    group each is the independent one, and no group is no exchange. A group of no network is of
-    generated images.
+    Receivers are drawn separately for each group of networks. One group with both networks is the
+    joint exchange, one group per network is the independent exchange, and no group means no
+    exchange. An empty group stands for generated images.
     """
 
     name: str
     groups: tuple[tuple[Net, ...], ...] = ()
     merging: Merging = "average"
-    """What a node does with what it hears; weights and pairs are of one joint group."""
+    """The rule for merging arrivals. Sum-weights and pairwise rules need one joint group."""
     swapped: tuple[Net, ...] = ()
-    """Networks that change places instead, between two neighbors at a time; in no group."""
+    """The networks that two neighbors swap instead of averaging. They belong to no group."""
     asks: bool = False
     """Whether a node's generator learns from its neighbors' discriminators as well, in every
     iteration."""
@@ -147,21 +148,22 @@ class Algorithm:
     has_coordinator: bool = False
     """Whether all nodes exchange with a coordinator, regardless of the overlay."""
     is_pooled: bool = False
-    """One node holds all the data."""
+    """Whether a single node holds all the data."""
     is_split: bool = False
-    """The coordinator has the only generator, and the nodes have discriminators (MD-GAN, thesis
-    chapter 5)."""
+    """Whether the coordinator has the only generator and the nodes have the discriminators (MD-GAN,
+    thesis chapter 5)."""
     staleness: Literal["", "delay", "parameter"] = ""
-    """The default rule of a coordinator that applies each update on arrival; empty: it waits."""
+    """The default staleness rule of a coordinator that applies each update on arrival. It is empty
+    if the coordinator waits for a whole round."""
     usual_sparse: str = "none"
-    """What `codec.sparse=auto` stands for."""
+    """The codec that `codec.sparse=auto` selects."""
     own: OwnCode | None = None
-    """The draw and the mixer of a user's algorithm, or of a row that brings its own. A last
-    step uses neither."""
+    """The custom draw and mixer, from a user or from a built-in algorithm that has its own. The
+    last step of a run uses neither."""
 
     @cached_property
     def family(self) -> Family:
-        """Its key in the tables of traits, systems, traffic and compatibility."""
+        """The algorithm's key in the tables of traits, systems, traffic and compatibility."""
         if self.has_coordinator:
             return "split" if self.is_split else "federated"
         if not self.groups:
@@ -181,7 +183,7 @@ class Algorithm:
 
     @cached_property
     def kinds(self) -> frozenset[str]:
-        """The names by which rows of `run.compatibility` refer to it."""
+        """The names by which the rules in `run.compatibility` refer to this algorithm."""
         special = {
             "apart": len(self.groups) > 1,
             "own draw": self.has_own_draw,
@@ -192,31 +194,31 @@ class Algorithm:
 
     @property
     def has_own_draw(self) -> bool:
-        """Whether a user's function says who sends to whom."""
+        """Whether a custom function chooses the receivers."""
         return self.own is not None and self.own.algorithm.draw is not None
 
     @property
     def has_own_mixer(self) -> bool:
-        """Whether a user's function says what becomes of arrivals."""
+        """Whether a custom function merges the received vectors."""
         return self.own is not None and self.own.algorithm.mix is not None
 
     @property
     def own_drawn(self) -> tuple[tuple[Net, ...], ...]:
-        """The groups whose receivers `own` draws."""
+        """The groups of networks whose receivers the custom draw chooses."""
         return self.groups if self.has_own_draw else ()
 
     @property
     def mixed(self) -> tuple[Net, ...]:
-        """The networks that go into a mean."""
+        """The networks that are averaged."""
         return tuple(net for nets in self.groups for net in nets)
 
     @property
     def shared(self) -> tuple[Net, ...]:
-        """The networks that may leave a node, also in a vote or as a newcomer's first ones."""
+        """The networks that may leave a node, including in a vote or to initialize a new member."""
         return self.mixed if self.family == "average" else NETS
 
     def reads(self, key: str) -> bool:
-        """Whether a key of the configuration can matter to its rounds."""
+        """Returns whether a configuration key can affect the algorithm's rounds."""
         if key == "exchange.weighting":
             return self.may_count_samples
         if self.has_own_draw and key in _OF_BUILT_IN_DRAWS:
@@ -226,12 +228,12 @@ class Algorithm:
         return key.startswith(self.traits.reads) or not key.startswith(OPTIONAL)
 
     def daemons_read(self, key: str) -> bool:
-        """Whether a key can matter to daemons, although it does not in lockstep."""
+        """Returns whether a key can affect daemons although it has no effect in lockstep."""
         others = ("fl.",) if self.staleness else _OF_PUSHES
         return key.startswith(self.traits.daemons_read) and not key.startswith(others)
 
     def unread(self, config: RunConfig) -> set[str]:
-        """Keys that cannot change what a simulation of this configuration comes to."""
+        """Returns the keys that cannot affect the result of simulating this configuration."""
         last = self.traits.last_step_reads if config.final != "none" else ()
         read = (*last, *(HOSTILE if config.final == "average" else ()))
         has_copies = self.sparse(config) is not None and not self.has_coordinator
@@ -248,107 +250,113 @@ class Algorithm:
         return unread | ({key for key in keys() if key.startswith(idle)} - {"attack.kind"})
 
     def sparse(self, config: RunConfig) -> tuple[float, int] | None:
-        """Share and rank of the changes that are sent; `None`: no sparse codec."""
+        """Returns the sparse codec's fraction of values and its rank, or `None` if there is
+        none."""
         text = self.usual_sparse if config.codec.sparse == "auto" else config.codec.sparse
         return None if text == "none" or not self.mixed else sparse_of(text)
 
     def sends_changes(self, config: RunConfig) -> bool:
-        """Whether workers send the updates of `p2pgan.run.updates`."""
+        """Returns whether workers send updates (`p2pgan.run.updates`) instead of networks."""
         is_needed = self.staleness or config.fl.fairness or self.sparse(config)
         return self.is_federated and bool(is_needed)
 
     def moments(self, net: Net, config: RunConfig) -> str:
-        """What becomes of Adam's moments of a network; they stay if it is not exchanged."""
+        """Returns the policy for a network's Adam moments; `stay` if it is not exchanged."""
         if net in self.swapped:
             return config.swap.moments
         return config.exchange.moments if net in self.mixed else "stay"
 
     def period(self, net: Net, config: RunConfig) -> int:
-        """Rounds between two exchanges of a network."""
+        """Returns the number of rounds between two exchanges of a network."""
         if not self.swapped:
             return 1
         return config.swap.every if net in self.swapped else config.swap.average_every
 
     def due(self, round_: int, config: RunConfig) -> tuple[tuple[Net, ...], ...]:
-        """The groups that are sent after a round (counted from 1)."""
+        """Returns the groups of networks that are sent after a round (counted from 1)."""
         is_due = round_ >= self.rounds_alone(config) and round_ % self.period("G", config) == 0
         return self.groups if is_due else ()
 
     def sends_apart(self, config: RunConfig) -> bool:
-        """Whether a built-in draw sends a node's two networks to different neighbors."""
+        """Returns whether a built-in draw sends a node's two networks to different neighbors."""
         return len(self.groups) > 1 and config.revision > 1
 
     def swaps_due(self, round_: int, config: RunConfig) -> tuple[Net, ...]:
-        """The networks that change places after a round."""
+        """Returns the networks that are swapped after a round."""
         return tuple(net for net in self.swapped if round_ % self.period(net, config) == 0)
 
     def rounds_alone(self, config: RunConfig) -> int:
-        """The round after which nodes first send; 0 if they need not train alone first."""
+        """Returns the round after which nodes first send, or 0 if they need not train alone
+        first."""
         share = config.replay.alone if self.sends_images else 0
         return math.ceil(share * config.iterations / (config.exchange_every or 1))
 
     def images_sent(self, config: RunConfig) -> int:
-        """Generated images that a node sends at an exchange."""
+        """Returns the number of generated images that a node sends per exchange."""
         return config.replay.images if self.sends_images else 0
 
     def has_error_feedback(self, net: Net, config: RunConfig) -> bool:
-        """Whether rounding errors are added to the next message. A swapped network has none: the
-        next one that the node sends is another."""
+        """Returns whether a network's rounding errors are added to its next message.
+
+        A swapped network has no error feedback, because the node sends a different network next.
+        """
         return config.codec.feedback and net not in self.swapped
 
     @property
     def last_step_groups(self) -> tuple[tuple[Net, ...], ...]:
-        """The groups of `final=average`, which also follows a run without exchanges."""
+        """The groups that `final=average` averages, even after a run without exchanges."""
         return self.groups or (NETS,)
 
     def weighting(
         self, config: ExchangeConfig, samples: int | None = None
     ) -> Averaging | SumWeights | None:
-        """A new node's weights; `samples` are the images that it counts by, if it does."""
+        """Returns a new node's mixing weights, based on its image count `samples` if given."""
         return weighting(self.merging, config, samples)
 
     def mixes_linearly(self, config: RunConfig) -> bool:
-        """Whether an exchange is a product `W X` with weights that follow from the draw."""
+        """Returns whether an exchange is a product `W X` whose weights follow from the draw."""
         return config.robust.is_trusting and not self.has_own_mixer and not self.sparse(config)
 
     @property
     def sends_images(self) -> bool:
-        """Whether generated images are exchanged, and no networks."""
+        """Whether nodes exchange generated images instead of networks."""
         return self.merging == "keep"
 
     @property
     def may_count_samples(self) -> bool:
-        """Whether peers average both networks jointly, and so can weight by images."""
+        """Whether peers average both networks jointly, which allows weighting by image count."""
         is_joint = self.merging == "average" and self.groups == (("G", "D"),)
         return is_joint and not self.has_coordinator
 
     @property
     def is_federated(self) -> bool:
-        """Whether the coordinator makes a mean of whole networks, of some of the nodes or all."""
+        """Whether a coordinator averages the whole networks of some or all nodes."""
         return self.has_coordinator and not self.is_split
 
     def last_step_draw(self, config: RunConfig) -> Draw:
-        """The draw of the last step in lockstep. Votes go from node to node, since a coordinator
-        has no data to vote with."""
+        """Returns the draw that the last step uses in lockstep.
+
+        Votes go from node to node, because a coordinator has no data to score networks with.
+        """
         if self.has_coordinator and config.final == "agree":
             return push(config.exchange.fanout)
         return self.draw(config.exchange, lockstep=True)
 
     def draw(self, config: ExchangeConfig, *, lockstep: bool, taken: Arrivals = ()) -> Draw:
-        """The draw of each group's exchange.
+        """Returns the function that chooses the receivers of each group of networks.
 
         Args:
-            config: the configured draw.
+            config: the exchange settings, which name the draw.
             lockstep: whether all nodes exchange at one instant, which a permutation needs.
             taken: the draw of the other group in this round, whose receivers are avoided.
         Raises:
-            ConfigError: if a permutation is asked for where nodes exchange at their own pace.
+            ConfigError: if a permutation is requested but nodes exchange at their own pace.
         """
         if self.has_coordinator:
             return everyone
         if self.merging == "pairwise" and lockstep:
             return matching(config.probability)
-        kind = "auto" if config.draw == "schedule" else config.draw  # that of a last step
+        kind = "auto" if config.draw == "schedule" else config.draw  # the last step has no schedule
         if kind == "permutation" and not lockstep:
             raise ConfigError(
                 expected="`push` or `auto`",
@@ -363,7 +371,7 @@ class Algorithm:
 
 
 def _drawn(name: str, draw: Callable[[own.Exchange], list[str]]) -> Algorithm:
-    """Joint gossip with another draw."""
+    """Returns joint gossip with a custom choice of receivers."""
     return Algorithm(name=name, groups=(NETS,), own=OwnCode(own.Algorithm(draw), name))
 
 
@@ -398,10 +406,10 @@ OWN_ALGORITHMS = Registry[OwnCode]("the algorithm", "--algorithm FILE.py:NAME")
 
 
 def algorithm(name: str) -> Algorithm:
-    """The algorithm of that name.
+    """Returns the algorithm with this name.
 
     Raises:
-        ConfigError: if there is none, with the nearest match, or the user has not brought it.
+        ConfigError: if the name is unknown, or its user code has not been loaded.
     """
     if is_own(name):
         code = OWN_ALGORITHMS[name]

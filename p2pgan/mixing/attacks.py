@@ -1,9 +1,9 @@
-"""What a hostile member sends in the place of its own vector.
+"""Forges the vectors that an attacker sends instead of its own.
 
-Attacks on gradients, as the literature has them, become attacks on vectors: here it is networks
-that are exchanged. All are functions of the member's own vector and of what it knows of the others.
+The literature attacks gradients. Here nodes exchange networks, so the attacks apply to network
+vectors. Each is a function of the attacker's own vector and of the other vectors that it knows.
 
-Shape letters: K vectors that are known, P values of one.
+Shape letters: K known vectors, P values per vector.
 """
 
 from collections.abc import Sequence
@@ -33,7 +33,7 @@ class Crowd(NamedTuple):
 
 
 def attackers(config: AttackConfig, nodes: Sequence[str], seed: int) -> frozenset[str]:
-    """The hostile members of a run; every process finds the same."""
+    """Returns the ids of a run's attackers. Every process computes the same set."""
     if config.kind == "none":
         return frozenset()
     if config.members:
@@ -50,22 +50,22 @@ def forged(
     receiver_P: Tensor | None = None,
     crowd: Crowd | None = None,
 ) -> Tensor:
-    """What is sent in the place of a vector.
+    """Returns the forged vector that an attacker sends instead of its own.
 
     - `dissensus` pushes the receiver away from the others (He, Karimireddy and Jaggi,
-      *Byzantine-robust decentralized learning via ClippedGossip*, 2022, section 5). Theirs cancels
-      what honest neighbors do in one exchange, of which it knows all weights; ours has a strength.
-    - `little` stays within what is usual in every value (Baruch, Baruch and Goldberg, *A little is
+      *Byzantine-robust decentralized learning via ClippedGossip*, 2022, section 5). Their attack
+      knows all mixing weights and cancels the honest neighbors' effect; ours has a fixed strength.
+    - `little` keeps every value within its usual range (Baruch, Baruch and Goldberg, *A little is
       enough*, 2019). They derive the strength from the numbers of nodes.
 
     Args:
-        config: kind and strength.
-        own_P: the member's own vector, which is left as it is.
-        rng: its stream `attack`.
-        receiver_P: the receiver's vector, as far as known; `None`: unknown.
-        crowd: what is known of the others; `None`: nothing.
+        config: the kind and strength of the attack.
+        own_P: the attacker's own vector, which is not modified.
+        rng: the attacker's random stream `attack`.
+        receiver_P: the last known vector of the receiver, or `None`.
+        crowd: statistics of the other nodes' vectors, or `None` if they are unknown.
     Returns:
-        A new vector; for attacks that need to know more, the own one.
+        A new vector. It is a copy of `own_P` if the attack lacks the information that it needs.
     """
     strength = config.strength
     if strength is None:
@@ -88,13 +88,13 @@ def forged(
 
 
 def _noise(own_P: Tensor, strength: float, rng: np.random.Generator) -> Tensor:
-    """Normal numbers, so many times as large as those of a vector."""
+    """Returns Gaussian noise whose scale is `strength` times the root mean square of `own_P`."""
     size = strength * float(own_P.square().mean().sqrt())
     return size * torch.from_numpy(rng.standard_normal(len(own_P), dtype=np.float32)).to(own_P)
 
 
 class Liar:
-    """A hostile member that does not know the others' vectors, such as a worker."""
+    """An attacker that does not know the other nodes' vectors, such as a worker."""
 
     STATE = ("_rng",)
 
@@ -102,7 +102,7 @@ class Liar:
         self._config, self._rng = config, stream(seed, node, "attack")
 
     def sent(self, net: Net, own: Tensor) -> Tensor:
-        """The forgery that replaces a tensor of a network."""
+        """Returns the forged version of a tensor, or `own` if its network is not attacked."""
         if net not in self._config.poisoned:
             return own
         return forged(self._config, own.flatten(), self._rng).view_as(own)

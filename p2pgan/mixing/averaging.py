@@ -1,10 +1,10 @@
-"""Weighted means of vectors: of all nodes at once, or of one node and its arrivals.
+"""Computes weighted means of vectors, for all nodes at once or for one node and its arrivals.
 
-A rule says with which weights a node averages its own vector and the arrivals. Everything else is
-`W X`: the simulator applies the rule to all nodes at once, a daemon to its own row.
+A mixing rule gives the weights `W` with which a node averages its own vector and those that it
+received. An exchange is then `W X`: the simulator computes all rows, and a daemon only its own.
 
-`W` is sparse, as a node hears from few others, and equal rows are held once (`Rows`): a
-coordinator's mean is one row for all nodes, and costs one average.
+`W` is sparse, because a node receives from few others. Equal rows are stored once (`Rows`), so a
+coordinator's mean is one row for all nodes and costs one average.
 """
 
 import math
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from scipy.sparse import csr_array
 
 VALUES_AT_ONCE = 4_000_000
-"""Bounds what mixing needs beside the vectors, to a few parts of 16 MB.
+"""The number of values mixed at a time, which limits extra memory to a few chunks of 16 MB.
 
-Larger parts cost more memory and, from 32 MiB on, come fresh from the system each time, which took
-longer than the mixing itself; in smaller ones the rows of a part lie far apart and little of each
-is used. Both were measured on 10,000 vectors of 54,000 values.
+Larger chunks need more memory. From 32 MiB on they are allocated from the system each time, which
+took longer than the mixing itself. Smaller chunks use little of each row, and the rows lie far
+apart in memory. Both effects were measured on 10,000 vectors of 54,000 values.
 """
 
 COLUMNS_AT_ONCE = 12_500
@@ -35,37 +35,37 @@ COLUMNS_AT_ONCE = 12_500
 halves the time for ten vectors of a million values."""
 
 DIFFERENCE_SHARE = 0.5
-"""The part of a difference that is added: two unchanged nodes meet in the middle."""
+"""The fraction of a difference that is added. With 0.5, two unchanged nodes meet in the middle."""
 
 
 class Rows(NamedTuple):
-    """A matrix with equal rows held once: row `i` is row `row_of_N[i]` of `w_MN`."""
+    """A matrix that stores equal rows once: row `i` is row `row_of_N[i]` of `w_MN`."""
 
     w_MN: "csr_array"
     row_of_N: np.ndarray
 
 
 def sparse_matrix(content: Any, shape: tuple[int, int] | None = None) -> "csr_array":
-    """A `csr_array`. SciPy is imported late, since a gossiping daemon needs none."""
+    """Returns a `csr_array`. SciPy is imported lazily, because a gossiping daemon needs none."""
     from scipy.sparse import csr_array
 
     return csr_array(content, shape)
 
 
 def arrival_weight(arrivals: int) -> float:
-    """Weight of each arrival, and of the own vector, when so many arrived: `1 / (1 + arrivals)`.
+    """Returns the weight of each arrival and of the node's own vector: `1 / (1 + arrivals)`.
 
-    One arrival is the thesis's pairwise average (section 4.1.2); none leaves the vector as it is;
-    all others is the coordinator's mean. With several, the uniform mean is our choice: it does not
-    depend on the order in which they came.
+    One arrival gives the thesis's pairwise average (section 4.1.2), none leaves the vector
+    unchanged, and arrivals from all others give the coordinator's mean. For several arrivals we
+    chose the uniform mean, because it does not depend on their order.
     """
     return 1.0 / (1 + arrivals)
 
 
 def shares(own: float, weights: Sequence[float]) -> np.ndarray:
-    """Weights of the own vector and of arrivals, divided by their sum; float64.
+    """Returns the own weight followed by the arrivals' weights, normalized to sum to 1; float64.
 
-    Any number may be far smaller than another, as long as one is not 0.
+    The weights may differ by many orders of magnitude, but at least one must be above 0.
     """
     weights_M = np.array([own, *weights], dtype=np.float64)
     weights_M /= weights_M.max()
@@ -74,15 +74,15 @@ def shares(own: float, weights: Sequence[float]) -> np.ndarray:
 
 
 def mixing_rows(arrivals: Arrivals) -> Rows:
-    """`W` of an exchange, float64, rows summing to 1: `X <- W X` mixes all nodes.
+    """Returns the mixing matrix `W` of an exchange: float64, with rows that sum to 1.
 
-    Identity without arrivals, `(I + P_σ) / 2` for a permutation, `11ᵀ / n` for everyone: that is
-    one row of `n` weights.
+    `X <- W X` mixes all nodes. `W` is the identity without arrivals, `(I + P_σ) / 2` for a
+    permutation, and `11ᵀ / n` (one stored row) if every node receives from all.
     """
     row_of_N = np.empty(len(arrivals), dtype=np.int64)
     known: dict[Sequence[int], int] = {}
     for node, sources in enumerate(arrivals):
-        # A range is its own key: nodes that all hear from everyone are not listed for each.
+        # A range is used as the key directly, so that all-to-all exchanges build no list per node.
         is_listed = not (isinstance(sources, range) and node in sources)
         present = tuple(sorted({node, *sources})) if is_listed else sources
         row_of_N[node] = known.setdefault(present, len(known))
@@ -95,7 +95,7 @@ def mixing_rows(arrivals: Arrivals) -> Rows:
 
 
 def copying_rows(sources_N: Sequence[int]) -> Rows:
-    """`W` by which node `i` takes the vector of node `sources_N[i]` in place of its own."""
+    """Returns the matrix `W` that replaces node `i`'s vector with that of node `sources_N[i]`."""
     taken, row_of_N = np.unique(np.asarray(sources_N, dtype=np.int64), return_inverse=True)
     starts = np.arange(len(taken) + 1)
     shape = (len(taken), len(sources_N))
@@ -103,8 +103,8 @@ def copying_rows(sources_N: Sequence[int]) -> Rows:
 
 
 def swapping_rows(sources_N: Sequence[int], kept: float) -> Rows:
-    """`W` by which each node takes the vector of another, and keeps that share of its own in it; a
-    node that is its own source stays as it is."""
+    """Returns the matrix `W` that gives each node its source's vector, blended with a fraction
+    `kept` of its own. A node that is its own source is unchanged."""
     weights = [
         {source: 1.0} if source == node or not kept else {source: 1 - kept, node: kept}
         for node, source in enumerate(sources_N)
@@ -117,7 +117,7 @@ def swapping_rows(sources_N: Sequence[int], kept: float) -> Rows:
 
 
 def unique_rows(w_NN: "csr_array") -> Rows:
-    """A matrix with equal rows held once, in the order in which they first come."""
+    """Returns the matrix with equal rows stored once, in order of first occurrence."""
     w_NN = sparse_matrix(w_NN).copy()
     w_NN.sum_duplicates()
     w_NN.eliminate_zeros()  # a stored zero would let a NaN through
@@ -135,15 +135,15 @@ def unique_rows(w_NN: "csr_array") -> Rows:
 
 @torch.no_grad()
 def mix(rows: Rows, vectors_NP: Tensor) -> None:
-    """`X <- W X` in place, for vectors `(N, P)`; rows that stay as they are are not touched.
+    """Computes `X <- W X` in place for vectors `(N, P)`, skipping rows that do not change.
 
-    Columns do not depend on each other: mixing parts of the columns one by one is the same.
+    Columns are independent, so mixing them in chunks gives the same result.
     """
     moved = np.flatnonzero(~_stays(rows))
     if not len(moved):
         return
     needed, sum_of = np.unique(rows.row_of_N[moved], return_inverse=True)
-    if 2 * len(needed) > len(moved):  # handing equal sums out would cost more than it saves
+    if 2 * len(needed) > len(moved):  # too few equal sums to be worth sharing
         needed, sum_of = rows.row_of_N[moved], np.arange(len(moved))
     bags = _bags(rows.w_MN[needed], vectors_NP)
     index, source = (torch.from_numpy(i).to(vectors_NP.device) for i in (moved, sum_of.ravel()))
@@ -159,10 +159,10 @@ def mix(rows: Rows, vectors_NP: Tensor) -> None:
 
 @torch.no_grad()
 def weighted_sums(w_MN: "csr_array", vectors_NP: Tensor) -> Tensor:
-    """`W X`, `(M, P)`: each row's weighted sum, of the vectors that have a weight only.
+    """Returns `W X`, `(M, P)`. Each row sums only the vectors that have a weight in it.
 
-    A row's result does not depend on the other rows. A node whose training has diverged reaches
-    those alone who hear from it: a weight of 0 times infinity would be NaN, at every node.
+    A row's result does not depend on the other rows. A diverged node therefore affects only its
+    receivers, whereas a dense product would spread NaN (0 times infinity) to every node.
 
     Args:
         w_MN: weights, without stored zeros.
@@ -176,7 +176,7 @@ def weighted_sums(w_MN: "csr_array", vectors_NP: Tensor) -> Tensor:
 
 
 class _Bags(NamedTuple):
-    """Weights as `embedding_bag` takes them."""
+    """Sparse weights in the form that `embedding_bag` takes."""
 
     sources: Tensor
     starts: Tensor
@@ -187,10 +187,10 @@ class _Bags(NamedTuple):
 def _one_row(
     weights: tuple[float, ...], dtype: torch.dtype, device: torch.device
 ) -> tuple[_Bags, tuple[float, ...]]:
-    """One full row of `W` from the own weight and those of arrivals, and the arrivals' shares.
+    """Returns one row of `W` and the arrivals' normalized weights; the own weight comes first.
 
-    Its sum is that of `weighted_sums` to the bit. The same few rows recur, and building one costs
-    many times the sum of small vectors.
+    Its sum equals that of `weighted_sums` bit for bit. Rows are cached, because the same few recur
+    and building one costs far more than summing small vectors.
     """
     shares_N, count = shares(weights[0], weights[1:]), len(weights)
     bag = _Bags(
@@ -212,7 +212,7 @@ def _bags(w_MN: "csr_array", vectors_NP: Tensor) -> _Bags:
 
 
 def _sums(bags: _Bags, vectors_NC: Tensor) -> Tensor:
-    """A bag of vectors with weights is a row of `W X`, and its kernel runs at memory speed."""
+    """Computes rows of `W X` with `embedding_bag`, whose kernel runs at memory speed."""
     return embedding_bag(
         bags.sources,
         vectors_NC,
@@ -224,19 +224,19 @@ def _sums(bags: _Bags, vectors_NC: Tensor) -> Tensor:
 
 
 def _columns(total: int, rows: int) -> Iterator[slice]:
-    """So many columns of so many rows, in parts that mixing is fast with."""
+    """Splits `total` columns of a matrix with `rows` rows into chunks that mix fast."""
     return _parts(total, max(rows, VALUES_AT_ONCE // COLUMNS_AT_ONCE))
 
 
 def _parts(total: int, each: int) -> Iterator[slice]:
-    """So many columns or rows in parts of at most `VALUES_AT_ONCE` values, `each` in every one."""
+    """Splits `total` items of `each` values into slices of at most `VALUES_AT_ONCE` values."""
     size = max(1, VALUES_AT_ONCE // max(1, each))
     for start in range(0, total, size):
         yield slice(start, start + size)
 
 
 def _stays(rows: Rows) -> np.ndarray:
-    """For each node, whether its row is that of the identity."""
+    """Returns for each node whether its row of `W` leaves its vector unchanged."""
     w_MN, row_of_N = rows
     starts = w_MN.indptr[:-1]
     alone_M = np.diff(w_MN.indptr) == 1
@@ -247,45 +247,45 @@ def _stays(rows: Rows) -> np.ndarray:
 
 
 class Incoming(NamedTuple):
-    """A vector that came to a node."""
+    """A vector that a node has received."""
 
     vector_P: Tensor
     weight: float = 1.0
-    """How much it counts in the mean, on the scale of the node's own weight."""
+    """The vector's weight in the mean, on the same scale as the receiver's own weight."""
     base_P: Tensor | None = None
-    """What the node has sent for it, if it is mixed by difference."""
+    """The vector that the receiver sent in return, if the two are mixed by their difference."""
 
 
 def merge(own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0) -> list[float]:
-    """A node's own share of `mix`: its vector `(P,)` with what arrived, in place.
+    """Merges received vectors into a node's vector `(P,)` in place; `mix` for a single node.
 
-    Those without a base go into a weighted mean with the own vector; half the difference of the
-    others from their bases is added: `x <- x + (x_k - b_k) / 2`. If both ends of a pair do that,
-    each with the other's base, the sum of their vectors stays what it was, however they have
-    changed since they were sent.
+    Vectors without a base go into a weighted mean with the node's vector. For each other vector,
+    half its difference from its base is added: `x <- x + (x_k - b_k) / 2`. If both nodes of a pair
+    do this, the sum of their vectors is preserved, even if they have changed since being sent.
 
     Returns:
         The share of each arrival in the result, in order.
     """
-    means = [came for came in incoming if came.base_P is None]
-    given: tuple[float, ...] = ()
+    means = [arrival for arrival in incoming if arrival.base_P is None]
+    mean_shares: tuple[float, ...] = ()
     if means:
-        stacked = torch.stack([own_P, *[came.vector_P for came in means]])
-        weights = (own_weight, *[came.weight for came in means])
-        row, given = _one_row(weights, stacked.dtype, stacked.device)
+        stacked = torch.stack([own_P, *[arrival.vector_P for arrival in means]])
+        weights = (own_weight, *[arrival.weight for arrival in means])
+        row, mean_shares = _one_row(weights, stacked.dtype, stacked.device)
         own_P.copy_(_sums(row, stacked.detach() if stacked.requires_grad else stacked)[0])
-    for came in incoming:
-        if came.base_P is not None:
-            own_P.add_(came.vector_P - came.base_P, alpha=DIFFERENCE_SHARE)
-    of_means = iter(given)
-    return [next(of_means) if came.base_P is None else DIFFERENCE_SHARE for came in incoming]
+    for arrival in incoming:
+        if arrival.base_P is not None:
+            own_P.add_(arrival.vector_P - arrival.base_P, alpha=DIFFERENCE_SHARE)
+    of_means = iter(mean_shares)
+    return [next(of_means) if arrival.base_P is None else DIFFERENCE_SHARE for arrival in incoming]
 
 
 @torch.no_grad()
 def distances_from_mean(vectors_NP: Tensor) -> np.ndarray:
-    """`‖x_i - x̄‖` of every node, `(N,)` float64."""
+    """Returns each node's distance from the mean vector, `‖x_i - x̄‖`, as `(N,)` float64."""
     squares_N = torch.zeros(len(vectors_NP), dtype=torch.float64, device=vectors_NP.device)
-    for columns in _parts(vectors_NP.shape[1], 2 * len(vectors_NP)):  # float64 takes twice as much
+    # Float64 needs twice the memory.
+    for columns in _parts(vectors_NP.shape[1], 2 * len(vectors_NP)):
         part_NC = vectors_NP[:, columns].double()
         squares_N += (part_NC - part_NC.mean(0)).square().sum(1)
     distances_N: np.ndarray = squares_N.sqrt().cpu().numpy()
@@ -293,10 +293,10 @@ def distances_from_mean(vectors_NP: Tensor) -> np.ndarray:
 
 
 def consensus_of(distances_N: np.ndarray) -> float:
-    """`sqrt(1/n Σ ‖x_i - x̄‖²)` of nodes that are so far from their mean; 0 if they all agree."""
+    """Returns the consensus distance `sqrt(1/n Σ ‖x_i - x̄‖²)` from the distances to the mean."""
     return math.sqrt(float(np.square(distances_N).mean()))
 
 
 def consensus_distance(vectors_NP: Tensor) -> float:
-    """As `consensus_of`, of nodes with these vectors."""
+    """Returns the consensus distance of these vectors, which is 0 if they are all equal."""
     return consensus_of(distances_from_mean(vectors_NP))

@@ -1,15 +1,15 @@
 """Secure aggregation without a coordinator: all members learn the sum and nothing else.
 
-A node adds to its words
+Each node encodes its values as fixed-point integers ("words"), and adds
 
-- a mask for every other one, which that one takes away, so that they cancel in the sum, and
-- a mask of its own, whose key it tells once the masked words of all have come.
+- a pairwise mask for every other node, which that node subtracts, so they cancel in the sum, and
+- a mask of its own, whose key it reveals once all nodes' masked words have arrived.
 
-Masks between two nodes grow out of their keys, so that no secret travels. All masks are bound to
-the roster, the names and public keys of all who are in the sum: of another roster come other masks.
-So a node may mask its words for one roster after the other, as others come and go. Masked words
-tell nothing as long as the key of its own mask is not told, and it tells one only, ever: two sums
-that differ by one node would tell that node's words.
+Pairwise masks come from a key agreement, so no secret is sent. All masks depend on the roster: the
+names and public keys of all participants. A node may therefore mask its words for successive
+rosters as others join and leave. Masked words leak nothing until the key of the node's own mask is
+revealed. A node reveals that key for one roster only, because two sums that differ by one node
+would expose that node's words.
 
 Unlike in `secure_sum`, no coordinator settles who has dropped out. The sum is lost if a node leaves
 after others have revealed their keys.
@@ -32,14 +32,14 @@ WORD: Final = np.dtype("<u8")
 _BOUND: Final = 0x80
 
 Roster = Mapping[str, bytes]
-"""Names of all who are in a sum, and their public keys."""
+"""The public key of each participant in a sum, by node name."""
 
 
 class Masks:
-    """One node's masks.
+    """Creates and removes one node's masks.
 
-    They differ from one `boot` to the next, since the words may. With the same `secret`, a
-    restarted node can still reveal the key of an earlier boot.
+    Masks differ from one `boot` (start of the process) to the next, because the words may differ.
+    With the same `secret`, a restarted node can still reveal the key of an earlier boot.
     """
 
     def __init__(
@@ -49,14 +49,17 @@ class Masks:
         secret: bytes,
         public_of: Callable[[str], bytes | None] | None = None,
     ) -> None:
-        """With `public_of`, which has the members' lasting keys, masks are bound to those too. A
-        member that makes up a row in another's name then cannot remove that row's mask."""
+        """Derives the key pair of this boot.
+
+        If `public_of` gives the members' long-term keys, masks depend on those too. A member that
+        forges a roster entry in another's name then cannot remove that entry's mask.
+        """
         self._node, self._boot, self._secret, self._public_of = node, boot, secret, public_of
         self._pair = KeyPair(derive(self._of(boot), b"sum keys", PRIVATE_BYTES))
 
     @property
     def public(self) -> bytes:
-        """The last bit, which X25519 ignores, says whether masks are bound to lasting keys."""
+        """The public key. Its last bit, which X25519 ignores, is set if long-term keys are used."""
         public = self._pair.public
         return public[:-1] + bytes([public[-1] | _BOUND * (self._public_of is not None)])
 
@@ -67,7 +70,7 @@ class Masks:
         return agreed + KeyPair(self._secret).agree(self._public_of(node) or b"")
 
     def accepts(self, public: bytes, node: str = "") -> bool:
-        """Whether masks can be made with a node that has announced this key."""
+        """Returns whether a pairwise mask can be derived from another node's public key."""
         if not public or (public[-1] ^ self.public[-1]) & _BOUND:
             return False
         try:
@@ -77,10 +80,10 @@ class Masks:
         return True
 
     def mask(self, words: bytes, roster: Roster) -> bytes:
-        """The words, under all masks.
+        """Returns `words` with this node's masks for `roster` added.
 
         Args:
-            words: the same every time, since the masks of one roster are.
+            words: must be the same in every call, because a roster always gives the same masks.
             roster: at least `SUMMANDS_MIN` nodes, this one among them.
         """
         assert len(roster) >= SUMMANDS_MIN, "a sum that would tell a single node's words"
@@ -95,13 +98,15 @@ class Masks:
         return sum_P.tobytes()
 
     def key(self, roster: Roster, boot: str = "") -> bytes:
-        """The key of the node's own mask in this `boot` or an earlier one; reveal it for one roster
-        only."""
+        """Returns the key of the node's own mask, for the current or an earlier `boot`.
+
+        The caller must reveal the key for one roster only.
+        """
         return self._own(digest_of(roster), boot or self._boot)
 
     @staticmethod
     def total(masked: Sequence[tuple[bytes, bytes]]) -> bytes:
-        """The sum of a roster, from each member's masked words and the key of its own mask."""
+        """Returns the unmasked sum, given each member's masked words and own-mask key."""
         sum_P = np.zeros(len(masked[0][0]) // WORD.itemsize, WORD)
         for words, key in masked:
             sum_P += np.frombuffer(words, WORD)
@@ -114,7 +119,7 @@ class Masks:
         return total
 
     def _of(self, boot: str) -> bytes:
-        """The secret of one boot."""
+        """Derives the secret for one boot of the node."""
         return derive(self._secret + boot.encode(), b"sum life", PRIVATE_BYTES)
 
     def _own(self, digest: bytes, boot: str) -> bytes:
@@ -122,7 +127,7 @@ class Masks:
 
 
 def digest_of(roster: Roster) -> bytes:
-    """What all masks of a roster are bound to."""
+    """Returns the hash of a roster, which goes into the keys of all its masks."""
     digest = blake2b()
     for node, public in sorted(roster.items()):
         name = node.encode()

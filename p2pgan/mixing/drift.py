@@ -1,14 +1,14 @@
-"""How far training moves a network: event-triggered exchanges, and gradient tracking.
+"""Measures how far training moves a network, for event-triggered exchanges and gradient tracking.
 
-A network that has hardly changed since it was last sent is no news, and is not sent again. Training
-moves it, and so does mixing: the further apart the nodes are, the further a mean carries each of
-them, and the more they exchange. When all is quiet, they save the traffic.
+A network that has hardly changed since it was last sent is not sent again. Both training and mixing
+move it. The further apart the nodes are, the further averaging moves them, so the more they
+exchange. Nodes that agree save the traffic.
 
 Sources: Kong, Lin, Koloskova, Jaggi and Stich, *Consensus control for decentralized deep learning*,
-ICML 2021, who exchange more while nodes are further apart than training bears; and the trigger of
-SPARQ-SGD (Singh, Data, George and Diggavi, 2019, algorithm 1), `‖x - x̂‖² > c η²` with `x̂` as it was
-last sent. Theirs is measured in learning rates, which Adam does not heed; ours is a share of the
-network's own length, which every node knows.
+ICML 2021, who exchange more while nodes are further apart than training tolerates; and the trigger
+of SPARQ-SGD (Singh, Data, George and Diggavi, 2019, algorithm 1), `‖x - x̂‖² > c η²`, where `x̂` is
+the last vector sent. Their threshold is in units of the learning rate, which suits Adam poorly.
+Ours is a fraction of the network's norm, which every node knows.
 
 Shape letters: P values of a network.
 """
@@ -24,7 +24,7 @@ from p2pgan.types import Net
 
 
 class Movement:
-    """How far the networks of one node have moved since it last sent them."""
+    """Tracks how far one node's networks have moved since it last sent them."""
 
     STATE = ("_sent",)
 
@@ -32,17 +32,17 @@ class Movement:
         """The initial networks count as sent, since all nodes know them.
 
         Args:
-            start: the networks that it exchanges, `(P,)` each, without moments; copied.
-            threshold: how far is worth sending, as a share of a network's length.
+            start: the exchanged networks, `(P,)` each, without moments. They are copied.
+            threshold: the distance that triggers sending, as a fraction of a network's norm.
         """
         self._sent = {net: own_P.clone() for net, own_P in start.items()}
         self._threshold = threshold
 
     def is_news(self, own: Mapping[Net, Tensor]) -> bool:
-        """Whether the node has to send its networks, which then count as sent.
+        """Returns whether the networks have moved enough to be sent, and if so marks them as sent.
 
         Args:
-            own: both, as they are now. One that has diverged is always news.
+            own: the node's current networks. A diverged network is always sent.
         """
         moved = any(
             not _length(own[net] - sent_P) < self._threshold * _length(own[net])
@@ -53,11 +53,11 @@ class Movement:
         return moved
 
     def memory(self) -> Mapping[Net, Tensor]:
-        """The networks as they were last sent, for a checkpoint."""
+        """Returns the networks as they were last sent, for a checkpoint."""
         return self._sent
 
     def recall(self, sent: Mapping[Net, Tensor]) -> None:
-        """Takes these networks as the last ones sent."""
+        """Records these networks as the last ones sent."""
         for net, sent_P in self._sent.items():
             sent_P.copy_(sent[net])
 
@@ -65,9 +65,9 @@ class Movement:
 def movement(
     chosen: Algorithm, config: ExchangeConfig, own: Mapping[Net, Tensor]
 ) -> Movement | None:
-    """A new node's trigger for its networks `own`; `None` if it sends after every round.
+    """Returns a new node's send trigger, or `None` if the node sends after every round.
 
-    Pairs, swaps and coordinators have none, since they need an answer from every node.
+    Pairwise exchanges, swaps and coordinators have no trigger, because every node must answer.
     """
     if not config.threshold or not chosen.reads("exchange.threshold"):
         return None
@@ -79,40 +79,39 @@ def _length(vector_P: Tensor) -> float:
 
 
 # --------------------------------------------------------------------------------------------------
-# Gradient tracking: every node steps as all would on average, and not as its own shard has it.
+# Gradient tracking: every node follows the average step of all nodes, not just its own shard's.
 #
-# Nodes with different data pull their networks apart in every iteration, and a mean of networks
-# that were pulled apart is a poor one. So they exchange, beside their networks, how far training
-# has moved them, and each corrects its further steps by what the others did differently. In round
-# `t` node `i` moves by `d_i` in an iteration, its correction `c_i` included; with the exchange's
-# weights `W`,
+# Nodes with different data pull their networks apart in every iteration, and averaging distant
+# networks works poorly. So nodes also exchange how far training has moved their networks, and each
+# corrects its next steps by the difference from the others. In round `t`, node `i` moves by `d_i`
+# per iteration, including its correction `c_i`. With the exchange's weights `W`,
 #
 #     x_i <- Σ_j w_ij x_j,        c_i <- c_i - d_i + Σ_j w_ij d_j,
 #
-# and `c_i` is added to its networks after every iteration of the next round. Where `W` keeps
-# sums, the `c_i` add up to 0: together the nodes go where they would have gone anyway.
-# Permutations, pairs and a coordinator's mean keep sums; uncoordinated pushes do not, the
-# `c_i` wander off, and the networks with them (measured: `docs/methods/uneven-data.md`).
+# and `c_i` is added to its networks after every iteration of the next round. If `W` preserves sums,
+# the `c_i` add up to 0, so they do not move the nodes' mean. Permutations, pairs and a
+# coordinator's mean preserve sums. Uncoordinated pushes do not: the `c_i` drift, and the networks
+# with them (measured: `docs/methods/uneven-data.md`).
 #
-# Source: K-GT, algorithm 1 of Liu, Lin, Koloskova and Stich, *Decentralized gradient tracking
-# with local steps*, 2023; with a coordinator it is SCAFFOLD (Karimireddy et al., ICML 2020). Both
-# correct gradients. Ours corrects weights, after Adam: its steps do not follow gradients in
-# proportion, and what it makes of a corrected gradient would not be the mean step.
+# Source: K-GT, algorithm 1 of Liu, Lin, Koloskova and Stich, *Decentralized gradient tracking with
+# local steps*, 2023; with a coordinator it is SCAFFOLD (Karimireddy et al., ICML 2020). Both
+# correct gradients. We correct the weights after Adam's step, because Adam's steps are not
+# proportional to gradients, so a corrected gradient would not give the mean step.
 #
 # Shape letters: O nodes, E values of a network as it is exchanged, P of the network alone.
 
 
 class Tracking:
-    """Gradient tracking of one network of some nodes."""
+    """Holds the gradient-tracking state of one network for a set of nodes."""
 
     STATE = ("_starts_OP", "_own_OP")
 
     def __init__(self, exchanged_OE: Tensor, corrections_OP: Tensor) -> None:
-        """Nodes that have not trained yet.
+        """Starts tracking for nodes that have not trained yet.
 
         Args:
-            exchanged_OE: what they exchange: the network first, its movement last. Used in place.
-            corrections_OP: what is added in every iteration; 0. Changed in place.
+            exchanged_OE: the exchanged rows: the network first, its movement last. Used in place.
+            corrections_OP: the corrections added per iteration, initially 0. Changed in place.
         """
         size = corrections_OP.shape[1]
         self._networks_OP, self._moves_OP = exchanged_OE[:, :size], exchanged_OE[:, -size:]
@@ -120,7 +119,7 @@ class Tracking:
         self._starts_OP = self._networks_OP.clone()
         """The networks as they were when the round began."""
         self._own_OP = torch.zeros_like(corrections_OP)
-        """The nodes' own movements, of which an exchange leaves nothing."""
+        """A copy of the nodes' own movements, because the exchange overwrites them."""
 
     def arrive(self, iterations: int) -> None:
         """Records the movement per iteration, before the networks are sent."""
@@ -138,12 +137,12 @@ class Tracking:
         self._own_OP.copy_(self._moves_OP)
 
     def memory(self) -> Tensor:
-        """The state for a checkpoint, `(O, 4P)`."""
+        """Returns the state for a checkpoint, `(O, 4P)`."""
         parts = (self._starts_OP, self._own_OP, self._moves_OP, self._corrections_OP)
         return torch.cat(parts, 1)
 
     def recall(self, memory: Tensor) -> None:
-        """Restores a `memory`."""
+        """Restores the state that `memory` returned."""
         parts = (self._starts_OP, self._own_OP, self._moves_OP, self._corrections_OP)
-        for part, told in zip(parts, memory.chunk(4, 1), strict=True):
-            part.copy_(told)
+        for part, saved in zip(parts, memory.chunk(4, 1), strict=True):
+            part.copy_(saved)

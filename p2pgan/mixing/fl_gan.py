@@ -1,10 +1,10 @@
-"""FL-GAN's rules: which workers make a round, what each weighs, and the coordinator's own step.
+"""Implements FL-GAN's rules: worker selection, worker weights and the coordinator's step.
 
-Federated averaging (McMahan et al. 2017, algorithm 1) with generator and discriminator as one
-model (thesis, section 4.1.2). Daemons and the simulator use the same functions: a daemon has the
-vectors that came, the simulator a matrix with the vectors of all nodes.
+FL-GAN is federated averaging (McMahan et al. 2017, algorithm 1) with generator and discriminator as
+one model (thesis, section 4.1.2). Daemons and the simulator use the same functions: a daemon passes
+the vectors that it received, and the simulator a matrix of all nodes' vectors.
 
-Shape letters: N nodes, K those that make a round, P values of a network.
+Shape letters: N nodes, K workers selected for a round, P values of a network.
 """
 
 import math
@@ -23,37 +23,39 @@ T = TypeVar("T")
 
 
 def count(fraction: float, workers: int) -> int:
-    """K: how many of so many workers make a round, `max(1, round(C n))`.
+    """Returns K, the number of workers that take part in a round: `max(1, round(C n))`.
 
-    McMahan et al. write `max(C n, 1)` and leave open how it becomes a whole number; a half goes to
-    the even one.
+    McMahan et al. write `max(C n, 1)` without saying how to round. We round halves to even.
     """
     return max(1, round(fraction * workers))
 
 
 def asked(made_of: int, over_selection: float, workers: int) -> int:
-    """How many workers a coordinator asks so that `made_of` answer in time; at most all.
+    """Returns how many workers to ask so that `made_of` answer in time, at most all of them.
 
     Bonawitz et al. 2019 (section 3.1) ask 1.3 times as many as they need.
     """
-    wanted = round(over_selection * made_of, 6)  # else 1.1 times 30 would be 34
+    wanted = round(over_selection * made_of, 6)  # else 1.1 * 30 would round up to 34
     return min(workers, math.ceil(wanted))
 
 
 def select(workers: Sequence[T], number: int, rng: np.random.Generator) -> list[T]:
-    """A uniform sample of workers, in their order. It draws also where all are selected."""
+    """Returns a uniform sample of workers in their original order.
+
+    It advances `rng` even if all workers are selected.
+    """
     taken = min(number, len(workers))
     chosen = rng.choice(len(workers), taken, replace=False)
     return [workers[index] for index in sorted(chosen.tolist())]
 
 
 def shares(samples: Sequence[int], weighting: str) -> np.ndarray:
-    """The selected workers' weights in the mean, float64 `(K,)`, summing to 1.
+    """Returns the selected workers' weights in the mean: float64 `(K,)`, summing to 1.
 
     Args:
-        samples: sizes of their shards, at least 1 each.
-        weighting: `samples`, in proportion to them, or `uniform`. Equal shards make them the same
-            to the bit.
+        samples: the sizes of the workers' shards, at least 1 each.
+        weighting: `samples` (proportional to shard size) or `uniform`. For equal shards both give
+            exactly the same weights.
     """
     assert samples
     assert min(samples) >= 1, "who has no data cannot have trained"
@@ -63,9 +65,10 @@ def shares(samples: Sequence[int], weighting: str) -> np.ndarray:
 
 
 def fair(weights: npt.ArrayLike, losses: npt.ArrayLike, q: float) -> np.ndarray:
-    """The weights `p F^q / Σ p F^q` of q-FFL's gradient (Li et al. 2020, equation 2), float64.
+    """Returns the q-FFL weights `p F^q / Σ p F^q` (Li et al. 2020, equation 2), in float64.
 
-    The step stays that of the mean, where q-FedAvg estimates one from a Lipschitz constant.
+    We keep the step size of the plain mean, whereas q-FedAvg estimates it from a Lipschitz
+    constant.
     """
     losses_K = np.nan_to_num(np.asarray(losses, dtype=np.float64)).clip(1e-30, 1e30)
     weights_K: np.ndarray = np.asarray(weights) * (losses_K / losses_K.max()) ** q
@@ -73,16 +76,16 @@ def fair(weights: npt.ArrayLike, losses: npt.ArrayLike, q: float) -> np.ndarray:
 
 
 def stretch(model_E: Tensor, own_E: Tensor, kept: float) -> None:
-    """A worker's elastic step `(1 - β) w + β w_i`, into `model_E` (EASGD; thesis, section 2.3).
+    """Writes a worker's elastic step `(1 - β) w + β w_i` to `model_E` (EASGD; thesis, section 2.3).
 
-    A worker that has diverged takes the model whole.
+    If the worker has diverged, `model_E` is left unchanged.
     """
     if own_E.isfinite().all():
         model_E.lerp_(own_E, kept)
 
 
 def mean(updates: Sequence[Tensor], weights_K: np.ndarray) -> Tensor:
-    """The weighted mean `(P,)` of the workers' updates.
+    """Returns the weighted mean `(P,)` of the workers' updates.
 
     Updates are networks or their changes: the mean network is the old one plus the
     mean change, since weights sum to 1.
@@ -98,31 +101,31 @@ def robust_mean(
     begun_E: Tensor | None,
     size: int,
 ) -> Tensor:
-    """A robust aggregate `(E,)` of the workers' updates.
+    """Returns a robust aggregate `(E,)` of the workers' updates.
 
-    Adam's moments that travel are aggregated apart from their network, beside which they are so
-    small that lies about them would not show in any distance.
+    Exchanged Adam moments are aggregated separately from their network. They are so much smaller
+    than the weights that forged moments would not show in a joint distance.
 
     Args:
-        rule: as configured.
-        updates: vectors `(E,)`, float32: networks, or what a round has changed in them, each maybe
-            with moments behind it.
-        weights_K: as `shares` tells.
-        begun_E: what the workers began with; `None`: these are changes.
+        rule: the configured aggregator.
+        updates: float32 vectors `(E,)`: networks or their changes in this round, optionally
+            followed by moments.
+        weights_K: the result of `shares`.
+        begun_E: the vector that the workers started from, or `None` if the updates are changes.
         size: P, values of a network without moments.
     """
     updates_KE, weights = torch.stack(list(updates)), torch.from_numpy(weights_K)
-    made = []
+    aggregates = []
     for start in range(0, updates_KE.shape[1], size):
         part = slice(start, start + size)
         centre_P = None if begun_E is None else begun_E[part]
-        made.append(aggregate(rule, updates_KE[:, part], weights, centre_P))
-    return torch.cat(made)
+        aggregates.append(aggregate(rule, updates_KE[:, part], weights, centre_P))
+    return torch.cat(aggregates)
 
 
 def mean_rows(chosen: Sequence[int], weights_K: npt.ArrayLike, nodes: int) -> Rows:
-    """`W` by which all nodes get the mean of the `chosen` (ascending indices), as one shared
-    row."""
+    """Returns the matrix `W` that gives all nodes the mean of the `chosen` nodes (ascending
+    indices), stored as one shared row."""
     columns = np.asarray(chosen, dtype=np.int64)
     starts = np.array([0, len(columns)])
     weights = np.asarray(weights_K, dtype=np.float64)
@@ -131,12 +134,12 @@ def mean_rows(chosen: Sequence[int], weights_K: npt.ArrayLike, nodes: int) -> Ro
 
 
 class Server:
-    """The coordinator's copy of a network, and its step once the mean of a round is there.
+    """Holds the coordinator's copy of a network, and updates it with each round's mean.
 
     The network moves along a running sum of mean changes, `v <- β v + Δ`, `x <- x + η v` (FedAvgM,
     Hsu et al. 2019, section 5; their Δ has the other sign). With β = 0 and η = 1 the mean is the
-    next network. Running statistics of batch norm always take the plain mean, and so do Adam's
-    moments that travel: a variance that overshoots may become negative.
+    next network. Batch-norm statistics and exchanged Adam moments always take the plain mean,
+    because a variance that overshoots could become negative.
     """
 
     STATE = ("model_P", "velocity_T")
@@ -149,30 +152,31 @@ class Server:
         velocity_T: Tensor | None = None,
         step_size: float = 1.0,
     ) -> None:
-        """A new or a resumed coordinator.
+        """Creates a new or a resumed coordinator.
 
         Args:
             model_P: the network, float32; changed in place.
             momentum: β, in [0, 1).
-            trained: T, how many values at the head have momentum; `None`: all.
-            velocity_T: `v` of the one that it goes on from; `None`: 0.
+            trained: T, the number of leading values that get momentum; `None` for all.
+            velocity_T: the saved `v` when resuming; `None` starts at 0.
             step_size: η, above 0.
         """
         self.model_P = model_P
-        """The network as it is now."""
+        """The current network."""
         self.momentum, self.step_size = momentum, step_size
         size = (len(model_P) if trained is None else trained) if momentum or step_size != 1 else 0
         self.velocity_T = model_P.new_zeros(size) if velocity_T is None else velocity_T
-        """`v`; empty for the plain mean. It is saved with the model."""
+        """The momentum buffer `v`, which is saved with the model. It is empty for the plain
+        mean."""
         assert self.velocity_T.shape == (size,), (self.velocity_T.shape, size)
 
     @torch.no_grad()
     def step(self, mean_P: Tensor, *, deltas: bool = False) -> None:
-        """Makes the next network of the mean of a round.
+        """Updates the network with the mean of a round.
 
         Args:
-            mean_P: mean of the workers' networks, or of what the round has changed in them.
-            deltas: which of the two. They differ by rounding.
+            mean_P: the mean of the workers' networks, or of their changes in this round.
+            deltas: whether `mean_P` is a mean of changes. The two forms differ only by rounding.
         """
         moved = len(self.velocity_T)
         head_T, tail = self.model_P[:moved], self.model_P[moved:]
@@ -192,7 +196,7 @@ def combined(
     begun_E: Tensor | None,
     size: int,
 ) -> Tensor:
-    """Returns the mean of a round's updates, or what a robust rule makes of them."""
+    """Returns the mean of a round's updates, or their robust aggregate if there is a `rule`."""
     if rule is None:
         return mean(vectors, weights_K)
     return robust_mean(rule, vectors, weights_K, begun_E, size)

@@ -1,11 +1,12 @@
-"""How the nodes find and adopt the best pair of networks, by gossip alone.
+"""Elects the best pair of networks after training by gossip alone, so that all nodes adopt it.
 
-Every node's trained pair is a candidate, named by its origin. Three stages follow the training:
+Every node's trained pair is a candidate, named after the node that trained it (its origin). The
+election, called the last step, has three stages:
 
-1. judging: a node sends its own pair to a few different neighbors, one a round, who score it on
-   their own shards and write their votes into their books;
-2. counting: nodes send their books alone along the usual draw, and merge what comes;
-3. spreading: likewise, but a node sends the best pair that it has as well, and keeps a better one.
+1. judging: a node sends its pair to a few neighbors, one per round, who score it on their own
+   shards and record the score as a vote in their vote books;
+2. counting: nodes send only their books, along the usual draw, and merge those they receive;
+3. spreading: nodes also send the best pair that they hold, and keep a better one if it arrives.
 
 At the end each node adopts the best pair that it has. Judges differ more than candidates do: a
 small or odd shard gives every candidate a large FID. So a score counts by how far it is from what
@@ -13,7 +14,7 @@ its judge gives to others (`merits`). Origins do not vote for themselves: a gene
 own shard, while every other shard is held-out data. The thesis suggests such a step at the end of
 chapter 4, without saying how; the rule is ours.
 
-`Voter` is what one node knows and decides, in the simulator as in a daemon.
+`Voter` holds one node's state and decisions, both in the simulator and in a daemon.
 
 Shape letter: V votes.
 """
@@ -32,33 +33,33 @@ from p2pgan.mixing.peer_selection import Arrivals, Draw, Neighbors, push_targets
 T = TypeVar("T")
 
 JUDGING_ROUNDS = 5
-"""Judges of each pair, if its origin has as many neighbors; each costs about as much as scoring all
-nodes. Of 200 elections among 30 nodes one chose a pair worse than the average with three judges,
-and none with five."""
+"""The number of judges per pair, if its origin has that many neighbors. Each round of judging costs
+about as much as scoring all nodes. In 200 elections among 30 nodes, one chose a worse-than-average
+pair with three judges, and none with five."""
 
 CANDIDATE_SHRINKAGE = 1.0
 JUDGE_SHRINKAGE = 0.2
-"""How many votes of an average kind are added to those of a candidate or judge: variance of a
-single vote over that between candidates or judges, as on 30 nodes with the digits."""
+"""The number of average pseudo-votes added to each candidate or judge. It is the variance of one
+vote divided by the variance between candidates or judges, measured on 30 nodes with the digits."""
 
 SWEEPS = 50
-"""Candidates and judges are fitted in turn so often; the order stands long before."""
+"""The number of alternating fits of candidates and judges. The ranking settles much earlier."""
 
 WORST = 1e9
-"""The score of a pair that has diverged: finite, so that it can be told and averaged."""
+"""The score of a diverged pair. It is finite so that it can be sent and averaged."""
 
 
 class Vote(NamedTuple):
-    """What a judge's shard says of a candidate."""
+    """The score that a judge gave a candidate on the judge's own shard."""
 
     origin: str
     judge: str
     score: float
-    """From 0 at best to `WORST`."""
+    """The score, from 0 (best) to `WORST`."""
 
 
 class Stage(Enum):
-    """What a round of the last step is for."""
+    """A stage of the election that follows training."""
 
     JUDGING = "judging"
     COUNTING = "counting"
@@ -67,33 +68,33 @@ class Stage(Enum):
 
 @dataclass(frozen=True)
 class Schedule:
-    """The rounds of the last step."""
+    """Assigns the rounds of the election to its stages."""
 
     spread: int
-    """Rounds in which news from any node reaches all (`spreading_rounds`)."""
+    """The number of rounds in which a message from any node reaches all (`spreading_rounds`)."""
 
     @property
     def rounds(self) -> int:
         return JUDGING_ROUNDS + 2 * self.spread
 
     def stage(self, round_: int) -> Stage:
-        """What a round is for; the first is 1."""
+        """Returns the stage of a round, counted from 1."""
         if round_ <= JUDGING_ROUNDS:
             return Stage.JUDGING
         return Stage.COUNTING if round_ <= JUDGING_ROUNDS + self.spread else Stage.SPREADING
 
 
 def judges_of(neighbors: Sequence[T], rng: np.random.Generator) -> list[T]:
-    """The neighbors that a node asks for their votes, one in each round of judging.
+    """Returns the neighbors that a node asks to judge its pair, one per round of judging.
 
-    Every pair is judged by as many, regardless of the configured draw: a permutation may leave a
-    node with itself, and a star's has most wait for many rounds.
+    The configured draw is not used, so that every pair gets equally many judges. A permutation may
+    map a node to itself, and on a star it makes most nodes wait for many rounds.
     """
     return push_targets(neighbors, JUDGING_ROUNDS, rng)
 
 
 def judging(neighbors: Neighbors, rng: np.random.Generator) -> list[Arrivals]:
-    """Who hears from whom in each round of judging, where all nodes are drawn for at once."""
+    """Returns the arrivals of each round of judging, drawn for all nodes at once."""
     rounds: list[list[list[int]]] = [[[] for _ in neighbors] for _ in range(JUDGING_ROUNDS)]
     for candidate, around in enumerate(neighbors):
         for arrivals, judge in zip(rounds, judges_of(around, rng), strict=False):
@@ -102,17 +103,16 @@ def judging(neighbors: Neighbors, rng: np.random.Generator) -> list[Arrivals]:
 
 
 class Book:
-    """Votes, by origin and judge.
+    """A collection of votes, indexed by origin and judge.
 
-    Merging is commutative, associative and idempotent, so that the order of messages and their
-    repetition do not matter. Of two scores by one judge for one candidate, which only a faulty node
-    tells, the worse counts.
+    Merging is commutative, associative and idempotent, so reordered or repeated messages do not
+    matter. If a faulty judge reports two scores for one candidate, the worse one counts.
     """
 
     def __init__(self, votes: Iterator[Vote] | tuple[Vote, ...] = ()) -> None:
         self._scores: dict[str, dict[str, float]] = {}
         self.changes = 0
-        """How often something was written."""
+        """The number of votes that were added or changed."""
         for vote in votes:
             self.add(vote)
 
@@ -145,35 +145,35 @@ class Book:
         return copied
 
     def scores(self, origin: str) -> Mapping[str, float]:
-        """What each judge gave a candidate."""
+        """Returns a candidate's scores, by judge."""
         return self._scores.get(origin, {})
 
 
 class Merit(NamedTuple):
-    """How good a candidate is; less is better. No two are equal, so that there is one best."""
+    """A candidate's sort key; lower is better. Ties are broken by origin, so one is the best."""
 
     score: float
-    """What an average judge would give; infinity without votes, and where training diverged."""
+    """The score that an average judge would give; infinite without votes or after divergence."""
     origin: str
     votes: int
 
 
 def merits(book: Book) -> dict[str, Merit]:
-    """The merits of all candidates with votes.
+    """Returns the merit of every candidate that has votes.
 
-    A vote is taken for the sum of a mean, the candidate's and the judge's own part, and chance. The
-    parts are fitted by least squares, drawn towards 0 where there are few votes, so that a single
-    lucky one does not decide. Equal books give equal merits, to the bit. A pair that was seen to
-    diverge is out, and its votes say nothing of their judges.
+    A vote is modeled as a mean plus a candidate effect, a judge effect and noise. The effects are
+    fitted by least squares and shrunk toward 0 if there are few votes, so that one lucky vote does
+    not decide. Equal books give exactly equal merits. A diverged pair cannot win, and its votes are
+    left out of the fit.
     """
     votes = sorted(book)
     diverged = {vote.origin for vote in votes if vote.score >= WORST}
     counted = [vote for vote in votes if vote.origin not in diverged]
-    found = {vote.origin: math.inf for vote in votes}
+    scores = {vote.origin: math.inf for vote in votes}
     if counted:
-        found |= _fitted(counted)
+        scores |= _fitted(counted)
     return {
-        origin: Merit(score, origin, len(book.scores(origin))) for origin, score in found.items()
+        origin: Merit(score, origin, len(book.scores(origin))) for origin, score in scores.items()
     }
 
 
@@ -195,10 +195,10 @@ def _fitted(votes: Sequence[Vote]) -> dict[str, float]:
 
 
 class Voter:
-    """One node of an election: its book, and the pair that it would adopt.
+    """Holds one node's state in an election: its vote book and the pair that it would adopt.
 
-    It can always fall back on its own pair: a candidate that is given up while votes are still on
-    their way is not lost as long as its origin lives.
+    A node can always fall back on its own pair. So a candidate that others drop while votes are
+    still in transit is not lost as long as its origin is alive.
     """
 
     def __init__(self, node: str) -> None:
@@ -207,21 +207,21 @@ class Voter:
         self._held = node
         self._merits: dict[str, Merit] = {}
         self._counted = 0
-        """Changes of the book that the merits know of."""
+        """The value of `book.changes` when the cached merits were computed."""
 
     @property
     def choice(self) -> str:
-        """Origin of the best pair that is at hand: the own one, or the best that came."""
+        """The origin of the best pair that this node holds, either its own or a received one."""
         return min(self.node, self._held, key=self.merit)
 
     def merit(self, origin: str) -> Merit:
-        """A candidate's merit by the own book; the same wherever the book is the same."""
+        """Returns a candidate's merit according to this node's vote book."""
         if self._counted != self.book.changes:
             self._merits, self._counted = merits(self.book), self.book.changes
         return self._merits.get(origin, Merit(math.inf, origin, 0))
 
     def may_judge(self, origin: str) -> bool:
-        """Whether a vote for a candidate is due: not for the own one, and once for others."""
+        """Returns whether this node may vote on a candidate: once each, and never on its own."""
         return origin != self.node and self.node not in self.book.scores(origin)
 
     def judged(self, origin: str, score: float) -> float:
@@ -231,62 +231,62 @@ class Voter:
         return score
 
     def votes(self) -> Sequence[Vote]:
-        """All votes of the book, to be told to others."""
+        """Returns all known votes, to be sent to other nodes."""
         return tuple(self.book)
 
     def hear(self, votes: Iterable[tuple[str, str, float]]) -> None:
-        """Records votes from a peer, except those in this node's name and a candidate's for
-        itself."""
+        """Records a peer's votes, except those in this node's name and candidates' self-votes."""
         for origin, judge, score in votes:
             if judge not in (self.node, origin):
                 self.book.add(Vote(origin, judge, score))
 
     def is_better(self, origin: str) -> bool:
-        """Whether a pair that came is better than the best at hand, as far as the book tells."""
+        """Returns whether the known votes rank a received pair above the best one held."""
         merit = self.merit(origin)
         return merit.score < math.inf and merit < self.merit(self.choice)
 
     def keep(self, origin: str) -> None:
-        """Takes a pair that came."""
+        """Records that this node now holds the pair from `origin`."""
         self._held = origin
 
 
 # --------------------------------------------------------------------------------------------------
-# How many rounds a last step takes, found by playing its draw on the overlay beforehand.
+# The number of rounds of a last step is found by simulating its draw on the overlay beforehand.
 #
 # All nodes know the overlay and the seed, so they find the same number without a message. Bounds
 # by diameter and degree hold for every overlay, and are far too large for most.
 #
-# Shape letters: N nodes, K things that spread or are averaged.
+# Shape letters: N nodes, K items that spread or are averaged.
 
 TRIALS_MAX = 32
 TRIALS_MIN = 3
 AVERAGING_TRIALS = 8
-"""At most for averages, which come about by many small steps and vary little."""
+"""The maximum number of trials for averaging, whose many small steps vary little."""
 
 NODE_ROUNDS = 200_000
-"""Nodes times rounds that are played before the trials end, beyond the first `TRIALS_MIN`: some
-seconds. Those are played however long they take: minutes on a star of 1,000, where each is 2,000
-rounds of 15 to 25 ms."""
+"""The budget of nodes times rounds, some seconds of work, after which no new trial starts. The
+first `TRIALS_MIN` trials always run. On a star of 1,000 nodes they take minutes, because each has
+2,000 rounds of 15 to 25 ms."""
 
 COLUMNS = 64
-"""K: things followed at once."""
+"""K, the number of items that one trial tracks at once."""
 
 MARGIN = 1.5
-"""Rounds beyond those of the slowest trial: the real one may be slower than all of them."""
+"""The safety factor on the slowest trial's rounds, because the real run may be slower still."""
 
 ROUNDS_MAX = 2000
-"""Where a star of thousands would take days; the step then ends without having come so far."""
+"""The maximum number of rounds. A star of thousands of nodes would need days, so its last step ends
+unfinished."""
 
 AVERAGING_FACTOR = 1000.0
-"""What the consensus distance is divided by when averaging ends."""
+"""Averaging ends when the consensus distance has shrunk by this factor."""
 
 
 def spreading_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator) -> int:
-    """Rounds in which what any node knows reaches all that a path leads to.
+    """Returns the number of rounds in which a message from any node reaches all connected nodes.
 
-    The slowest of `TRIALS_MIN` to `TRIALS_MAX` trials that follow up to `COLUMNS` things each, and
-    half as many again, at most `ROUNDS_MAX`.
+    The result is `MARGIN` times the slowest of `TRIALS_MIN` to `TRIALS_MAX` trials, and at most
+    `ROUNDS_MAX`. Each trial tracks up to `COLUMNS` messages.
     """
     nodes = len(neighbors)
     pieces_N = _pieces(neighbors)
@@ -309,11 +309,11 @@ def spreading_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator)
 
 
 def averaging_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator) -> int:
-    """Rounds of averaging that divide the consensus distance by `AVERAGING_FACTOR`.
+    """Returns the number of rounds that shrink the consensus distance by `AVERAGING_FACTOR`.
 
-    The slowest of some trials with normal vectors, at most `ROUNDS_MAX`. For a draw of doubly
-    stochastic matrices the spectral gap would tell as much; a push's do not keep the mean. Nodes
-    that no path joins are not expected to agree.
+    The result is the slowest of several trials with Gaussian vectors, and at most `ROUNDS_MAX`. The
+    spectral gap would suffice for doubly stochastic matrices, but pushes do not preserve the mean.
+    Disconnected nodes are not expected to agree.
     """
     nodes = len(neighbors)
     pieces_N = _pieces(neighbors)
@@ -332,7 +332,7 @@ def averaging_rounds(draw: Draw, neighbors: Neighbors, rng: np.random.Generator)
 
 
 def _slowest(play: Callable[[], int], nodes: int, most: int) -> int:
-    """The most rounds of several trials, fewer of them where they take long."""
+    """Returns the largest round count of several trials. It runs fewer trials if they are long."""
     taken: list[int] = []
     while len(taken) < TRIALS_MIN or (len(taken) < most and sum(taken) * nodes < NODE_ROUNDS):
         taken.append(play())
@@ -340,7 +340,7 @@ def _slowest(play: Callable[[], int], nodes: int, most: int) -> int:
 
 
 def _pieces(neighbors: Neighbors) -> np.ndarray:
-    """For each node, which connected piece of the overlay it is in."""
+    """Returns the index of each node's connected component."""
     from scipy.sparse.csgraph import connected_components
 
     rows, columns = _pairs(neighbors)
@@ -350,14 +350,14 @@ def _pieces(neighbors: Neighbors) -> np.ndarray:
 
 
 def _pairs(arrivals: Arrivals) -> tuple[np.ndarray, np.ndarray]:
-    """Receivers and senders, one of each for every arrival."""
+    """Returns the receiver and the sender of every arrival, as two arrays."""
     receivers = np.repeat(np.arange(len(arrivals)), [len(sources) for sources in arrivals])
     sources = np.array([source for sources in arrivals for source in sources], dtype=np.int64)
     return receivers, sources
 
 
 def _distance(values_NK: np.ndarray, pieces_N: np.ndarray) -> float:
-    """How far the nodes are from the mean of their piece, over all of them."""
+    """Returns the norm of all nodes' deviations from the mean of their connected component."""
     sums = np.zeros((pieces_N.max() + 1, values_NK.shape[1]))
     np.add.at(sums, pieces_N, values_NK)
     means = sums / np.bincount(pieces_N)[:, None]

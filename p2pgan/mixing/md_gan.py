@@ -1,4 +1,4 @@
-"""MD-GAN's rules: which batches a discriminator gets, and where it is.
+"""Implements MD-GAN's rules: which batches a discriminator gets, and which worker hosts it.
 
 Discriminators are numbered from 0 (*slots*); `places` says which worker has each.
 """
@@ -9,15 +9,15 @@ from collections.abc import Sequence
 import numpy as np
 
 Places = dict[int, str]
-"""For each slot the worker that has its discriminator; one that is lost is left out."""
+"""The worker that hosts each slot's discriminator. Lost discriminators are left out."""
 
 
 def batch_count(setting: int | str, discriminators: int, logarithm: str = "binary") -> int:
-    """k: how many batches are generated in an iteration.
+    """Returns k, the number of batches generated per iteration.
 
     Args:
         setting: a number, or `log` for `max(1, floor(log n))` (thesis, section 5.2.2).
-        discriminators: n.
+        discriminators: n, the number of discriminators.
         logarithm: `binary` (thesis, section 4.1.1) or `natural`.
     """
     log = math.log2 if logarithm == "binary" else math.log
@@ -25,18 +25,18 @@ def batch_count(setting: int | str, discriminators: int, logarithm: str = "binar
 
 
 def batches_of(slot: int, batches: int) -> tuple[int, int]:
-    """The batches, from 0, that a discriminator judges (`g`) and learns from (`d`).
+    """Returns the indices of the batches that a discriminator judges (`g`) and learns from (`d`).
 
     Thesis, section 5.2.2: `X_j^(g) = X^((j mod k) + 1)`, `X_j^(d) = X^(((j + 1) mod k) + 1)`, with
-    `j` from 1. They are two unless there is only one.
+    `j` from 1. The returned indices count from 0, and differ unless there is only one batch.
     """
     return (slot + 1) % batches, (slot + 2) % batches
 
 
 def first_places(workers: Sequence[str], discriminators: int, rng: np.random.Generator) -> Places:
-    """Discriminators on random workers (thesis, section 5.2.1); one on each if there are as many.
+    """Places the discriminators on random workers, at most one each (thesis, section 5.2.1).
 
-    Slots follow the order of the workers, so that where there are as many, slot `i` begins at
+    Slots follow the order of the workers. With one discriminator per worker, slot `i` starts at
     worker `i`.
     """
     chosen = sorted(rng.choice(len(workers), discriminators, replace=False).tolist())
@@ -44,17 +44,16 @@ def first_places(workers: Sequence[str], discriminators: int, rng: np.random.Gen
 
 
 def moved(places: Places, workers: Sequence[str], rng: np.random.Generator) -> Places:
-    """Where the discriminators go: every one to another random worker, no two to the same.
+    """Returns new places: each discriminator moves to another random worker, at most one each.
 
-    With as many workers as discriminators it is a permutation, with more the idle ones get their
-    turn. Where a lone worker has nowhere to send its discriminator, it stays. The coordinator
-    draws: workers that each choose for themselves, as the thesis has it (algorithm 3), could choose
-    the same.
+    With as many workers as discriminators this is a permutation; with more, idle workers get a
+    turn. A lone worker keeps its discriminator. The coordinator makes the draw, because workers
+    that choose independently, as in the thesis (algorithm 3), could pick the same target.
 
     Args:
-        places: where they are, all of them among `workers`.
-        workers: those that are up, in the run's order.
-        rng: of the coordinator's moves.
+        places: the current places, all of them among `workers`.
+        workers: the live workers, in the run's order.
+        rng: the coordinator's random stream for moves.
     """
     if len(workers) == 1:
         return dict(places)
@@ -68,17 +67,18 @@ def moved(places: Places, workers: Sequence[str], rng: np.random.Generator) -> P
 def replacement(
     slot: int, places: Places, workers: Sequence[str], kinds: int, rng: np.random.Generator
 ) -> tuple[int | None, str] | None:
-    """How a lost discriminator is made again: the slot that is copied, and an idle worker.
+    """Returns the slot to copy and an idle worker, to replace a lost discriminator.
 
-    Thesis, section 5.2.1: the copy of a discriminator is as far as the others. Of those of the same
-    architecture one is drawn; if there is none, the slot to copy is `None`, and it begins anew.
+    A copy is as well trained as the other discriminators (thesis, section 5.2.1). The source is
+    drawn among those of the same architecture. If there is none, the slot to copy is `None` and the
+    discriminator starts from scratch.
 
     Args:
-        slot: of the lost one.
-        places: where the others are.
-        workers: those that are up, in the run's order.
-        kinds: number of architectures, which are dealt to slots in turn.
-        rng: of the coordinator's moves.
+        slot: the slot of the lost discriminator.
+        places: the places of the other discriminators.
+        workers: the live workers, in the run's order.
+        kinds: the number of architectures, which are assigned to slots in turn.
+        rng: the coordinator's random stream for moves.
     Returns:
         `None` if no worker is idle.
     """

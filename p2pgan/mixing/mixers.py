@@ -1,8 +1,8 @@
-"""How a gossiping node mixes in its neighbors' vectors, some of which may be forged.
+"""Merges neighbors' vectors, some of which may be forged, into a gossiping node's vector.
 
-A `Mixer` belongs to one network of one node, in the simulator as in a daemon. The plain one is
-`rules.merge`. ClippedGossip is that with other weights, so that no neighbor moves a node much
-further than its own training does.
+A `Mixer` belongs to one network of one node, both in the simulator and in a daemon. The plain mixer
+calls `averaging.merge`. ClippedGossip does so with reduced weights, so that no neighbor moves a
+node much further than its own training does.
 
 Shape letters: K vectors, P values of each.
 """
@@ -19,11 +19,11 @@ from p2pgan.mixing.averaging import Incoming, merge, shares
 from p2pgan.types import Net
 
 USUAL_REACH: Final = 2.0
-"""K of `clipped-gossip`, if it is not given. A single arrival, which has half the weight, then
-moves a node as far as its own training, and no further."""
+"""The default K of `clipped-gossip`. A single arrival, which has half the weight, then moves a node
+at most as far as its own training did."""
 
 ROWS_MIN: Final = 3
-"""Of two vectors, the own one and another, no rule can tell which is the lie."""
+"""The fewest vectors that a robust rule needs: with two, it cannot tell which one is forged."""
 
 
 MeritFunction = Callable[[Tensor], float]
@@ -31,21 +31,21 @@ MeritFunction = Callable[[Tensor], float]
 
 
 class Mixer(Protocol):
-    """Takes arrivals into one network of one node."""
+    """Merges received vectors into one network of one node."""
 
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """Changes the node's vector in place, as `rules.merge`; the share of each arrival."""
+        """Merges arrivals in place, like `averaging.merge`, and returns the share of each."""
 
     def begin(self, own_P: Tensor) -> None:
         """Restarts from a vector that the node was given."""
 
     def memory(self) -> Tensor | None:
-        """The mixer's state for a checkpoint, if it has any."""
+        """Returns the mixer's state for a checkpoint, or `None` if it has none."""
 
     def recall(self, memory: Tensor) -> None:
-        """Restores a `memory`."""
+        """Restores the state that `memory` returned."""
 
 
 class Forgetful:
@@ -64,7 +64,7 @@ class Forgetful:
 
 
 class Trusting(Forgetful):
-    """The plain weighted mean."""
+    """A mixer that takes the plain weighted mean, without any defense against attackers."""
 
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
@@ -73,13 +73,13 @@ class Trusting(Forgetful):
 
 
 class ClippedGossip:
-    """`x <- x + Σ w_k clip(x_k - x, τ)`, where `clip(v, τ) = v min(1, τ / ‖v‖)`.
+    """Mixes by `x <- x + Σ w_k clip(x_k - x, τ)`, where `clip(v, τ) = v min(1, τ / ‖v‖)`.
 
     Source: He, Karimireddy and Jaggi, *Byzantine-robust decentralized learning via ClippedGossip*,
     2022, algorithm 1. Their τ follows from the distances of honest neighbors, which a node cannot
-    know. Ours is K times as far as the node has moved by itself since it last mixed. Adam bounds
-    that, regardless of what others send; a statistic of past distances would grow with those that
-    liars cause.
+    know. Ours is K times the distance that the node's own training has moved it since it last
+    mixed. Adam bounds that distance whatever others send, whereas attackers could inflate a
+    statistic of past distances.
     """
 
     STATE = ("_from_P", "radius")
@@ -90,22 +90,22 @@ class ClippedGossip:
         """The vector as it was after the last mixing."""
         self._reach = reach
         self.radius = 0.0
-        """τ of the last mixing."""
+        """The clipping radius τ of the last mixing."""
 
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """An arrival that is not finite gets no share."""
+        """Merges the clipped arrivals and returns their shares; 0 for one that is not finite."""
         moved = distance(own_P, self._from_P)
         if moved > 0:  # the last step has no training, and keeps the radius
             self.radius = self._reach * moved
-        weights = shares(own_weight, [came.weight for came in incoming])[1:].tolist()
+        weights = shares(own_weight, [arrival.weight for arrival in incoming])[1:].tolist()
         clipped = [
-            weight * _within(self.radius, distance(came.vector_P, own_P))
-            for weight, came in zip(weights, incoming, strict=True)
+            weight * _within(self.radius, distance(arrival.vector_P, own_P))
+            for weight, arrival in zip(weights, incoming, strict=True)
         ]
         heard = zip(incoming, clipped, strict=True)
-        means = [Incoming(came.vector_P, share) for came, share in heard if share]
+        means = [Incoming(arrival.vector_P, share) for arrival, share in heard if share]
         merge(own_P, means, 1 - sum(clipped))
         self.begin(own_P)
         return clipped
@@ -114,7 +114,7 @@ class ClippedGossip:
         self._from_P.copy_(own_P)
 
     def memory(self) -> Tensor:
-        """As `Mixer`: the vector after the last mixing, and τ."""
+        """Returns the state for a checkpoint: the vector after the last mixing, followed by τ."""
         return torch.cat([self._from_P, self._from_P.new_tensor([self.radius])])
 
     def recall(self, memory: Tensor) -> None:
@@ -125,7 +125,7 @@ class ClippedGossip:
 class Choosing(Forgetful):
     """Applies a robust aggregator to the node's vector and the arrivals.
 
-    Where fewer have come than it takes to tell a lie, the node keeps its own.
+    If too few vectors have arrived to detect a forged one, the node keeps its own.
     """
 
     def __init__(self, rule: "optional.robust.Aggregator") -> None:
@@ -134,11 +134,11 @@ class Choosing(Forgetful):
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """As `Mixer`; the shares are those that the rule is given."""
+        """Aggregates in place, and returns the arrivals' weights as they were given to the rule."""
         if len(incoming) + 1 < rows_min(self._rule):
             return [0.0] * len(incoming)
-        weights_K = shares(own_weight, [came.weight for came in incoming])
-        vectors_KP = torch.stack([own_P, *(came.vector_P for came in incoming)])
+        weights_K = shares(own_weight, [arrival.weight for arrival in incoming])
+        vectors_KP = torch.stack([own_P, *(arrival.vector_P for arrival in incoming)])
         own_P.copy_(
             optional.robust.aggregate(self._rule, vectors_KP, torch.from_numpy(weights_K), own_P)
         )
@@ -147,7 +147,7 @@ class Choosing(Forgetful):
 
 
 class ScoreGate:
-    """Passes on to another mixer only arrivals that score nearly as well as the node's vector.
+    """Filters out arrivals that score much worse than the node's own vector, and mixes the rest.
 
     Source: the second stage of UBAR (Guo et al., *Byzantine-resilient decentralized stochastic
     gradient descent*, 2021), which compares losses on a batch of the node, and keeps none that is
@@ -164,35 +164,35 @@ class ScoreGate:
     def __call__(
         self, own_P: Tensor, incoming: Sequence[Incoming], own_weight: float = 1.0
     ) -> list[float]:
-        """A rejected arrival gets no share."""
+        """Mixes the arrivals that pass the gate, and returns all shares; 0 for rejected ones."""
         least = self._merit(own_P) / self._worse if incoming else 0.0
-        passes = [self._merit(came.vector_P) >= least for came in incoming]
-        heard = [came for came, is_heard in zip(incoming, passes, strict=True) if is_heard]
+        passes = [self._merit(arrival.vector_P) >= least for arrival in incoming]
+        heard = [arrival for arrival, is_heard in zip(incoming, passes, strict=True) if is_heard]
         shares_of = iter(self._mixes(own_P, heard, own_weight))
         return [next(shares_of) if is_heard else 0.0 for is_heard in passes]
 
 
 def rows_min(rule: "optional.robust.Aggregator") -> int:
-    """Fewest vectors, the own one among them, that a rule makes something of in gossip."""
+    """Returns the fewest vectors, including the node's own, that a rule needs in gossip."""
     return (
         rule.rows_min if isinstance(rule, optional.robust.OwnRule) else max(rule.rows_min, ROWS_MIN)
     )
 
 
 def distance(one_P: Tensor, other_P: Tensor) -> float:
-    """`‖x - y‖`; squares of what a liar may send have no room in float32."""
+    """Returns `‖x - y‖` in float64, because the squares of forged values may overflow float32."""
     return float(torch.linalg.vector_norm(one_P - other_P, dtype=torch.float64))
 
 
 def _within(radius: float, away: float) -> float:
-    """`min(1, τ / d)`; 0 where `d` is no number."""
+    """Returns the clipping factor `min(1, radius / away)`, or 0 if `away` is not finite."""
     if away <= radius:
         return 1.0
     return radius / away if away < float("inf") else 0.0
 
 
 def mixer(config: RobustConfig, net: Net, start_P: Tensor, merit: MeritFunction) -> Mixer:
-    """The mixer of one network of a node; `merit` is called only with a score gate."""
+    """Builds the mixer for one network of a node. Only a score gate calls `merit`."""
     key, text = config.rule(net)
     rule = rule_text(text, key)
     mixes: Mixer

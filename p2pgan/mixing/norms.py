@@ -1,20 +1,19 @@
-"""How large a vector that comes may be: its norm, against a running median of those before it.
+"""Rejects incoming vectors whose norm is far above a running median of earlier ones.
 
-A network that is scaled up by a thousand has the right size, the right digest and finite numbers,
-and a mean with it is worth nothing. So every part of a vector, such as the weights of one layer, is
-held against what such parts usually measure at this node.
+A network that is scaled up by a thousand has the right size, the right digest and finite values,
+but averaging with it ruins the receiver. So the norm of each segment of a vector, such as one
+layer's weights, is compared with that segment's usual norm at this node.
 
-The usual is a running median, found as by Robbins and Monro (*A stochastic approximation method*,
-1951) on a logarithmic scale: after each round it moves towards the median of what has come in it,
-of each sender the latest, by a step of `1 / (2 (k + 10))` at most, the k-th. It begins with the
-receiver's own networks, and never falls below that. So a neighbor cannot make the bound narrow for
-others; and a node's only sender can raise the usual tenfold in a thousand rounds, and no
-faster by sending more. Norms of honest networks grow more slowly than that: at most about as the
-square root of the steps, which is how far a random walk gets.
+The usual norm is a running median, estimated on a logarithmic scale as by Robbins and Monro (*A
+stochastic approximation method*, 1951). After each round it moves toward the median of the senders'
+latest vectors; the k-th step is at most `1 / (2 (k + 10))`. It starts at the norm of the receiver's
+own networks and never falls below that, so a neighbor cannot tighten the bound for others. A node's
+only sender can raise it at most tenfold in a thousand rounds, however much it sends. Honest norms
+grow more slowly: at most with about the square root of the steps, like a random walk.
 
-A receiver that is new, slow or started again has not followed that growth, and its first gradients
-may be ten thousand times smaller than later ones. So the usual counts as no less than what honest
-training explains at the age of the vector (`Segment.drift`, `Segment.trained`).
+A new, slow or restarted receiver has not followed that growth, and its first gradients may be ten
+thousand times smaller than later ones. So the usual norm is raised to at least the norm that honest
+training can reach at the vector's age (`Segment.drift`, `Segment.trained`).
 """
 
 import math
@@ -25,51 +24,53 @@ from typing import Final, NamedTuple
 import numpy as np
 
 FIRST_STEPS: Final = 10
-"""Steps begin as if there had been so many."""
+"""The initial step count of the running median, which keeps its first steps small."""
 
 YOUNG_ROUNDS: Final = 3
-"""Up to this age, what has come first is recent enough to be the only measure."""
+"""The age in rounds up to which `Segment.trained` is ignored, because early norms still apply."""
 
 FLOAT32_MAX: Final = float(np.finfo(np.float32).max)
 
 
 class Segment(NamedTuple):
-    """A piece of a vector that has one norm."""
+    """A contiguous part of a vector whose norm is checked separately."""
 
     values: int
-    """How many numbers it has."""
+    """The number of values in the segment."""
     norm: float = 0.0
-    """Its initial norm; 0: unknown, and learned from the first arrivals."""
+    """The initial norm. If it is 0, the norm is learned from the first arrivals."""
     is_squared: bool = False
-    """Whether it holds squares, as Adam's second moments are of gradients: the root of their sum is
-    looked at."""
+    """Whether the values are squares, like Adam's second moments. The norm is then the square root
+    of their sum."""
     varies: bool = False
-    """Whether it is of gradients, or of what discriminators say: these differ so much in honest
-    runs (17 times the first was seen) that the square of the factor is let through."""
+    """Whether the segment holds gradients or discriminator feedback. These vary so much in honest
+    runs (up to 17 times the first norm was seen) that the allowed factor is squared."""
     drift: float = 0.0
-    """How far a round of training moves it; r rounds move it `sqrt(r)` times as far."""
+    """The distance that one round of training moves the segment; r rounds move it `sqrt(r)` times
+    as far."""
     trained: float = 0.0
-    """What it may usually measure in a run that is under way, however small the first were."""
+    """The norm that counts as usual once a run is under way, however small the first ones were."""
 
 
 class UsualNorms:
-    """What the parts of vectors of one kind measure at one node.
+    """Tracks the usual norm of each segment, for one kind of vector at one node.
 
     Args:
-        parts: of such a vector, in order.
-        factor: how many times the usual is let through.
+        parts: the segments of such a vector, in order.
+        factor: the largest accepted multiple of the usual norm.
     """
 
     __slots__ = ("_age", "_factor", "_latest", "_least_K", "_parts", "_round", "_steps", "_usual_K")
 
     def __init__(self, parts: Sequence[Segment], factor: float) -> None:
         self._parts, self._factor = tuple(parts), factor
-        # Lists, since a vector has too few parts for arrays to pay.
+        # Lists are faster than arrays for so few segments.
         self._least_K = [float(part.norm) for part in parts]
         self._usual_K = self._least_K.copy()
         self._round, self._steps = 0, FIRST_STEPS
         self._age = 0
-        """Age of the oldest vector so far; slow nodes mix in those of fast ones."""
+        """The highest age of any vector so far. It applies to all, since slow nodes mix with fast
+        ones."""
         self._latest: dict[str, list[float]] = {}
         """Norms of the latest vector of each sender in this round."""
 
@@ -79,13 +80,13 @@ class UsualNorms:
         return tuple(self._usual_K)
 
     def admit(self, sender: str, values_V: np.ndarray, round: int, age: int = 0) -> bool:
-        """Whether a vector is no larger than usual; if so, it counts for what is usual.
+        """Returns whether a vector's norms are acceptable, and if so records them for the median.
 
         Args:
-            sender: who has sent it.
+            sender: the id of the sending node.
             values_V: all its values, float32.
-            round: the receiver's own; it never goes back.
-            age: rounds of training behind the vector.
+            round: the receiver's round, which never decreases.
+            age: the number of rounds that the vector has been trained for.
         """
         if round > self._round:
             self._round = round
@@ -99,7 +100,7 @@ class UsualNorms:
         return True
 
     def _bound(self, part: Segment, usual: float, age: int) -> float:
-        """The largest norm that a part may have."""
+        """Returns the largest accepted norm of a segment."""
         if not usual > 0:
             return FLOAT32_MAX
         trained = part.trained if age > YOUNG_ROUNDS else 0.0
@@ -107,13 +108,13 @@ class UsualNorms:
         return factor * max(usual, part.drift * math.sqrt(age), trained)
 
     def _follow(self) -> None:
-        """A round is over: the usual moves a step towards what has come in it."""
+        """Moves each usual norm one step toward the median of the round that has just ended."""
         if not self._latest:
             return
         step = math.exp(0.5 / self._steps)
         self._steps += 1
-        for k, came in enumerate(zip(*self._latest.values(), strict=True)):
-            middle = median(came)
+        for k, latest in enumerate(zip(*self._latest.values(), strict=True)):
+            middle = median(latest)
             if self._usual_K[k] == 0:
                 self._least_K[k] = self._usual_K[k] = middle
             usual = self._usual_K[k]
@@ -123,18 +124,17 @@ class UsualNorms:
 
 
 def norms(values_V: np.ndarray, parts: Sequence[Segment]) -> np.ndarray:
-    """The norm of each part of a vector, float64 `(K,)`; infinity where float32 does not hold
-    it."""
+    """Returns the norm of each segment, float64 `(K,)`; infinity if it overflows float32."""
     return np.array(_norms(values_V, parts))
 
 
 def _norms(values_V: np.ndarray, parts: Sequence[Segment]) -> list[float]:
-    found = []
+    lengths = []
     begin = 0
-    with np.errstate(over="ignore"):  # infinity is an answer
+    with np.errstate(over="ignore"):  # infinity is a valid result
         for part in parts:
             piece = values_V[begin : begin + part.values]
             begin += part.values
-            found.append(math.sqrt(np.abs(piece).sum() if part.is_squared else piece.dot(piece)))
+            lengths.append(math.sqrt(np.abs(piece).sum() if part.is_squared else piece.dot(piece)))
     assert begin == len(values_V), "parts of another vector"
-    return found
+    return lengths

@@ -1,4 +1,4 @@
-"""What a user writes to have an exchange algorithm or a robust rule of their own."""
+"""Defines the public types for writing a custom exchange algorithm or robust rule."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
@@ -15,7 +15,7 @@ __all__ = ["Algorithm", "Arrival", "Exchange", "Rule"]
 
 @dataclass(frozen=True, kw_only=True)
 class Exchange:
-    """What one node knows at the end of a round: the first argument of a draw and of a mixer.
+    """A node's view of the run at the end of a round: the first argument of a draw and a mixer.
 
     >>> at = Exchange(node="b", overlay={"a": ("b",), "b": ("a",)}, neighbors=("a",))
     >>> at.nodes, at.round, at.nets
@@ -25,22 +25,22 @@ class Exchange:
     node: str
     """Id of the node."""
     neighbors: tuple[str, ...]
-    """Its neighbors that can be reached now, in the order of `nodes`."""
+    """The node's currently reachable neighbors, in the order of `nodes`."""
     overlay: Mapping[str, tuple[str, ...]] = field(repr=False)
     """The neighbors of every node. Newcomers are added; a node that has left keeps its entry."""
     round: int = 1
     """The node's own round, from 1."""
     rounds: int = 1
-    """Rounds of the whole run."""
+    """The total number of rounds in the run."""
     nets: tuple[Net, ...] = NETS
-    """The networks that are drawn for, or the one that is mixed: `G`, `D`."""
+    """The networks that the draw chooses receivers for, or the one being mixed: `G`, `D`."""
     memory: dict[str, Tensor] = field(default_factory=dict, repr=False)
-    """What a mixer keeps from round to round, for each node and network. It is saved in
-    checkpoints. A draw has none."""
+    """State that a mixer keeps between rounds, per node and network. It is saved in checkpoints. A
+    draw cannot keep state."""
     seed: int = 0
-    """The run's."""
+    """The run's seed."""
     is_mixing: bool = False
-    """Whether a mixer is called, whose random numbers are not those of the draw."""
+    """Whether a mixer is being called. A mixer gets different random numbers than a draw."""
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -49,12 +49,14 @@ class Exchange:
 
     @cached_property
     def rng(self) -> np.random.Generator:
-        """Random numbers of this node, round and networks, the same in every clock."""
+        """A random generator for this node, round and networks, alike in simulations and
+        daemons."""
         return self._stream(self.node)
 
     @cached_property
     def shared_rng(self) -> np.random.Generator:
-        """Random numbers that all nodes have alike in this round, as for a matching."""
+        """A random generator that gives all nodes the same numbers in this round, as for a
+        matching."""
         return self._stream(EVERYONE)
 
     def _stream(self, node: str) -> np.random.Generator:
@@ -68,16 +70,16 @@ class Arrival:
     sender: str
     """Id of the neighbor."""
     vector: Tensor
-    """Parameters, then buffers, flat, in float32. A copy."""
+    """A flat float32 copy of the network: its parameters, then its buffers."""
     round: int = 1
-    """The sender's round when it sent; in lockstep the receiver's too."""
+    """The round in which the sender sent it. In lockstep this is also the receiver's round."""
     weight: float = 0.5
-    """Its share in the mean that `gossip` would make; the node's own vector has the rest."""
+    """The weight that `gossip` would give this arrival. The node's own vector gets the rest."""
 
 
 @dataclass(frozen=True)
 class Algorithm:
-    """A way to exchange networks. What is left out is as in `gossip`.
+    """A custom way to exchange networks. Anything that is not given works as in `gossip`.
 
     >>> def in_turn(at):
     ...     return [at.neighbors[at.round % len(at.neighbors)]]
@@ -89,22 +91,25 @@ class Algorithm:
     """
 
     draw: Callable[[Exchange], Iterable[str]] | None = None
-    """`draw(at)`: ids of the neighbors that a node sends to. Called if it can reach any."""
+    """`draw(at)` returns the ids of the neighbors to send to. It is called if any is reachable."""
     mix: Callable[[Exchange, Tensor, Sequence[Arrival]], Tensor] | None = None
-    """`mix(at, own, arrivals)`: a node's new vector. Called for each network that has arrivals."""
+    """`mix(at, own, arrivals)` returns the node's new vector. It is called for each network that
+    has arrivals."""
     _: KW_ONLY
     apart: bool = False
-    """Whether generator and discriminator have a draw each, as in `gossip-ind`."""
+    """Whether receivers are drawn separately for the two networks, as in `gossip-ind`."""
     exchange_every: int = 20
-    """Iterations of a round, unless the settings have their own."""
+    """The number of iterations per round, unless the run's settings override it."""
     name: str = ""
-    """Label in logs, tables and figures; empty: its name in its file, or that of a function."""
+    """The label in logs, tables and figures. It defaults to the variable's or a function's name."""
 
 
 @dataclass(frozen=True)
 class Rule:
-    """A robust rule: how several vectors become one, for `robust.generator` and
-    `robust.discriminator`. The function alone stands for `Rule(function)`.
+    """A custom robust rule that aggregates several vectors into one.
+
+    Use it as `robust.generator` or `robust.discriminator`. A bare function is short for
+    `Rule(function)`.
 
     >>> import torch
     >>> def medoid(vectors, weights, centre):
@@ -115,12 +120,12 @@ class Rule:
     """
 
     aggregate: Callable[[Tensor, Tensor, Tensor], Tensor]
-    """`aggregate(vectors, weights, centre)`: one vector `(P,)` of K finite ones `(K, P)`. The
-    weights `(K,)` sum to 1. The centre `(P,)` is a gossiping node's own vector, or what a
-    coordinator has sent out; zeros where the vectors are changes or feedback."""
+    """`aggregate(vectors, weights, centre)` combines K finite vectors `(K, P)` into one `(P,)`. The
+    weights `(K,)` sum to 1. `centre` `(P,)` is a gossiping node's own vector, or the one that a
+    coordinator sent out. It is zero if the vectors are changes or feedback."""
     _: KW_ONLY
     vectors_min: int = 2
-    """Fewest vectors that it is called with. Of fewer, a gossiping node keeps its own, and a
-    coordinator takes the geometric median."""
+    """The fewest vectors that the rule is called with. With fewer, a gossiping node keeps its own
+    vector, and a coordinator takes the geometric median."""
     name: str = ""
-    """As in `Algorithm`."""
+    """The label in logs, tables and figures, with the same default as `Algorithm.name`."""

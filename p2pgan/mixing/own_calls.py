@@ -1,4 +1,4 @@
-"""Calls a user's draw, mixer and rule, and checks what they return; the same in every clock.
+"""Calls a user's draw, mixer and rule, and validates their results, in simulations and daemons.
 
 Shape letters: K vectors, P values of each, S a sample of these.
 """
@@ -24,19 +24,19 @@ Adjacency = Mapping[str, tuple[str, ...]]
 """The neighbors of every node, in the order of nodes."""
 
 FITTED_VALUES: Final = 4096
-"""Fewest values of a vector from which a mixer's weights are fitted."""
+"""The minimum number of a vector's values that are sampled to fit a mixer's weights."""
 
 ROUNDING: Final = 1e-6
 """Relative error of a weighted mean in float32: eight times its precision."""
 
 WEIGHT_ERROR: Final = 1e-2
-"""Most that rounding may change a weight that is logged."""
+"""The largest rounding error that a logged weight may have."""
 
 _NO_MEMORY: Final[Any] = MappingProxyType({})
 
 
 class OwnCode(NamedTuple):
-    """A user's algorithm, and `FILE:LINE` of it."""
+    """A user's algorithm and the `FILE:LINE` where it is defined."""
 
     algorithm: Algorithm
     place: str
@@ -44,7 +44,7 @@ class OwnCode(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class OwnExchange:
-    """A user's algorithm in one run."""
+    """Runs a user's algorithm within one run."""
 
     code: OwnCode
     first: Adjacency
@@ -55,7 +55,7 @@ class OwnExchange:
     def targets(
         self, node: str, round_: int, nets: tuple[Net, ...], ready: Collection[str], now: Adjacency
     ) -> list[str]:
-        """The neighbors that a node sends to. A drawn one that cannot be reached is left out.
+        """Returns the neighbors that a node sends to, leaving out drawn ones that are unreachable.
 
         Args:
             node, round_, nets: as in `Exchange`.
@@ -67,31 +67,34 @@ class OwnExchange:
         draw, at = self.code.algorithm.draw, self.at(node, round_, nets, ready, now)
         assert draw is not None
         place, hint = defined_at(draw) or self.code.place, _moment(at)
-        with blamed("a draw that runs", place, hint):
+        with blamed("`draw` to run without an error", place, hint):
             drawn: object = draw(at)
             if isinstance(drawn, Iterable) and not isinstance(drawn, str):
                 drawn = [str(peer) if isinstance(peer, str) else peer for peer in drawn]
         if not isinstance(drawn, list) or not all(isinstance(peer, str) for peer in drawn):
-            expected = f"a list of ids from the draw, such as `{[*at.neighbors[:1]]}` or `[]`"
+            expected = f"`draw` to return a list of ids, such as `{[*at.neighbors[:1]]}` or `[]`"
             raise ConfigError(expected=expected, got=described(drawn), at=place, hint=hint)
         if len({*drawn}) < len(drawn):
-            expected = "each neighbor once at most from the draw"
+            expected = "`draw` to return each neighbor at most once"
             raise ConfigError(expected=expected, got=described(drawn), at=place, hint=hint)
         for peer in sorted({*drawn} - {*ready}):
             if not self._may_be_drawn(at, peer):
-                expected = f"neighbors from the draw, of {described(at.overlay[node])}"
+                expected = (
+                    f"`draw` to return only neighbors of the node, {described(at.overlay[node])}"
+                )
                 raise ConfigError(expected=expected, got=described(peer), at=place, hint=hint)
         return sorted({*drawn} & {*ready}, key=self._order(now))
 
     def _may_be_drawn(self, at: Exchange, peer: str) -> bool:
-        """Links change as members come and go, which is no fault of a draw."""
+        """Returns whether `peer` is a valid choice, given that links change as members come and
+        go."""
         if peer == at.node or peer not in at.overlay:
             return False
         is_newcomer = at.node not in self.first or peer not in self.first
         return is_newcomer or peer in at.overlay[at.node] + self.first[at.node]
 
     def arrivals(self, round_: int, nets: tuple[Net, ...]) -> list[list[int]]:
-        """The draws of all nodes at one instant, as `Arrivals`; raises as `targets`."""
+        """Returns the `Arrivals` of all nodes' draws in one round. It raises like `targets`."""
         heard: dict[str, list[int]] = {node: [] for node in self.first}
         for sender, (node, around) in enumerate(self.first.items()):
             for peer in self.targets(node, round_, nets, around, self.first) if around else ():
@@ -101,7 +104,7 @@ class OwnExchange:
     def at(
         self, node: str, round_: int, nets: tuple[Net, ...], ready: Collection[str], now: Adjacency
     ) -> Exchange:
-        """What the user's functions are told; arguments as for `targets`."""
+        """Builds the `Exchange` passed to the user's functions, from the arguments of `targets`."""
         return Exchange(
             node=node,
             neighbors=tuple(sorted(ready, key=self._order(now))),
@@ -117,10 +120,11 @@ class OwnExchange:
     def mix(
         self, at: Exchange, own_P: Tensor, arrivals: Sequence[Arrival], memory: dict[str, Tensor]
     ) -> list[float]:
-        """Changes one network of a node in place; the arrivals' weights, as `fitted_weights`.
+        """Applies the user's mixer to one network in place, and returns the `fitted_weights`.
 
         Raises:
-            ConfigError: if the mixer raises, returns no such vector, or remembers no tensors.
+            ConfigError: if the mixer raises, returns an invalid vector, or stores anything but
+                tensors in its memory.
         """
         mix = self.code.algorithm.mix
         assert mix is not None
@@ -131,16 +135,17 @@ class OwnExchange:
         )
         copies = [replace(arrival, vector=arrival.vector.clone()) for arrival in arrivals]
         copies.sort(key=lambda arrival: order(arrival.sender))
-        with blamed("a mixer that runs", place, hint):
-            made = mix(replace(at, memory=memory, is_mixing=True), own_P.clone(), copies)
+        with blamed("`mix` to run without an error", place, hint):
+            mixed = mix(replace(at, memory=memory, is_mixing=True), own_P.clone(), copies)
         vectors = [own_P, *(arrival.vector for arrival in arrivals)]
-        made_P = checked_vector(made, vectors, "mixer", place, hint)
+        mixed_P = checked_vector(mixed, vectors, "mixer", place, hint)
         for name, kept in memory.items():
             if not _is_saveable(name, kept):
-                expected, got = "tensors (not bfloat16) by name in `at.memory`", described(kept)
-                raise ConfigError(expected=expected, got=f"{got} under `{name!r}`", at=place)
-        weights = fitted_weights(made_P, vectors)
-        own_P.copy_(made_P)
+                expected = "only tensors (not bfloat16) with string keys in `at.memory`"
+                got = f"{described(kept)} under `{name!r}`"
+                raise ConfigError(expected=expected, got=got, at=place)
+        weights = fitted_weights(mixed_P, vectors)
+        own_P.copy_(mixed_P)
         return weights
 
     def _order(self, now: Adjacency) -> Callable[[str], int]:
@@ -159,13 +164,13 @@ def _is_saveable(name: object, kept: object) -> bool:
 def checked_vector(
     made: object, given: Sequence[Tensor], what: str, place: str, hint: str = ""
 ) -> Tensor:
-    """What a mixer or a rule has made of some vectors, with their type and device.
+    """Validates the result of a mixer or rule, and casts it to the inputs' dtype and device.
 
     Raises:
-        ConfigError: if it has another shape, or is not finite although they are.
+        ConfigError: if the result has the wrong shape, or is not finite although the inputs are.
     """
     if not (isinstance(made, Tensor) and made.is_floating_point() and made.shape == given[0].shape):
-        expected = f"{described(given[0])} from the {what}"
+        expected = f"the {what} to return {described(given[0])}"
         raise ConfigError(expected=expected, got=described(made), at=place, hint=hint)
     made_P = made.detach().to(given[0])
     if not is_finite(made_P) and all(map(is_finite, given)):
@@ -175,18 +180,19 @@ def checked_vector(
 
 
 def is_finite(vector_P: Tensor) -> Tensor:
-    """Whether all values are finite, without a copy: a NaN shows in minimum and maximum."""
+    """Returns whether all values are finite. It checks minimum and maximum, to avoid a copy."""
     return torch.stack(vector_P.aminmax()).isfinite().all()
 
 
 def fitted_weights(made_P: Tensor, vectors: Sequence[Tensor]) -> list[float]:
-    """The `w_k` of `made = x + Σ w_k (x_k - x)`, by least squares, for the log.
+    """Fits the weights `w_k` in `made = x + Σ w_k (x_k - x)` by least squares, for the log.
 
     Args:
-        made_P: what a mixer has returned.
-        vectors: the node's own, x, and then the arrivals.
+        made_P: the vector that a mixer returned.
+        vectors: the node's own vector x, followed by the arrivals.
     Returns:
-        NaN for each, if it is no weighted mean, or if the vectors are too much alike to tell.
+        The weights. All are NaN if the result is not a weighted mean, or if the vectors are too
+        similar to determine them.
     """
     step, count = max(1, len(made_P) // FITTED_VALUES), len(vectors) - 1
     sample = torch.stack([vector_P[::step] for vector_P in (made_P, *vectors)]).cpu().double()
@@ -204,7 +210,7 @@ def fitted_weights(made_P: Tensor, vectors: Sequence[Tensor]) -> list[float]:
 
 
 def described(value: object) -> str:
-    """What a user's function has returned, for an error."""
+    """Describes the return value of a user's function, for an error message."""
     if isinstance(value, Tensor):
         return f"a {str(value.dtype).removeprefix('torch.')} tensor of shape {tuple(value.shape)}"
     return (

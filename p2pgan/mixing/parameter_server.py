@@ -1,4 +1,4 @@
-"""Asynchronous SGD: a server adds each worker's change as it comes, shortened by its staleness.
+"""Implements asynchronous SGD: a server applies each change on arrival, scaled down if stale.
 
 Source: thesis, section 3.2, equations 3.1 to 3.3; n-softsync is from section 2.3.
 
@@ -17,19 +17,20 @@ class ParameterServer:
     def __init__(
         self, model_P: Tensor, trained: int, rule: str, buffer: int = 1, step_size: float = 1.0
     ) -> None:
-        """A server that has made no step.
+        """Creates a server that has not taken a step yet.
 
         Args:
-            model_P: changed in place.
-            trained: T.
-            rule: divides a change by nothing (`none`), by the steps since the worker's pull
-                (`delay`), or each value by those of them that changed it (`parameter`, AdaComp).
-            buffer: changes whose mean is one step.
-            step_size: a factor of every step.
+            model_P: the network, which is changed in place.
+            trained: the number of trainable parameters.
+            rule: `none` applies a change in full. `delay` divides it by the number of steps since
+                the worker's pull. `parameter` (AdaComp) divides each value by the number of those
+                steps that changed that value.
+            buffer: the number of changes that are averaged into one step.
+            step_size: the factor applied to every step.
         """
         self.model_P = model_P
         self.sum_T = model_P.new_zeros(trained)
-        """Of the changes that wait for the next step."""
+        """The sum of the changes that are buffered for the next step."""
         self.pushes = 0
         self._rule, self._buffer, self._step_size = rule, buffer, step_size
         self._touched_T = torch.zeros_like(self.sum_T, dtype=torch.int32)
@@ -38,24 +39,25 @@ class ParameterServer:
         """`_touched_T` at each worker's last pull."""
 
     def pull(self, worker: str) -> None:
-        """A worker gets the network as it is now."""
+        """Records that a worker has fetched the current network."""
         if self._rule == "parameter":
             self._pulled[worker] = self._touched_T.clone()
 
     @torch.no_grad()
     def push(self, worker: str, change_P: Tensor, version: int) -> float:
-        """Takes the change of a network that was pulled after `version` pushes.
+        """Applies a worker's change to a network that it pulled after `version` pushes.
 
-        Buffers come as they are; the server's move towards them by less the later they are.
+        Network buffers arrive as values, not as differences. The staler they are, the less the
+        server's buffers move toward them.
 
         Returns:
-            The factor of the change; under `parameter`, its least.
+            The factor applied to the change; with `parameter`, its lower bound.
         """
         trained = len(self.sum_T)
         delay = self.pushes // self._buffer - version // self._buffer
         most = 1 if self._rule == "none" else max(1, delay)
         divisor: Tensor | int = most
-        if self._rule == "parameter":  # the bound counts for a worker that has reconnected
+        if self._rule == "parameter":  # the upper bound matters after a reconnect
             divisor = (self._touched_T - self._pulled.get(worker, 0)).clamp_(1, most)
         self.sum_T += change_P[:trained] / divisor
         self.model_P[trained:].lerp_(change_P[trained:], 1 / (1 + delay))

@@ -1,13 +1,13 @@
-"""Built-in draws that follow from the round alone, so that nodes need not agree on them."""
+"""Defines built-in draws that depend only on the round, so that nodes need no coordination."""
 
 from p2pgan.mixing.own import Exchange
 
 
 def rotation(at: Exchange) -> list[str]:
-    """GossipGraD (Daily et al. 2018): in round t a node sends to the one `2^t` places on.
+    """Returns GossipGraD's receiver (Daily et al. 2018): in round t, the node `2^t` places ahead.
 
-    The exponent starts again after `⌈log2 n⌉` rounds, by when every node's training has reached
-    all. Where that node is no reachable neighbor, the next one after it is taken.
+    The exponent restarts after `⌈log2 n⌉` rounds, when every node's training has reached all
+    others. If that node is not a reachable neighbor, the next one that is takes its place.
     """
     place = {node: index for index, node in enumerate(at.nodes)}
     nodes = len(place)
@@ -16,6 +16,7 @@ def rotation(at: Exchange) -> list[str]:
 
 
 def gathering(at: Exchange) -> list[str]:
-    """BrainTorrent (Roy et al. 2019): one random node a round merges its neighbors' networks."""
+    """Returns BrainTorrent's receiver (Roy et al. 2019): one random node per round, which merges
+    its neighbors' networks."""
     chosen = at.nodes[at.shared_rng.integers(len(at.nodes))]
     return [chosen] if chosen in at.neighbors else []

@@ -1,8 +1,8 @@
-"""Which nodes receive whose vectors at an exchange.
+"""Chooses which nodes receive whose vectors in an exchange.
 
-A draw looks at the overlay's neighbors and a stream of randomness and returns arrivals: for each
-node, the indices of the nodes whose vectors reach it. What a node does with them is the mixing
-rule's matter (`p2pgan.mixing.averaging`).
+A draw takes the overlay's neighbor lists and a random generator, and returns arrivals: for each
+node, the indices of the nodes whose vectors it receives. The mixing rule then merges those vectors
+(`p2pgan.mixing.averaging`).
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -18,10 +18,10 @@ Neighbors = Sequence[Sequence[int]]
 """For each node, the indices of its neighbors."""
 
 Arrivals = Sequence[Sequence[int]]
-"""For each node, the indices of the nodes that it hears from, none twice.
+"""For each node, the indices of the nodes that it receives from, without duplicates.
 
-Where everyone hears from everyone, it is one `range(N)` for all. A node's own vector counts once,
-whether its index is among them, as there, or not, as in all other draws."""
+If all nodes receive from all, they share one `range(N)`. A node's own vector counts once in the
+mean, whether or not its own index is listed."""
 
 T = TypeVar("T")
 
@@ -35,13 +35,13 @@ def push_targets(
     probability: float = 1.0,
     taken: Collection[T] = (),
 ) -> list[T]:
-    """The neighbors that one node pushes to: `fanout` distinct ones, uniformly, or all if fewer;
-    none at all but for that probability.
+    """Returns `fanout` distinct, uniformly drawn neighbors to push to, or all if there are fewer.
 
-    Those in `taken` get the node's other network in this round, and are drawn only where the rest
-    are too few (thesis, section 4.2.1 iv).
+    The result is empty with probability `1 - probability`. Neighbors in `taken` already get the
+    node's other network in this round, so they are drawn only if the rest are too few (thesis,
+    section 4.2.1 iv).
 
-    Daemons call this each for itself; the simulator calls it for every node.
+    Each daemon calls this for itself, and the simulator calls it for every node.
     """
     if probability < 1 and rng.random() >= probability:
         return []
@@ -56,8 +56,11 @@ def push_targets(
 
 
 def push(fanout: int, probability: float = 1.0, taken: Arrivals = ()) -> Draw:
-    """Every node pushes to `fanout` random neighbors with that probability, so a node may hear from
-    none or several. `taken` is the draw of the other network, as for `push_targets`."""
+    """Returns a draw in which each node pushes to `fanout` random neighbors with `probability`.
+
+    A node may thus receive from none or several. `taken` holds the arrivals of the other network,
+    whose receivers are avoided as in `push_targets`.
+    """
     served: dict[int, list[int]] = {}
     for receiver, senders in enumerate(taken):
         for sender in senders:
@@ -74,7 +77,7 @@ def push(fanout: int, probability: float = 1.0, taken: Arrivals = ()) -> Draw:
 
 
 def permutation(*, fixed_points: bool, taken: Arrivals = ()) -> Draw:
-    """A random permutation along the overlay's edges: each node sends to one and hears from one.
+    """Returns a draw of random permutations along edges: each node sends and receives one vector.
 
     In the thesis's experiments a node hears from one neighbor or from itself (section 4.1.2); that
     it also sends to exactly one is our reading. On a complete overlay all such permutations are
@@ -82,12 +85,13 @@ def permutation(*, fixed_points: bool, taken: Arrivals = ()) -> Draw:
     taken: close to uniform but not exactly so (an exactly uniform draw means counting perfect
     matchings, which is #P-hard).
 
-    `taken` is the draw of the other network: no node with two neighbors sends both to the same one.
-    Without fixed points an overlay may leave no such choice; then as few nodes as possible do.
+    `taken` holds the arrivals of the other network. A node with two or more neighbors then sends
+    its networks to different ones. Without fixed points that may be impossible, in which case as
+    few nodes as possible send both to the same neighbor.
 
     Raises (from the draw):
-        OverlayError: without fixed points, if the overlay has no such permutation, as a star has
-            none.
+        OverlayError: if fixed points are forbidden and the overlay, such as a star, has no
+            permutation without them.
     """
 
     def draw(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
@@ -96,7 +100,7 @@ def permutation(*, fixed_points: bool, taken: Arrivals = ()) -> Draw:
         former = [sources[0] if sources else node for node, sources in enumerate(taken)]
         if is_complete and (fixed_points or nodes > 1):
             sources = _any_permutation(nodes, rng, fixed_points=fixed_points)
-            # Fixed points differ as well, so that each network's draw by itself is uniform.
+            # Fixed points must differ too, so that each network's draw remains uniform.
             while former and nodes > 2 and np.equal(sources, former).any():
                 sources = _any_permutation(nodes, rng, fixed_points=fixed_points)
         else:
@@ -107,7 +111,7 @@ def permutation(*, fixed_points: bool, taken: Arrivals = ()) -> Draw:
 
 
 def _any_permutation(nodes: int, rng: np.random.Generator, *, fixed_points: bool) -> list[int]:
-    """A uniformly random permutation, or derangement."""
+    """Returns a uniformly random permutation, or a derangement if `fixed_points` is false."""
     own_N = np.arange(nodes)
     while True:
         sources_N = rng.permutation(nodes)
@@ -120,7 +124,10 @@ def _any_permutation(nodes: int, rng: np.random.Generator, *, fixed_points: bool
 def _cheapest_permutation(
     neighbors: Neighbors, rng: np.random.Generator, former: Sequence[int], *, fixed_points: bool
 ) -> list[int]:
-    """The source of each node; `former` has those of the other network, or is empty."""
+    """Returns each node's sender in a minimum-cost matching with random costs.
+
+    `former` holds the senders of the other network, or is empty.
+    """
     from scipy.sparse import coo_array
     from scipy.sparse.csgraph import min_weight_full_bipartite_matching
 
@@ -135,7 +142,7 @@ def _cheapest_permutation(
         has_choice_N = np.array([len(around) > 1 for around in neighbors])
         repeats_E = (np.array(former)[rows_E] == columns_E) & has_choice_N[columns_E]
         is_allowed_E = ~repeats_E | (rows_E == columns_E)
-        # To stay twice costs more, else the second network would travel less than the first.
+        # Repeating a fixed point costs extra, or the second network would be sent less often.
         attempts = [(costs_E + repeats_E) * is_allowed_E, 1.0 + repeats_E]
     for attempt_E in attempts:
         graph = coo_array((attempt_E, (rows_E, columns_E)), size).tocsr()
@@ -143,18 +150,17 @@ def _cheapest_permutation(
         with suppress(ValueError):  # there is no permutation along these edges
             return [int(source) for source in min_weight_full_bipartite_matching(graph)[1]]
     raise OverlayError(
-        expected="an overlay in which every node can hear from another at once",
-        got="one without a permutation free of fixed points",
+        message="on this overlay, no permutation gives every node a different neighbor as sender",
         at="exchange.fixed_points",
-        hint="leave `exchange.fixed_points` true, or draw by `push`",
+        hint="set `exchange.fixed_points=true` or `exchange.draw=push`",
     )
 
 
 def matching(probability: float) -> Draw:
-    """Pairs of neighbors, each node in one at most: in random order, every node without a partner
-    asks with that probability one neighbor that has none either.
+    """Returns a draw that pairs up neighbors, with each node in at most one pair.
 
-    Daemons pair up in the same way: a node that has answered one request is busy.
+    In random order, each unpaired node asks one unpaired neighbor with `probability`. Daemons pair
+    up in the same way: a node that has accepted one request is busy.
     """
 
     def draw(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
@@ -170,18 +176,18 @@ def matching(probability: float) -> Draw:
 
 
 def everyone(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
-    """Every node hears from all, as when a coordinator sends the mean back."""
+    """Returns arrivals in which every node receives from all, as with a coordinator's mean."""
     del rng
     return [range(len(neighbors))] * len(neighbors)
 
 
 # --------------------------------------------------------------------------------------------------
-# Where discriminators go that change places (`gossip-swap`).
+# Routing of swapped discriminators (`gossip-swap`).
 #
-# A discriminator learns from the shard of the node that holds it, and forgets the others. So it
-# should see each of them as often as the overlay lets it. On a ring a random partner leaves it
-# among the same few nodes for long; one that goes where it has not been for longest travels round
-# and round. The rule needs nothing but the discriminator's own trail, which moves along with it.
+# A discriminator learns the shard of the node that holds it and forgets the others, so it should
+# visit every node as often as the overlay allows. On a ring, random partners keep it among a few
+# nodes for a long time, whereas moving to the least recently visited neighbor takes it around the
+# ring. This rule needs only the discriminator's own trail, which is sent along with it.
 #
 # The more obvious rule, the neighbor that a *node* has not met for longest, sends discriminators
 # back and forth: two rounds of a tournament undo each other.
@@ -191,44 +197,44 @@ def everyone(neighbors: Neighbors, rng: np.random.Generator) -> Arrivals:
 Neighbor = TypeVar("Neighbor")
 
 Trail = Sequence[Neighbor]
-"""Nodes that a discriminator has been at, none twice, the latest last."""
+"""The distinct nodes that a discriminator has visited, the most recent last."""
 
 
 def extended(trail: Trail[Neighbor], node: Neighbor) -> list[Neighbor]:
-    """The trail of a discriminator that has come to a node."""
+    """Returns a discriminator's trail after it has arrived at `node`."""
     return [*(former for former in trail if former != node), node]
 
 
 def stops(
     trail: Trail[Neighbor], around: Sequence[Neighbor], rng: np.random.Generator
 ) -> list[Neighbor]:
-    """Neighbors in the order in which a discriminator would like to go there: where it has never
-    been, in random order, then where it has not been for longest."""
+    """Returns the neighbors in a discriminator's order of preference: unvisited ones first, in
+    random order, and then the least recently visited."""
     shuffled = [around[i] for i in rng.permutation(len(around))]
     when = {node: place for place, node in enumerate(trail)}
     return sorted(shuffled, key=lambda node: when.get(node, -1))
 
 
 class Tours:
-    """All discriminators of a run that swaps at one instant, and who swaps with whom."""
+    """Tracks all discriminators of a lockstep run, and chooses which nodes swap them."""
 
     STATE = ("held", "_trails", "_rounds_alone")
 
     def __init__(self, nodes: int, *, is_random: bool = False) -> None:
         """With `is_random`, discriminators go to any neighbor, not the least recently visited."""
         self.held = list(range(nodes))
-        """For each node the discriminator that it holds, by the node that it began at."""
+        """The discriminator that each node holds, identified by the node where it started."""
         self._trails: list[Trail[int]] = [[node] for node in range(nodes)]
         self._rounds_alone = np.zeros(nodes, dtype=np.int64)
         self._is_random = is_random
 
     def swap(self, neighbors: Neighbors, rng: np.random.Generator) -> list[int]:
-        """One exchange of all nodes, each with one neighbor at most.
+        """Performs one round of swaps, in which each node swaps with at most one neighbor.
 
-        Nodes that were left alone choose first, and then in random order.
+        Nodes that have gone longest without a swap choose first. Ties are broken at random.
 
         Returns:
-            For each node, whose discriminator it has now; its own index, if no neighbor was free.
+            For each node, the index of its swap partner, or its own if no neighbor was free.
         """
         nodes = len(neighbors)
         sources = list(range(nodes))
@@ -250,14 +256,14 @@ class Tours:
 
 
 # --------------------------------------------------------------------------------------------------
-# Whose discriminators judge whose images, where nodes ask each other in every iteration.
+# Assignment of discriminators to images, for nodes that ask for feedback in every iteration.
 
 
 def in_turns(neighbors: Neighbors, count: int, rng: np.random.Generator) -> NDArray[np.int64]:
-    """A random neighbor for every node in each of `count` turns, none asked twice in a turn.
+    """Assigns each node a random neighbor to ask in each of `count` turns.
 
-    So all have the same work, and can do it side by side. No node asks a neighbor twice; one that
-    finds no free neighbor asks itself.
+    No node is asked twice in a turn, so all have equal work and can do it in parallel. No node asks
+    the same neighbor twice. A node that finds no free neighbor asks itself.
 
     Returns:
         For each turn and node the node that it asks, `(T, N)`.
@@ -268,7 +274,7 @@ def in_turns(neighbors: Neighbors, count: int, rng: np.random.Generator) -> NDAr
     costs_NN = np.full((nodes, nodes), np.inf)
     for node, around in enumerate(neighbors):
         costs_NN[node, list(around)] = rng.random(len(around))
-    np.fill_diagonal(costs_NN, nodes)  # more than all others together
+    np.fill_diagonal(costs_NN, nodes)  # asking oneself costs more than all else
     turns = np.empty((count, nodes), dtype=np.int64)
     own_N = np.arange(nodes)
     for turn_N in turns:

@@ -1,7 +1,7 @@
 """Byzantine-robust aggregation of vectors.
 
-An aggregator is a value with one pure function of a stack `(K, P)`. A minority of arbitrary rows
-moves its result by a bounded amount; a plain mean follows a single one anywhere.
+An aggregator is an immutable, pure function of a stack of vectors `(K, P)`. A minority of arbitrary
+rows moves its result by a bounded amount, whereas one row can move a plain mean anywhere.
 
 Shape letters: K vectors, P values of each, C some of these.
 """
@@ -27,39 +27,40 @@ VALUES_AT_ONCE: Final = 400_000
 take twice as long."""
 
 WEISZFELD_STEPS: Final = 4
-"""From the coordinate median on. What is left is then a thousandth of the distance between honest
-vectors, or three where almost half of them lie (normal vectors of 2,000 values)."""
+"""The number of Weiszfeld steps, starting at the coordinate-wise median. The remaining error is a
+thousandth of the distance between honest vectors, or three thousandths if almost half are forged
+(measured on Gaussian vectors of 2,000 values)."""
 
 WEISZFELD_SMOOTHING: Final = 1e-6
-"""ν of Pillutla et al. 2022: shortest distance that counts, so that none is divided by 0."""
+"""The lower bound on distances, which prevents division by 0 (ν in Pillutla et al. 2022)."""
 
 
 class Aggregator(ABC):
-    """A rule that makes one vector of K. All rows have to be finite: see `aggregate`."""
+    """A rule that combines K vectors into one. All must be finite, which `aggregate` ensures."""
 
     @property
     @abstractmethod
     def rows_min(self) -> int:
-        """Fewest rows for which it keeps its promise."""
+        """The fewest vectors for which the rule's robustness guarantee holds."""
 
     @abstractmethod
     def __call__(self, vectors_KP: Tensor, weights_K: Tensor, centre_P: Tensor | None) -> Tensor:
-        """One vector `(P,)`, new.
+        """Returns the aggregate as a new vector `(P,)`.
 
         Args:
             vectors_KP: float32, at least `rows_min` rows, on any device.
-            weights_K: float64, summing to 1, on the same device. Rules that go by rank only do not
-                look at them, since a weight would let one row be several.
-            centre_P: what all were made from, for rules that go by the distance from it; `None`: 0,
-                as for changes and gradients.
+            weights_K: float64, summing to 1, on the same device. Rank-based rules ignore them,
+                because a weight would let one row count as several.
+            centre_P: the vector that all rows started from, for rules that measure distances from
+                it. `None` means 0, as for changes and gradients.
         """
 
 
 @dataclass(frozen=True)
 class Median(Aggregator):
-    """The median of each coordinate; of an even number, the mean of the middle two.
+    """Takes the median of each coordinate; for an even count, the mean of the middle two.
 
-    Source: Yin et al. 2018, definition 1. Without weights.
+    Source: Yin et al. 2018, definition 1. Weights are ignored.
     """
 
     rows_min = 1
@@ -73,11 +74,11 @@ class Median(Aggregator):
 class TrimmedMean(Aggregator):
     """The mean of each coordinate without its F largest and its F smallest values.
 
-    Source: Yin et al. 2018, definition 2, with `β = F / K`. Without weights.
+    Source: Yin et al. 2018, definition 2, with `β = F / K`. Weights are ignored.
     """
 
     liars: int
-    """F."""
+    """F, the number of attackers to tolerate."""
 
     @property
     def rows_min(self) -> int:
@@ -92,15 +93,15 @@ class TrimmedMean(Aggregator):
 class MultiKrum(Aggregator):
     """The weighted mean of the M vectors that lie closest to others.
 
-    A vector's score is the sum of its squared distances to its `K - F - 2` nearest; of equal scores
-    the first rows count. Source: Blanchard et al. 2017, sections 4 and 5. They let M go up to K; we
-    stop at `K - F`, above which a liar is always among the kept.
+    A vector's score is the sum of its squared distances to its `K - F - 2` nearest neighbors; ties
+    go to earlier rows. Source: Blanchard et al. 2017, sections 4 and 5. They allow M up to K. We
+    stop at `K - F`, above which an attacker's vector is always kept.
     """
 
     liars: int
-    """F."""
+    """F, the number of attackers to tolerate."""
     kept: int = 1
-    """M; 1: Krum."""
+    """M, the number of vectors to average. With 1, the rule is plain Krum."""
 
     @property
     def rows_min(self) -> int:
@@ -121,9 +122,9 @@ class MultiKrum(Aggregator):
 class GeometricMedian(Aggregator):
     """The point with the least weighted sum of distances to all vectors.
 
-    Source: Pillutla et al. 2022 (RFA), algorithm 2, the smoothed Weiszfeld algorithm. We begin at
-    the coordinate median and not at the mean, which a large lie carries so far away that no small
-    number of steps comes back.
+    Source: Pillutla et al. 2022 (RFA), algorithm 2, the smoothed Weiszfeld algorithm. We start at
+    the coordinate-wise median, because a large forged vector moves the mean too far to recover in a
+    few steps.
     """
 
     rows_min = 1
@@ -140,15 +141,16 @@ class GeometricMedian(Aggregator):
 
 @dataclass(frozen=True)
 class CentredClipping(Aggregator):
-    """The centre plus the weighted mean of differences from it, none longer than τ.
+    """Adds to the center the weighted mean of the differences from it, each clipped to length τ.
 
-    Source: Karimireddy et al. 2021, equation (CC), one step: `v + Σ w_k (x_k - v) min(1, τ / ‖x_k -
-    v‖)`. Their centre is the last aggregate of momenta. Without a given τ we take the median of the
-    distances, which a minority of liars cannot move beyond those of the others.
+    Source: Karimireddy et al. 2021, equation (CC), one step:
+    `v + Σ w_k (x_k - v) min(1, τ / ‖x_k - v‖)`. Their center is the last aggregate of momenta. If τ
+    is not given we use the median distance, which a minority of attackers cannot push beyond the
+    honest distances.
     """
 
     radius: float | None = None
-    """τ; `None`: the median distance."""
+    """The clipping radius τ; `None` uses the median distance."""
 
     rows_min = 1
 
@@ -157,7 +159,7 @@ class CentredClipping(Aggregator):
             centre_P = vectors_KP.new_zeros(vectors_KP.shape[1])
         distances_K = _distances(vectors_KP, centre_P)
         radius = distances_K.median() if self.radius is None else self.radius
-        # `fmin` ignores the NaN of 0 / 0, so a vector at the centre is not clipped.
+        # `fmin` ignores the NaN of 0 / 0, so a vector at the center is not clipped.
         shares_K = weights_K * torch.fmin(radius / distances_K, torch.ones_like(distances_K))
         moved_P = shares_K.to(vectors_KP) @ vectors_KP
         return moved_P.add_(centre_P, alpha=1 - float(shares_K.sum()))
@@ -165,7 +167,7 @@ class CentredClipping(Aggregator):
 
 @dataclass(frozen=True)
 class OwnRule(Aggregator):
-    """A user's rule, which gets copies; `place` is its `FILE:LINE`."""
+    """Calls a user's rule with copies of the vectors. `place` is the rule's `FILE:LINE`."""
 
     rule: Rule
     place: str
@@ -176,21 +178,21 @@ class OwnRule(Aggregator):
 
     def __call__(self, vectors_KP: Tensor, weights_K: Tensor, centre_P: Tensor | None) -> Tensor:
         centre_P = torch.zeros_like(vectors_KP[0]) if centre_P is None else centre_P
-        with blamed("a rule that runs", self.place):
-            made = self.rule.aggregate(
+        with blamed("the rule to run without an error", self.place):
+            result = self.rule.aggregate(
                 vectors_KP.clone(), weights_K.to(vectors_KP), centre_P.clone()
             )
-        return checked_vector(made, [centre_P], "rule", self.place)
+        return checked_vector(result, [centre_P], "rule", self.place)
 
 
 OWN_RULES = Registry[OwnRule]("the rule", "--set robust.generator=FILE.py:NAME")
 
 
 def aggregator(text: str, key: str) -> Aggregator | None:
-    """The rule that a key's text names, such as `trimmed-mean:2`; `None` for the plain mean.
+    """Returns the aggregator named by `text`, such as `trimmed-mean:2`; `None` for the plain mean.
 
     Raises:
-        ConfigError: if it is none.
+        ConfigError: if `text` names no aggregator. The error is reported at `key`.
     """
     rule = rule_text(text, key)
     if is_own(rule.name):
@@ -210,18 +212,18 @@ def aggregator(text: str, key: str) -> Aggregator | None:
             return GeometricMedian()
         case "centred-clipping", numbers:
             return CentredClipping(*numbers)
-    raise ConfigError(expected="a rule that makes one vector of many", got=f"`{text}`", at=key)
+    raise ConfigError(expected="an aggregation rule, such as `median`", got=f"`{text}`", at=key)
 
 
 def _own_rule(name: str, key: str) -> OwnRule:
-    """Both keys share their rules, and an error names the key that lacks one."""
+    """Looks up a user's rule. If it is not loaded, the error names the configuration `key`."""
     if name in OWN_RULES:
         return OWN_RULES[name]
     return Registry[OwnRule]("the rule", f"--set {key}=FILE.py:NAME")[name]
 
 
 def rule_for(config: RobustConfig, net: Net) -> Aggregator | None:
-    """The rule of one of the two networks; `None`: the plain mean."""
+    """Returns the aggregator configured for one network, or `None` for the plain mean."""
     key, text = config.rule(net)
     return aggregator(text, key)
 
@@ -235,7 +237,7 @@ def check_rows(text: str, key: str, rows: int, what: str) -> None:
             expected=f"at least {rule.rows_min} {what}",
             got=f"`{rows}`",
             at=f"{key}, with `{text}`",
-            hint="bear with fewer liars, or take `geometric-median`, which needs no number",
+            hint="lower the rule's number of attackers, or use `geometric-median`, which needs none",
         )
 
 
@@ -246,16 +248,16 @@ def aggregate(
     weights_K: Tensor | None = None,
     centre_P: Tensor | None = None,
 ) -> Tensor:
-    """Applies a rule to the vectors that have arrived; `(P,)`.
+    """Applies a rule to the received vectors and returns their aggregate `(P,)`.
 
-    Vectors with infinities or NaN are left out. If fewer are left than the rule
-    needs, as when members are lost, the geometric median takes its place: it bears with any
-    minority and needs no number. If none is left, the result is the centre: nothing has moved.
+    Vectors with infinities or NaN are dropped. If too few remain for the rule, as when members are
+    lost, the geometric median is used, which tolerates any minority of attackers. If none remains,
+    the center is returned.
 
     Args:
-        rule: as `aggregator` tells.
+        rule: a result of `aggregator`.
         vectors_KP: float32, at least one row.
-        weights_K: of any scale; `None`: all the same.
+        weights_K: weights of any scale; `None` for equal weights.
         centre_P: as in `Aggregator`.
     """
     if weights_K is None:
@@ -272,12 +274,12 @@ def aggregate(
 
 
 def _weighted(vectors_KP: Tensor, weights_K: Tensor) -> Tensor:
-    """The weighted mean, for float64 weights of any scale."""
+    """Returns the weighted mean, for float64 weights of any scale."""
     return (weights_K / weights_K.sum()).to(vectors_KP) @ vectors_KP
 
 
 def _distances(vectors_KP: Tensor, point_P: Tensor) -> Tensor:
-    """`‖x_k - p‖`, float64 `(K,)`; infinite from about 1e19 on, where squares leave float32."""
+    """Returns `‖x_k - p‖`, float64 `(K,)`. From about 1e19 on, float32 overflows to infinity."""
     squares_K = torch.zeros(len(vectors_KP), dtype=torch.float64, device=vectors_KP.device)
     for part_KC, point_C in zip(_parts(vectors_KP), _parts(vectors_KP, point_P), strict=True):
         squares_K += torch.linalg.vector_norm(part_KC - point_C, dim=1).double().square()
@@ -285,51 +287,53 @@ def _distances(vectors_KP: Tensor, point_P: Tensor) -> Tensor:
 
 
 def _distances_between(vectors_KP: Tensor) -> Tensor:
-    """`‖x_i - x_j‖`, float64 `(K, K)`; by products it would lose what nearly equal networks differ
-    by."""
+    """Returns all pairwise distances, float64 `(K, K)`.
+
+    It subtracts vectors, because dot products would lose the differences of near-equal networks.
+    """
     count = len(vectors_KP)
-    found_KK = torch.zeros(count, count, dtype=torch.float64, device=vectors_KP.device)
+    upper_KK = torch.zeros(count, count, dtype=torch.float64, device=vectors_KP.device)
     for i in range(count - 1):
-        found_KK[i, i + 1 :] = _distances(vectors_KP[i + 1 :], vectors_KP[i])
-    return found_KK + found_KK.T
+        upper_KK[i, i + 1 :] = _distances(vectors_KP[i + 1 :], vectors_KP[i])
+    return upper_KK + upper_KK.T
 
 
 def _trimmed(vectors_KP: Tensor, cut: int) -> Tensor:
-    """The mean of each coordinate without so many values at either end."""
+    """Returns the mean of each coordinate without its `cut` largest and `cut` smallest values."""
     if not cut:
         return vectors_KP.mean(0)
-    made = []
+    means = []
     for part_KC in _parts(vectors_KP):
         rows = list(part_KC.clone())
         for low, high in _comparisons(len(rows)):
             smaller_C = torch.minimum(rows[low], rows[high])
             torch.maximum(rows[low], rows[high], out=rows[high])
             rows[low] = smaller_C
-        made.append(torch.stack(rows[cut : len(rows) - cut]).mean(0))
-    return torch.cat(made)
+        means.append(torch.stack(rows[cut : len(rows) - cut]).mean(0))
+    return torch.cat(means)
 
 
 def _parts(vectors_KP: Tensor, cut: Tensor | None = None) -> Sequence[Tensor]:
-    """Some columns at a time: of the vectors, or of another tensor with as many."""
+    """Splits the vectors, or the equally wide tensor `cut`, into chunks of columns."""
     size = max(1, VALUES_AT_ONCE // len(vectors_KP))
     return torch.split(vectors_KP if cut is None else cut, size, -1)
 
 
 @cache
 def _comparisons(count: int) -> tuple[tuple[int, int], ...]:
-    """Batcher's odd-even merge sort: pairs of places, to be put in order one after the other.
+    """Returns the index pairs that Batcher's odd-even merge sort compares, in order.
 
     Whole rows are compared at a time, at the speed of memory. `torch.sort` along the rows took five
     times as long on a processor (20 rows of 400,000 values).
     """
-    found, merged = [], 1
+    pairs, merged = [], 1
     while merged < count:
         step = merged
         while step:
             for start in range(step % merged, count - step, 2 * step):
                 for low in range(start, min(start + step, count - step)):
                     if low // (2 * merged) == (low + step) // (2 * merged):
-                        found.append((low, low + step))
+                        pairs.append((low, low + step))
             step //= 2
         merged *= 2
-    return tuple(found)
+    return tuple(pairs)

@@ -15,29 +15,29 @@ from Crypto.Protocol.DH import import_x25519_private_key, import_x25519_public_k
 from p2pgan.errors import RemoteProtocolError
 
 # --------------------------------------------------------------------------------------------------
-# Weighted networks as whole numbers modulo 2³², whose sum is the weighted mean.
+# Fixed-point encoding: weighted networks become integers modulo 2³², whose sum is the mean.
 #
-# Masks cancel to the last bit in whole numbers alone, so what is masked is in fixed point. A
-# worker multiplies its values by its own share in the mean, and bounds them by the same share of
-# the range: shares add up to 1 at most, so that no sum ever leaves the range, however many
-# workers there are.
+# Masks cancel exactly only in integer arithmetic, so values are masked in fixed point. A worker
+# multiplies its values by its weight in the mean, and clips them to the same fraction of the range.
+# The weights add up to at most 1, so the sum never overflows, however many workers there are.
 #
 # Shape letter: P values.
 
 WORD: Final = np.dtype("<u4")
-"""A masked number, as large as the float32 number in whose place it is sent."""
+"""The type of a masked value, which has the same size as the float32 that it replaces."""
 
 MOST: Final = 2**31 - 1
-"""The largest sum, either side of 0."""
+"""The largest absolute value of a sum."""
 
 
 def step(limit: float) -> float:
-    """The value of one unit; each worker's rounding error is at most half of it."""
+    """Returns the value of one fixed-point unit. A worker's rounding error is at most half of
+    it."""
     return limit / (MOST + 1)
 
 
 def _whole(vector_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
-    """The vector's share in the mean in whole steps, float64; NaN stays."""
+    """Returns the weighted vector rounded to fixed-point units, as float64. NaN is preserved."""
     most = np.floor(MOST * weight)
     values_P = np.rint(vector_P.astype(np.float64) * (weight / step(limit)))
     clipped_P: np.ndarray = np.clip(values_P, -most, most, out=values_P)
@@ -45,28 +45,28 @@ def _whole(vector_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
 
 
 def clipped(vector_P: np.ndarray, limit: float) -> int:
-    """How many values are beyond the limit."""
+    """Returns the number of values whose magnitude exceeds `limit`."""
     return int(np.count_nonzero(np.abs(vector_P) > limit))
 
 
 def encode(vector_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
-    """A vector's share in the mean, `(P,)` words.
+    """Returns the weighted vector as `(P,)` fixed-point words.
 
     Args:
         vector_P: float32, finite.
-        weight: in (0, 1]; those of all that are added up must not exceed 1 together.
-        limit: the largest absolute value; what is beyond it is clipped, and never wraps.
+        weight: in (0, 1]. The weights of all summed vectors must add up to at most 1.
+        limit: the largest absolute value. Larger values are clipped, so they never wrap around.
     """
     whole_P: np.ndarray = _whole(vector_P, weight, limit).astype(np.int64).astype(WORD)
     return whole_P
 
 
 def decode(sum_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
-    """The mean, float32 `(P,)`, of what was added up modulo 2³².
+    """Returns the float32 mean `(P,)` from a sum of encoded vectors modulo 2³².
 
     Args:
-        sum_P: words.
-        weight: those of all that were added up, together.
+        sum_P: the summed words.
+        weight: the total weight of the summed vectors.
         limit: as in `encode`.
     """
     mean_P: np.ndarray = (sum_P.view("<i4") * (step(limit) / weight)).astype(np.float32)
@@ -74,9 +74,9 @@ def decode(sum_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
 
 
 def rounded(vector_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
-    """A vector as it counts in a mean in fixed point, float32; NaN stays.
+    """Returns the vector with the rounding and clipping of `encode` applied; float32, NaN kept.
 
-    The mean of such vectors is that of `encode` and `decode`, up to float32's own rounding.
+    Averaging such vectors matches `encode` and `decode`, up to float32 rounding.
     """
     values_P: np.ndarray = (_whole(vector_P, weight, limit) * (step(limit) / weight)).astype(
         np.float32
@@ -85,39 +85,39 @@ def rounded(vector_P: np.ndarray, weight: float, limit: float) -> np.ndarray:
 
 
 # --------------------------------------------------------------------------------------------------
-# Shamir's secret sharing: so many shares tell a secret, and one less tells nothing of it.
+# Shamir's secret sharing: a threshold of shares recovers a secret, and fewer reveal nothing.
 #
-# Source: Shamir 1979, "How to share a secret". A secret is the value at 0 of a random polynomial,
-# and a share its value elsewhere. It is arithmetic, and the only part of cryptography here that
-# no library does for us: those that there are take 40 to 60 ms to put one secret together from 14
-# shares, and 20 workers need 20 of them in every round. Weights that all secrets have in common
-# are computed once here, and a secret takes some microseconds.
+# Source: Shamir 1979, "How to share a secret". A secret is the value of a random polynomial at 0,
+# and a share is its value elsewhere. This is the only cryptography that we implement ourselves:
+# existing libraries take 40 to 60 ms to recover one secret from 14 shares, and 20 workers need 20
+# secrets per round. Here the Lagrange weights are computed once for all secrets, and each secret
+# takes microseconds.
 
 PRIME: Final = 2**128 - 159
-"""The largest below 2¹²⁸."""
+"""The largest prime below 2¹²⁸."""
 
 SECRET_BYTES: Final = 16
 """Size of a secret, and of a share."""
 
 Random = Callable[[int], bytes]
-"""So many random bytes."""
+"""A function that returns the given number of random bytes."""
 
 
 def draw(random: Random) -> int:
-    """A secret: a number below `PRIME`, each as likely as the others."""
+    """Returns a uniformly random secret below `PRIME`."""
     while (number := int.from_bytes(random(SECRET_BYTES))) >= PRIME:
         pass  # once in 2¹²⁰
     return number
 
 
 def split(secret: int, places: Sequence[int], threshold: int, random: Random) -> dict[int, int]:
-    """Each holder's share of a secret.
+    """Splits a secret, and returns each holder's share.
 
     Args:
         secret: below `PRIME`.
-        places: numbers of those who get one, from 1, all different.
-        threshold: how many of them can tell the secret.
-        random: secret source of the polynomial.
+        places: the holders' distinct numbers, counted from 1.
+        threshold: the number of shares needed to recover the secret.
+        random: the secret source of the polynomial's coefficients.
     """
     assert 0 < threshold <= len(places)
     assert 0 not in places, "the secret itself is there"
@@ -132,37 +132,38 @@ def split(secret: int, places: Sequence[int], threshold: int, random: Random) ->
 
 
 def weights(places: Sequence[int]) -> dict[int, int]:
-    """Lagrange's polynomials at 0, for at least a threshold of places."""
-    found = {}
+    """Returns the Lagrange weights at 0 for these holders, who must number at least the
+    threshold."""
+    lagrange = {}
     for place in places:
         above = below = 1
         for other in places:
             if other != place:
                 above = above * other % PRIME
                 below = below * (other - place) % PRIME
-        found[place] = above * pow(below, -1, PRIME) % PRIME
-    return found
+        lagrange[place] = above * pow(below, -1, PRIME) % PRIME
+    return lagrange
 
 
 def join(shares: Mapping[int, int], weights: Mapping[int, int]) -> int:
-    """The secret, from the shares at the places of the `weights`."""
+    """Recovers a secret from the shares of the holders listed in `weights`."""
     return sum(shares[place] * weight for place, weight in weights.items()) % PRIME
 
 
 PRIVATE_BYTES: Final = 32
 PUBLIC_BYTES: Final = 32
 KEY_BYTES: Final = 16
-"""Of AES-128."""
+"""The size of an AES-128 key."""
 
 TAG_BYTES: Final = 16
 """Size of the authentication tag of a sealed message."""
 
 _NONCE: Final = bytes(12)
-"""Every key seals one message, or grows into one mask."""
+"""A fixed nonce is safe, because each key encrypts one message or generates one mask."""
 
 _WORDS_AT_ONCE: Final = 65_536
-"""Words of a mask added at a time: 256 KiB, in the cache. Whole masks of 5.5 MB take several times
-as long, since their memory comes fresh from the system."""
+"""The number of mask words added at a time: 256 KiB, which fit the cache. Whole masks of 5.5 MB
+take several times as long, because their memory is newly allocated each time."""
 
 
 def derive(secret: bytes, purpose: bytes, size: int = KEY_BYTES) -> bytes:
@@ -184,13 +185,13 @@ class KeyPair:
         self.public = bytes(self._private.public_key().export_key(format="raw"))
 
     def agree(self, other: bytes) -> bytes:
-        """The secret shared with the owner of a public key; `RemoteProtocolError` if that is
-        invalid."""
+        """Returns the secret shared with a key's owner; raises `RemoteProtocolError` for a bad
+        key."""
         try:
             key = import_x25519_public_key(other)
             return bytes(key_agreement(static_priv=self._private, static_pub=key, kdf=bytes))
         except ValueError:
-            raise _wrong("a public key") from None
+            raise _wrong("a peer sent an invalid public key") from None
 
 
 def seal(key: bytes, data: bytes) -> bytes:
@@ -200,16 +201,16 @@ def seal(key: bytes, data: bytes) -> bytes:
 
 
 def unseal(key: bytes, sealed: bytes) -> bytes:
-    """Decrypts what `seal` has made.
+    """Verifies and decrypts the output of `seal`.
 
     Raises:
-        RemoteProtocolError: it was sealed with another key, or changed.
+        RemoteProtocolError: if the data was sealed with another key, or was modified.
     """
     data, tag = sealed[:-TAG_BYTES], sealed[-TAG_BYTES:]
     try:
         return AES.new(key, AES.MODE_GCM, nonce=_NONCE).decrypt_and_verify(data, tag)
     except ValueError:
-        raise _wrong("what was sealed for us") from None
+        raise _wrong("cannot decrypt a peer's shares: wrong key or modified data") from None
 
 
 def add_mask(key: bytes, sum_P: np.ndarray, *, sign: int = 1) -> None:
@@ -225,5 +226,5 @@ def add_mask(key: bytes, sum_P: np.ndarray, *, sign: int = 1) -> None:
         change(sum_W, mask_W[: len(sum_W)], out=sum_W)
 
 
-def _wrong(expected: str) -> RemoteProtocolError:
-    return RemoteProtocolError(expected=expected, got="something else", at="masks of a round")
+def _wrong(message: str) -> RemoteProtocolError:
+    return RemoteProtocolError(message=message, at="masks of a round")

@@ -1,26 +1,27 @@
 """Secure aggregation: a coordinator learns the sum of its workers' updates and nothing else.
 
 Source: Bonawitz et al. 2017, "Practical secure aggregation for privacy-preserving machine
-learning", figure 4, against a coordinator that is honest but curious. A worker adds to its words
+learning", figure 4, against an honest but curious coordinator. A worker encodes its update as
+fixed-point integers ("words"), and adds
 
-- a mask for every other worker, which the other takes away, so that they cancel in the sum, and
-- a mask of its own, which the coordinator takes away once it is known who is in the sum.
+- a pairwise mask for every other worker, which that worker subtracts, so that they cancel, and
+- a mask of its own, which the coordinator removes once it knows who is in the sum.
 
-Both grow out of secrets that are shared out among the workers: `least` of them can tell one, fewer
-nothing. Of a worker that is in the sum they tell its own mask, of one that is not those that it has
-in common with others; never both. So an answer that comes late is still masked.
+Both masks derive from secrets that are secret-shared among the workers: `least` shares recover a
+secret, and fewer reveal nothing. For a worker in the sum, the others reveal its own mask. For a
+dropout, they reveal its pairwise masks. They never reveal both, so a late answer stays masked.
 
-There are four steps. Each side speaks in tables of workers' places and bytes:
+There are four steps. Messages are tables that map a worker's number (its place) to bytes:
 
     worker -> coordinator: public keys          coordinator -> worker: those of all (the roster)
     worker -> coordinator: shares, sealed       coordinator -> worker: those that are for it
     worker -> coordinator: masked words         coordinator -> worker: whose have come
     worker -> coordinator: shares of the secrets that are due
 
-Where we deviate: what two workers seal for each other is bound to the whole roster, so that nothing
-opens if it was not the same for both, and to the workers' identities, in place of signatures.
-Secrets are checked when they are put together, so that a wrong share costs a round and not the
-model. `least` follows from the run's settings and not from who is there.
+We deviate from the paper in three ways. Instead of signatures, the shares that two workers encrypt
+for each other are bound to their identities and to the whole roster, so decryption fails if their
+rosters differ. Recovered secrets are verified, so a wrong share costs a round and not the model.
+`least` follows from the run's settings and not from who is present.
 
 Shape letter: P words.
 """
@@ -55,13 +56,13 @@ PLACE_BYTES: Final = 4
 """Size of a worker's number in a table."""
 
 INTRODUCTION_BYTES: Final = 2 * PUBLIC_BYTES + KEY_BYTES
-"""Two public keys, and what the worker's own mask is checked by."""
+"""The size of a worker's two public keys and the commitment to its own mask."""
 
 SEALED_BYTES: Final = 2 * SECRET_BYTES + TAG_BYTES
-"""A share of each of a worker's two secrets."""
+"""The size of an encrypted message with one share of each of a worker's two secrets."""
 
 Table = dict[int, bytes]
-"""Bytes by the place of a worker, from 1 in the run's order; rising."""
+"""Maps a worker's place (its number in the run's order, from 1) to bytes, in ascending order."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,64 +72,69 @@ class SumTerms:
     occasion: bytes
     """Run, round and other context that all parties must agree on."""
     least: int
-    """Fewest workers that a sum may be of, and that can tell a secret."""
+    """The fewest workers that a sum may include, which is also the secret-sharing threshold."""
     most: int
-    """Most workers that are asked for one."""
+    """The largest number of workers that are asked to contribute to a sum."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Identity:
-    """Keys by which workers know each other, of which the coordinator has none of the secret ones.
+    """Keys that authenticate workers to each other. The coordinator never holds the private keys.
 
-    Without them the coordinator has to be believed about whose keys are whose.
+    Without them, workers must trust the coordinator to relay public keys honestly.
     """
 
     secret: bytes = field(repr=False)
-    """Our own, for X25519."""
+    """This worker's private X25519 key."""
     public_of: Callable[[int], bytes]
-    """The public key of the worker at a place; raises `RemoteProtocolError` if it is unknown."""
+    """Returns the public key of the worker at a place, or raises `RemoteProtocolError`."""
 
 
 def least_of(most: int) -> int:
-    """More than two thirds, as in the paper against a coordinator that tells workers different
-    things: with more than half it never learns both secrets of a worker, and with this no update
-    alone (docs/methods/privacy.md)."""
+    """Returns the secret-sharing threshold for `most` workers: more than two thirds of them.
+
+    The paper uses it against a coordinator that lies to workers. With more than half, the
+    coordinator never learns both secrets of a worker; with this, it never learns a single update
+    (docs/methods/privacy.md).
+    """
     return 2 * most // 3 + 1
 
 
 def most_bytes(most: int) -> int:
-    """Size of the largest table, the roster."""
+    """Returns the size of the largest table, which is the roster of `most` workers."""
     return most * (PLACE_BYTES + INTRODUCTION_BYTES)
 
 
 def packed(table: Mapping[int, bytes]) -> bytes:
-    """A table as it travels."""
+    """Serializes a table for sending."""
     return b"".join(place.to_bytes(PLACE_BYTES) + table[place] for place in sorted(table))
 
 
 def unpacked(data: bytes, body_bytes: int) -> Table:
-    """A table that came.
+    """Parses a received table whose entries have `body_bytes` bytes each.
 
     Raises:
-        RemoteProtocolError: it is none of entries of that size.
+        RemoteProtocolError: if the data is not such a table.
     """
     size = PLACE_BYTES + body_bytes
     rows = [data[start : start + size] for start in range(0, len(data), size)]
     table = {int.from_bytes(row[:PLACE_BYTES]): row[PLACE_BYTES:] for row in rows}
     if not data or len(data) % size or packed(table) != data or 0 in table:
-        raise _wrong("a table of workers in rising order", f"{len(data)} bytes")
+        raise _wrong("a table of workers in ascending order", f"{len(data)} malformed bytes")
     return table
 
 
 class Masker:
-    """A worker in one sum. Its methods are called once each, in their order; after an error, or
-    out of turn, it says nothing more, since what it has said could give the rest away.
+    """Performs a worker's side of one secure sum.
+
+    Call each method once, in order. After an error or a call out of order it refuses all further
+    calls, because more answers could expose its update.
 
     Args:
-        place: the worker's.
-        terms: of the sum.
-        random: source of its secrets.
-        identity: by which others know the worker; `None`: all trust the coordinator in this.
+        place: the worker's number.
+        terms: the public parameters of the sum.
+        random: the source of the worker's secrets.
+        identity: keys that authenticate the workers; `None` trusts the coordinator instead.
     """
 
     def __init__(
@@ -145,10 +151,10 @@ class Masker:
         self._agreed: dict[int, bytes] = {}
         """The secret shared with each other worker."""
         self._shares: dict[int, tuple[int, int]] = {}
-        """Of each worker's two secrets, those that are ours to tell."""
+        """This worker's shares of each worker's two secrets."""
 
     def introduce(self) -> bytes:
-        """The worker's public keys, and the commitment to its own mask."""
+        """Returns the worker's public keys and the commitment to its own mask."""
         self._turn(0)
         self._said = 1
         return self._introduction
@@ -158,18 +164,18 @@ class Masker:
         return self._channel.public + self._pairwise.public + _check_of(self._own)
 
     def share(self, roster: bytes) -> bytes:
-        """Shares of our two secrets, sealed for each of the others.
+        """Returns shares of this worker's two secrets, encrypted for each other worker.
 
         Args:
-            roster: introductions of all who take part.
+            roster: the table of all participants' introductions.
         Raises:
-            RemoteProtocolError: we are not in it, others are too few or too many, or we do not
-                know a worker's public key.
+            RemoteProtocolError: if the roster lacks this worker or has too few or too many entries,
+                or if a worker's public key is unknown.
         """
         self._turn(1)
         table, terms = unpacked(roster, INTRODUCTION_BYTES), self._terms
         if table.get(self._place) != self._introduction:
-            raise _wrong("our own keys in the roster", "others")
+            raise _failed("the coordinator's roster lacks this worker's public keys")
         if not terms.least <= len(table) <= terms.most:
             raise _wrong(f"{terms.least} to {terms.most} workers", f"{len(table)}")
         self._roster, self._digest = table, _digest(terms, roster)
@@ -191,7 +197,7 @@ class Masker:
         return packed(sealed)
 
     def _known(self, others: Iterable[int]) -> dict[int, bytes]:
-        """The secret shared with each worker's long-term identity."""
+        """Returns the secret shared with each other worker's long-term key."""
         identity = self._identity
         if identity is None:
             return dict.fromkeys(others, b"")
@@ -199,23 +205,25 @@ class Masker:
         return {other: pair.agree(identity.public_of(other)) for other in others}
 
     def _key(self, sender: int, receiver: int) -> bytes:
-        """What a worker's shares for another are sealed with."""
+        """Returns the key that encrypts the shares from `sender` to `receiver`."""
         other = receiver if sender == self._place else sender
         return derive(self._agreed[other] + self._digest + _places(sender, receiver), b"shares")
 
     def meet(self, sealed: bytes) -> tuple[int, ...]:
-        """Opens the shares that are for us; the places of all whose masks are in the sum.
+        """Decrypts this worker's shares, and returns the places of all whose masks are in the sum.
 
         Raises:
-            RemoteProtocolError: they are too few, or something does not open.
+            RemoteProtocolError: if there are too few shares, or one cannot be decrypted.
         """
         self._turn(2)
-        came = unpacked(sealed, SEALED_BYTES)
-        if not came.keys() <= self._agreed.keys():
-            raise _wrong("shares of others in the roster", "other shares")
-        if len(came) + 1 < self._terms.least:
-            raise _wrong(f"shares of {self._terms.least - 1} others", f"{len(came)}")
-        for other, data in came.items():
+        received = unpacked(sealed, SEALED_BYTES)
+        if not received.keys() <= self._agreed.keys():
+            raise _failed("received shares from a sender that is not another worker in the roster")
+        if len(received) + 1 < self._terms.least:
+            raise _wrong(
+                f"shares from at least {self._terms.least - 1} other workers", f"{len(received)}"
+            )
+        for other, data in received.items():
             shares = unseal(self._key(other, self._place), data)
             seed, own = shares[:SECRET_BYTES], shares[SECRET_BYTES:]
             self._shares[other] = int.from_bytes(seed), int.from_bytes(own)
@@ -223,7 +231,7 @@ class Masker:
         return tuple(sorted(self._shares))
 
     def mask(self, words_P: np.ndarray) -> None:
-        """Masks our words, in place."""
+        """Adds this worker's masks to `words_P` in place."""
         self._turn(3)
         add_mask(derive(_bytes(self._own), b"own mask"), words_P)
         for other in self._shares:
@@ -233,33 +241,38 @@ class Masker:
         self._said = 4
 
     def reveal(self, survivors: bytes) -> bytes:
-        """Our share of one secret of each worker: of its own mask, if its words have come, else of
-        those that it has in common with others.
+        """Returns this worker's share of one secret per worker.
+
+        That is the secret of the own mask for a survivor, and of the pairwise masks for a dropout.
 
         Args:
-            survivors: a table of those whose masked words have come.
+            survivors: a table of the workers whose masked words reached the coordinator.
         Raises:
-            RemoteProtocolError: they are too few, or we are not among them.
+            RemoteProtocolError: if there are too few survivors, or this worker is not one.
         """
         self._turn(4)
-        came = unpacked(survivors, 0)
-        if not {self._place} <= came.keys() <= self._shares.keys():
-            raise _wrong("us, and others that take part", "other workers")
-        if len(came) < self._terms.least:
-            raise _wrong(f"words of {self._terms.least} workers", f"{len(came)}")
-        return packed({v: _bytes(pair[v in came]) for v, pair in self._shares.items()})
+        received = unpacked(survivors, 0)
+        if not {self._place} <= received.keys() <= self._shares.keys():
+            raise _failed("the list of survivors omits this worker or names an unknown one")
+        if len(received) < self._terms.least:
+            raise _wrong(
+                f"masked updates from at least {self._terms.least} workers", f"{len(received)}"
+            )
+        return packed({v: _bytes(pair[v in received]) for v, pair in self._shares.items()})
 
     def _turn(self, said: int) -> None:
         before, self._said = self._said, -1
         if before != said:
-            raise _wrong("the next question about masks", "another")
+            raise _failed("a secure-aggregation request came out of order or after an error")
 
 
 class Unmasker:
-    """The coordinator of one sum. Its methods are called in order, and return the next message for
-    each worker, by place. A worker that misses a step or sends malformed data is dropped.
+    """Performs the coordinator's side of one secure sum.
 
-    All raise `RemoteProtocolError` where no sum comes of it: too few are left.
+    Its methods are called in order, and return the next message for each worker, by place. A worker
+    that misses a step or sends malformed data is dropped.
+
+    Every method raises `RemoteProtocolError` if too few workers are left to complete the sum.
     """
 
     def __init__(self, terms: SumTerms) -> None:
@@ -267,12 +280,12 @@ class Unmasker:
         self._digest = b""
         self._roster: Table = {}
         self.shared: tuple[int, ...] = ()
-        """Whose masks are in the sum."""
+        """The places of the workers whose masks are in the sum."""
         self._came: tuple[int, ...] = ()
-        """Whose words are in the sum."""
+        """The places of the workers whose words are in the sum."""
 
     def introduce(self, introductions: Mapping[int, bytes]) -> dict[int, bytes]:
-        """The roster, for every worker."""
+        """Builds the roster from the workers' introductions, and returns it for each worker."""
         sound = {p: i for p, i in introductions.items() if len(i) == INTRODUCTION_BYTES}
         self._enough(sound)
         self._roster = dict(sorted(sound.items()))
@@ -281,7 +294,7 @@ class Unmasker:
         return dict.fromkeys(self._roster, data)
 
     def relay(self, shares: Mapping[int, bytes]) -> dict[int, bytes]:
-        """For every worker, the shares that the others have sealed for it."""
+        """Returns for each worker the shares that the others have encrypted for it."""
         sealed: dict[int, Table] = {}
         for place, data in shares.items():
             others = self._roster.keys() - {place}
@@ -296,29 +309,29 @@ class Unmasker:
         }
 
     def survive(self, came: Iterable[int]) -> dict[int, bytes]:
-        """The list of workers whose masked words have arrived, for each of them."""
+        """Returns the list of workers whose masked words arrived, addressed to each of them."""
         there = {*came}
         self._came = tuple(place for place in self.shared if place in there)
         self._enough(self._came)
         return dict.fromkeys(self._came, packed(dict.fromkeys(self._came, b"")))
 
     def unmask(self, sum_P: np.ndarray, revealed: Mapping[int, bytes]) -> None:
-        """Takes all masks off the sum of the words that have come, in place.
+        """Removes all masks from the sum of the received words, in place.
 
         Args:
-            sum_P: modulo 2³².
-            revealed: what workers have told.
+            sum_P: the sum of the masked words, modulo 2³².
+            revealed: each worker's result of `Masker.reveal`.
         """
-        told: dict[int, Table] = {}
+        shares: dict[int, Table] = {}
         for place, data in sorted(revealed.items()):
             table = _unpacked_or_none(data, SECRET_BYTES)
             if table is not None and tuple(table) == self.shared and place in self._came:
-                told[place] = table
-        self._enough(told)
-        places = list(told)[: self._terms.least]
+                shares[place] = table
+        self._enough(shares)
+        places = list(shares)[: self._terms.least]
         counts = weights(places)
         for worker in self.shared:
-            secret = join({p: int.from_bytes(told[p][worker]) for p in places}, counts)
+            secret = join({p: int.from_bytes(shares[p][worker]) for p in places}, counts)
             if worker in self._came:
                 self._take_own(worker, secret, sum_P)
             else:
@@ -326,14 +339,14 @@ class Unmasker:
 
     def _take_own(self, worker: int, secret: int, sum_P: np.ndarray) -> None:
         if _check_of(secret) != self._roster[worker][-KEY_BYTES:]:
-            raise _wrong("shares of a worker's mask", "others")
+            raise _failed("cannot recover a worker's own mask: a revealed share is wrong")
         add_mask(derive(_bytes(secret), b"own mask"), sum_P, sign=-1)
 
     def _take_common(self, worker: int, secret: int, sum_P: np.ndarray) -> None:
         """Removes the pairwise masks of a worker that has dropped out."""
         pair = _pairwise(secret)
         if pair.public != self._roster[worker][PUBLIC_BYTES : 2 * PUBLIC_BYTES]:
-            raise _wrong("shares of a worker's key", "others")
+            raise _failed("cannot recover a dropped worker's key: a revealed share is wrong")
         for other in self._came:
             key = _common_key(pair, self._roster[other], self._digest)
             add_mask(key, sum_P, sign=-1 if other < worker else 1)
@@ -345,23 +358,23 @@ class Unmasker:
 
 
 def _pairwise(seed: int) -> KeyPair:
-    """The keys that a worker's masks with others follow from."""
+    """Derives the key pair from which a worker's pairwise masks are generated."""
     return KeyPair(derive(_bytes(seed), b"mask keys", PRIVATE_BYTES))
 
 
 def _common_key(pair: KeyPair, introduction: bytes, digest: bytes) -> bytes:
-    """The key of the mask that two workers share."""
+    """Returns the key of the mask that two workers share."""
     other = introduction[PUBLIC_BYTES : 2 * PUBLIC_BYTES]
     return derive(pair.agree(other) + digest, b"common mask")
 
 
 def _check_of(own: int) -> bytes:
-    """A commitment to a secret."""
+    """Returns a commitment to a secret, by which the recovered secret is verified."""
     return derive(_bytes(own), b"check")
 
 
 def _digest(terms: SumTerms, roster: bytes) -> bytes:
-    """What all keys of a sum are bound to."""
+    """Returns the hash of the sum's context and roster, which goes into all its keys."""
     return blake2b(len(terms.occasion).to_bytes(4) + terms.occasion + roster).digest()
 
 
@@ -382,3 +395,7 @@ def _unpacked_or_none(data: bytes, body_bytes: int) -> Table | None:
 
 def _wrong(expected: str, got: str) -> RemoteProtocolError:
     return RemoteProtocolError(expected=expected, got=got, at="masks of a round")
+
+
+def _failed(message: str) -> RemoteProtocolError:
+    return RemoteProtocolError(message=message, at="masks of a round")

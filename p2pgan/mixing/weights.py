@@ -1,23 +1,22 @@
-"""How much a node's own networks and those that come to it count in a mean.
+"""Decides the weights of a node's own networks and of received ones in a mean.
 
-Three kinds of weights. An average's follow from how old an arrival is, and do not travel. Where
-nodes count by their images, each tells how many it has (`BySamples`). In sum-weights gossip a
-node that sends gives a part of its weight away with its networks, and the receiver adds it to
-its own,
+There are three kinds of weights. In plain averaging they follow from an arrival's age, and are not
+sent. With `BySamples`, each node also reports its number of images. In sum-weights gossip a sender
+gives away part of its weight with its networks, and the receiver adds it to its own,
 
     to f peers at once, each piece:   a_i <- a_i / (f + 1)
     with what arrived:                x_i <- (a_i x_i + Σ a_k x_k) / (a_i + Σ a_k),
                                       a_i <- a_i + Σ a_k
 
-so that a node that hears from few does not count for more than it has heard. Then `Σ a_i x_i` and
-`Σ a_i` over nodes and messages stay what they were, and all estimates go to their quotient, which
-for `a_i = 1` at the start is the mean; a push without weights moves it (Kempe, Dobra and Gehrke,
-*Gossip-based computation of aggregate information*, FOCS 2003). GoSGD (Blot et al., *Gossip
-training for deep learning*, 2016) and SGP (Assran et al., *Stochastic gradient push*, ICML 2019)
-train with it. What travels is `x`, not `a x` as in the papers: the same numbers, and every vector
-is a usable network. Training changes `x`, as in GoSGD; SGP changes `a x`.
+so that a node that receives from few others does not count for too much. `Σ a_i x_i` and `Σ a_i`
+over all nodes and messages are then constant, and all estimates converge to their quotient. With
+`a_i = 1` at the start that is the mean, which pushes without weights do not preserve (Kempe, Dobra
+and Gehrke, *Gossip-based computation of aggregate information*, FOCS 2003). GoSGD (Blot et al.,
+*Gossip training for deep learning*, 2016) and SGP (Assran et al., *Stochastic gradient push*, ICML
+2019) train with it. We send `x` where the papers send `a x`: the result is the same, and every
+vector is a usable network. Training changes `x`, as in GoSGD; SGP changes `a x`.
 
-`SumWeights` is what one node keeps, in the simulator as in a daemon.
+`SumWeights` holds one node's state, both in the simulator and in a daemon.
 
 Shape letters: N nodes.
 """
@@ -35,14 +34,14 @@ from p2pgan.mixing.peer_selection import Arrivals
 from p2pgan.types import LEAST_WEIGHT, MOST_WEIGHT
 
 Merging = Literal["average", "sum-weights", "push-sum", "pairwise", "keep"]
-"""What becomes of arrivals. `average`: a mean by age. `sum-weights`, `push-sum`: a mean by weights
-that travel, and that of a lost vector is lost, or is not. `pairwise`: two nodes move towards each
-other. `keep`: what comes are images, which the node learns from."""
+"""The rule for merging arrivals. `average` weights them by age. `sum-weights` and `push-sum` use
+weights that are sent with the vectors; only `push-sum` conserves the weight of a lost vector.
+`pairwise` moves two nodes toward each other. `keep` stores received images to train on."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Averaging:
-    """A mean in which old arrivals count less: `(1 + s)^-A`, where the own networks count 1.
+    """Weights an arrival that is `s` rounds stale by `(1 + s)^-A`, and the own networks by 1.
 
     FedAsync's polynomial (Xie, Koyejo and Gupta, *Asynchronous federated optimization*, 2019), with
     rounds in the place of the server's versions.
@@ -51,7 +50,7 @@ class Averaging:
     STATE = ()
 
     exponent: float = 0.0
-    """A; 0: all count the same."""
+    """The exponent A. With 0, all vectors count equally."""
 
     @property
     def own(self) -> float:
@@ -64,27 +63,27 @@ class Averaging:
         return False
 
     def may_give(self, receivers: int) -> bool:
-        """Whether there is enough to send to so many."""
+        """Returns whether the node has enough weight to send to this many receivers."""
         del receivers
         return True
 
     def give(self, receivers: int) -> float:
-        """What a vector carries: nothing."""
+        """Returns the weight sent with each vector, which is 0 for plain averaging."""
         del receivers
         return 0.0
 
     def of(self, carried: float, staleness_rounds: int) -> float:
-        """Weight of an arrival; one from a peer that is ahead of us is not old."""
+        """Returns an arrival's weight. One from a peer that is ahead of us is not stale."""
         del carried
         weight: float = (1 + max(0, staleness_rounds)) ** -self.exponent
         return weight
 
     def take(self, weight: float) -> None:
-        """Weights do not add up."""
+        """Does nothing, because plain averaging does not accumulate weights."""
         del weight
 
     def recall(self, own: float) -> None:
-        """There is nothing that could have changed."""
+        """Does nothing, because the node's weight is constant."""
         del own
 
 
@@ -94,13 +93,13 @@ MOST_TIMES: Final = 10.0
 
 @dataclass(frozen=True, kw_only=True)
 class BySamples(Averaging):
-    """A mean in which networks count by the number of images that their node has, and by age.
+    """Weights networks by their node's number of images, and by their age.
 
     The number is rounded to a power of two, to keep the exact count private.
     """
 
     samples: int
-    """Images of this node, one at least."""
+    """The number of images at this node, at least 1."""
 
     @property
     def own(self) -> float:
@@ -111,7 +110,7 @@ class BySamples(Averaging):
         return True
 
     def give(self, receivers: int) -> float:
-        """What a vector carries: all of the own weight, which stays."""
+        """Returns the node's full weight, which is sent with each vector and is not reduced."""
         del receivers
         return self.own
 
@@ -121,15 +120,15 @@ class BySamples(Averaging):
 
 
 class SumWeights:
-    """The weight of one node, of which it gives parts away.
+    """Holds a node's weight in sum-weights gossip, part of which is given away with each vector.
 
-    It never falls below `LEAST_WEIGHT`. There a conserving node sends nothing until something has
-    come: it holds next to nothing of what all hold together. Any other gives copies of the least
-    instead of parts: where vectors get lost for long, all weights sink, and in the end they would
-    be 0. Only their ratios matter, and those who are all at the least average as equals.
+    The weight never falls below `LEAST_WEIGHT`. At that floor a conserving node, which holds almost
+    none of the total, stops sending until it receives weight. Any other node sends `LEAST_WEIGHT`
+    without subtracting it, because lasting message loss would otherwise drive all weights to 0.
+    Only ratios matter, so nodes at the floor average as equals.
 
-    A piece never carries more than `MOST_WEIGHT`, and the node keeps the rest: where one lies about
-    its weight, its receivers must still send valid weights.
+    A vector never carries more than `MOST_WEIGHT`, and the node keeps the rest. So the receivers of
+    a forged weight still send valid weights.
     """
 
     STATE = ("own",)
@@ -147,29 +146,29 @@ class SumWeights:
         return not self._conserves or self.own / (receivers + 1) >= LEAST_WEIGHT
 
     def give(self, receivers: int) -> float:
-        """Parts with weight; what each of so many vectors carries."""
+        """Splits off weight for this many receivers, and returns the weight sent to each."""
         piece = min(max(self.own / (receivers + 1), LEAST_WEIGHT), MOST_WEIGHT)
         self.own = max(self.own - receivers * piece, LEAST_WEIGHT)
         return piece
 
     def of(self, carried: float, staleness_rounds: int) -> float:
-        """Weight of an arrival: what it carries."""
+        """Returns an arrival's weight, which is the weight that it carries."""
         del staleness_rounds
         return carried
 
     def take(self, weight: float) -> None:
-        """Adds what was merged."""
+        """Adds the weight of merged arrivals to the node's own."""
         self.own += weight
 
     def recall(self, own: float) -> None:
-        """Goes on with the weight of an earlier start."""
+        """Restores the weight from a checkpoint."""
         self.own = own
 
 
 def weighting(
     merging: Merging, config: ExchangeConfig, samples: int | None = None
 ) -> Averaging | SumWeights | None:
-    """A new node's weights, by its `samples` if given; `None` if it mixes by difference."""
+    """Returns a new node's weights, based on `samples` if given; `None` for pairwise mixing."""
     match merging:
         case "average" if samples is not None:
             return BySamples(exponent=config.staleness_exponent, samples=samples)
@@ -184,11 +183,10 @@ def weighting(
 def weighted_rows(
     arrivals: Arrivals, weights_N: Sequence[Averaging | SumWeights]
 ) -> tuple[Arrivals, Rows]:
-    """An exchange of all nodes at one instant, which updates their weights.
+    """Performs one lockstep exchange of weights, and updates each node's weight.
 
     Returns:
-        Who really hears from whom, nodes without enough weight sending nothing; and `W`, by which
-        `X <- W X`.
+        The actual arrivals, without senders that have too little weight, and the mixing matrix `W`.
     """
     nodes = len(arrivals)
     sent_N = np.bincount([j for sources in arrivals for j in sources], minlength=nodes)
@@ -200,9 +198,9 @@ def weighted_rows(
     heard = [[source for source in sources if source in pieces] for sources in arrivals]
     values: list[np.ndarray] = []
     for node, sources in enumerate(heard):
-        came = [weights_N[node].of(pieces[source], 0) for source in sources]
-        values.append(shares(weights_N[node].own, came))
-        weights_N[node].take(sum(came))
+        received = [weights_N[node].of(pieces[source], 0) for source in sources]
+        values.append(shares(weights_N[node].own, received))
+        weights_N[node].take(sum(received))
     columns = [index for node, sources in enumerate(heard) for index in (node, *sources)]
     starts = np.concatenate([[0], np.cumsum([len(row) for row in values])])
     w_NN = sparse_matrix((np.concatenate(values), np.array(columns), starts), shape=(nodes, nodes))
@@ -210,5 +208,5 @@ def weighted_rows(
 
 
 def power_of_two(images: int) -> int:
-    """A number of images as peers hear it."""
+    """Rounds an image count to a power of two, which is the count that peers are told."""
     return 1 << round(math.log2(images))

@@ -9,18 +9,19 @@ from p2pgan.errors import P2PGanError
 from p2pgan.text.notes import note
 
 _MARKS: Final = {
-    codecs.BOM_UTF32_LE: "utf-32-le",  # before that of UTF-16, with which it begins
+    codecs.BOM_UTF32_LE: "utf-32-le",  # must precede UTF-16's mark, its prefix
     codecs.BOM_UTF32_BE: "utf-32-be",
     codecs.BOM_UTF16_LE: "utf-16-le",
     codecs.BOM_UTF16_BE: "utf-16-be",
 }
 _ZEROS: Final = {"x000": "utf-32-le", "000x": "utf-32-be", "x0x0": "utf-16-le", "0x0x": "utf-16-be"}
-"""Where the first four bytes are zero if a text without a mark begins with Latin letters."""
+"""Maps the pattern of zeros in the first four bytes to the encoding, for Latin text without a
+byte-order mark."""
 
 _NO_TEXT: Final = {
     b"PK\x03\x04": "a workbook, a document or a zip archive",
-    b"\xd0\xcf\x11\xe0": "a workbook or a document of Office",
-    b"\x1f\x8b": "a file that gzip has compressed",
+    b"\xd0\xcf\x11\xe0": "an Office workbook or document",
+    b"\x1f\x8b": "a gzip-compressed file",
     b"{\\rtf": "rich text (RTF)",
     b"%PDF-": "a PDF",
 }
@@ -35,22 +36,23 @@ _NOT_WESTERN: Final = re.compile(
     """,
     re.VERBOSE,
 )
-"""Evidence against Windows-1252. Statistical detectors need more text than a few names."""
+"""Matches bytes that are unlikely in Windows-1252 text. Statistical detectors would need more text
+than a few names."""
 
 
 def decode(data: bytes, at: str, error: type[P2PGanError], *, declared: str = "") -> str:
-    """The text of a file, without byte-order marks and with a line feed for every line end.
+    """Decodes a text file, removing byte-order marks and converting line ends to line feeds.
 
-    UTF-8, UTF-16 and UTF-32 are read with or without a mark; Windows-1252, which includes Latin-1,
-    is read with a note where it gives Western words.
+    UTF-8, UTF-16 and UTF-32 are read with or without a mark. Windows-1252, which includes Latin-1,
+    is accepted with a note if the result looks like Western text.
 
     Args:
-        data: all of the file.
-        at: its name.
+        data: the whole content of the file.
+        at: the file's name, for messages.
         error: class of the error to raise.
-        declared: the encoding that the file names; it counts where the file is no Unicode.
+        declared: the encoding that the file declares, which is used if it is not valid Unicode.
     Raises:
-        error: for another encoding, with the line, and for a file that is no text.
+        error: if the encoding is unsupported (naming the line), or the file is not plain text.
     """
     for magic, kind in _NO_TEXT.items():
         if data.startswith(magic):
@@ -71,12 +73,12 @@ def decode(data: bytes, at: str, error: type[P2PGanError], *, declared: str = ""
                 hint="save the file as UTF-8",
             ) from None
         text = legacy
-    # Files that were joined have a mark each, and `copy` of Windows ends them with Ctrl-Z.
+    # Concatenated files have one mark each, and the Windows `copy` command appends Ctrl-Z.
     return _with_line_feeds(text).lstrip("\ufeff").replace("\n\ufeff", "\n").removesuffix("\x1a")
 
 
 def unicode_encoding(head: bytes) -> str:
-    """The encoding of Unicode that the first four bytes of a file point to."""
+    """Returns the Unicode encoding that the first four bytes of a file indicate."""
     zeros = "".join("x" if byte else "0" for byte in head[:4])
     marked = (name for mark, name in _MARKS.items() if head.startswith(mark))
     return next(marked, _ZEROS.get(zeros, "utf-8"))
@@ -89,25 +91,25 @@ def _legacy(data: bytes, declared: str, at: str) -> str | None:
     if _NOT_WESTERN.search(data):
         return None
     text = data.decode("cp1252")
-    word = next(found[0] for found in re.finditer(r"\w+|\W", text) if not found[0].isascii())
-    note(f"no UTF-8; read in the encoding Windows-1252, which gives `{word[:40]}`", at)
+    word = next(token[0] for token in re.finditer(r"\w+|\W", text) if not token[0].isascii())
+    note(f"the file is not UTF-8 and was read as Windows-1252, which gives `{word[:40]}`", at)
     return text
 
 
 def _with_line_feeds(text: str) -> str:
-    # Two returns are what Python's `csv` writes on Windows into a file that was opened as text.
+    # Python's `csv` writes two carriage returns on Windows if the file was opened in text mode.
     return re.sub(r"\r{1,2}\n|\r", "\n", text)
 
 
 def syntax_hint(line: str) -> str:
-    """The likely cause why a line of TOML, JSON or XML cannot be parsed; empty: none is known."""
+    """Returns a hint on how to fix an unparsable line of TOML, JSON or XML, or an empty string."""
     causes = {
         r"^\s*```": "remove the code fence",
         "[\u201c\u201d\u201e\u2018\u2019]": "replace typographic quotes by straight ones",
         "[\u00a0\u202f\u200b]": "replace the no-break or invisible space by a plain one",
         r"^\s*/[/*]": "remove the comment",
         r"[=:]\s*-?[0-9]+([,' ]|\.[0-9]+[.,])[0-9]": (
-            "write numbers with a decimal point and without separators of thousands"
+            "write numbers with a decimal point and without thousands separators"
         ),
         r"\\": "write `/` or two backslashes in a path",
         r"[=:]\s*(True|False|TRUE|FALSE)\b": "write `true` and `false` in lower case",

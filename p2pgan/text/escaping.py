@@ -24,10 +24,11 @@ def printable(text: str) -> str:
 
 
 def csv_cell(value: object) -> object:
-    """A value for `csv.writer`; an apostrophe precedes what a spreadsheet would compute.
+    """Returns a value for `csv.writer`, with an apostrophe before anything that looks like a
+    formula.
 
-    That includes text after a semicolon or a tab, where spreadsheets of many countries begin a
-    cell. A carriage return becomes a line feed, which every version of the writer quotes.
+    That includes text after a semicolon or a tab, which start a new cell in many locales. A
+    carriage return becomes a line feed, which every version of the writer quotes.
     """
     if not isinstance(value, str) or _NUMBER.fullmatch(value):
         return value
@@ -35,19 +36,19 @@ def csv_cell(value: object) -> object:
 
 
 def markdown_text(text: str) -> str:
-    """Text on one line that Markdown shows as it is: no link, HTML, emphasis or formula."""
+    """Escapes text so that Markdown shows it literally, on one line."""
     return _MARKDOWN.sub(r"\\\g<0>", printable(text))
 
 
 def markdown_code(text: str) -> str:
-    """A code span that no backtick in the text ends."""
+    """Wraps text in a Markdown code span that its own backticks cannot close."""
     longest = max(map(len, re.findall("`+", text)), default=0)
     fence, space = "`" * (longest + 1), " " if longest else ""
     return f"{fence}{space}{printable(text)}{space}{fence}"
 
 
 def shell_word(word: str | os.PathLike[str]) -> str:
-    """A name or path as one argument of a command that is printed to be pasted."""
+    """Quotes a name or path as one argument of a shell command that the user will paste."""
     text = os.fspath(word)
     is_like_option = not isinstance(word, str) and text.startswith("-")
     return shlex.quote(f"./{text}" if is_like_option else text)

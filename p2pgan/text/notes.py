@@ -1,4 +1,4 @@
-"""Notes on how a file was understood: warnings of the logger `p2pgan`, on stderr by default."""
+"""Logs notes on how a file was interpreted, as warnings of the logger `p2pgan` (on stderr)."""
 
 import logging
 from functools import lru_cache

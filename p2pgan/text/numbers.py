@@ -8,7 +8,7 @@ from typing import Final
 from p2pgan.errors import P2PGanError
 
 GROUPED: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}([.,'\u2019\s][0-9]{3})+")
-"""A whole number with separators of thousands; or, like `1.000`, one with three decimals."""
+"""Matches an integer with thousands separators, which may also be a decimal such as `1.000`."""
 
 _FORMS: Final = {
     mark: re.compile(
@@ -23,19 +23,19 @@ _LENGTH_MAX: Final = 100
 
 
 def readings(text: str) -> dict[str, float]:
-    """The value of a text under each decimal mark, `.` and `,`, that makes it a number."""
+    """Returns the value of `text` for each decimal mark (`.` or `,`) under which it is a number."""
     if len(text) > _LENGTH_MAX:
         return {}
     if text.isdecimal():
         return dict.fromkeys(_FORMS, int(text))
     if not text.isascii():
         text = "".join(map(_ascii, text))
-    found: dict[str, float] = {}
+    values: dict[str, float] = {}
     for mark, form in _FORMS.items():
         if parts := form.fullmatch(text):
             plain = re.sub(r"[^-0-9]", "", parts["whole"]) + parts["rest"].replace(",", ".")
-            found[mark] = float(plain) if parts["rest"] else int(plain)
-    return found
+            values[mark] = float(plain) if parts["rest"] else int(plain)
+    return values
 
 
 def _ascii(sign: str) -> str:
@@ -43,10 +43,10 @@ def _ascii(sign: str) -> str:
 
 
 def ambiguous(error: type[P2PGanError], text: str, at: str) -> P2PGanError:
-    """The error for a number that matches `GROUPED`."""
+    """Returns the error for a number whose thousands separators make it ambiguous."""
     values = " or ".join(f"{value:.15g}" for value in sorted({*readings(text).values()}))
     return error(
-        expected="a number without separators of thousands",
+        expected="a number without thousands separators",
         got=f"`{text}`",
         at=at,
         hint=values and f"did you mean {values}?",
@@ -58,27 +58,27 @@ class Notation:
 
     Args:
         cells: the table's values.
-        separator: of its columns. Without other evidence a point is a decimal point, but not
-            between semicolons, which spreadsheets write where it separates thousands.
+        separator: the column separator. Without other evidence a point is a decimal point, except
+            in semicolon-separated tables, whose locales use it to separate thousands.
     """
 
     def __init__(self, cells: Iterable[str], separator: str) -> None:
         self._marks = {
-            mark for cell in {*cells} if len(found := readings(cell)) == 1 for mark in found
+            mark for cell in {*cells} if len(values := readings(cell)) == 1 for mark in values
         }
         self._separator = separator
 
     def number(self, text: str, at: str, error: type[P2PGanError]) -> float | None:
-        """The value of a cell; `None`: it is no number.
+        """Returns the numeric value of a cell, or `None` if it is not a number.
 
         Raises:
-            error: if it has two values, and the table does not tell which.
+            error: if the cell is ambiguous and the table does not reveal its decimal mark.
         """
-        found = readings(text)
-        if len({*found.values()}) < 2:
-            return next(iter(found.values()), None)
+        values = readings(text)
+        if len({*values.values()}) < 2:
+            return next(iter(values.values()), None)
         if len(self._marks) == 1:
-            return found[min(self._marks)]
+            return values[min(self._marks)]
         if not self._marks and "." in text and self._separator != ";":
-            return found["."]
+            return values["."]
         raise ambiguous(error, text, at)

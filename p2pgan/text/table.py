@@ -21,16 +21,18 @@ _SPACED: Final = re.compile(
     r"[^\s,;|]+ +[^\s,;|]+\s+[-+]?[0-9]+([-+.,eE\s]+[0-9]+)*|\w+\t\w+ [0-9]+\.[0-9]+"
     r"|\(?[0-9]+(,[0-9]+)+\)? +\(?[0-9]+(,[0-9]+)+\)?"
 )
-"""Two words and then numbers, or two coordinates: their commas and tabs separate no columns."""
+"""Matches two words followed by numbers, or two coordinates. Commas and tabs in such lines do not
+separate columns."""
 
 _REMARKED: Final = re.compile(
     r'(\s*[^\s,;|"#]+\s+[^\s,;|"#]+(\s+[-+.0-9eE]+)?)\s+'
     rf"#(?![0-9]|[A-Z][0-9]*\b|[0-9a-fA-F]{{6}}\b|{_FAILED})[^\t]*"
 )
-"""Two words, a number or none, and a comment; `#3`, `#B` and `#ff0000` may belong to cells."""
+"""Matches two words, an optional number and a comment. `#3`, `#B` and `#ff0000` are not
+comments."""
 
 _SAMPLE: Final = 1000
-"""Lines that decide on the separator."""
+"""The number of lines that are examined to detect the separator."""
 
 
 class Row(NamedTuple):
@@ -41,19 +43,19 @@ class Row(NamedTuple):
 
 
 class Table(NamedTuple):
-    """The rows of a file."""
+    """The rows of a table file, with its separator and its name."""
 
     rows: list[Row]
     separator: str
-    """A space stands for any white space."""
+    """The column separator. A space stands for any whitespace."""
     at: str
 
     def place(self, row: Row) -> str:
-        """File and line, for errors."""
+        """Returns the row's file and line, for error messages."""
         return f"{self.at}: line {row.line}"
 
     def shown(self, row: Row) -> str:
-        """The row, for errors."""
+        """Returns the row's text, shortened and quoted for error messages."""
         return f"`{self.separator.join(row.cells)[:80]}`"
 
 
@@ -67,17 +69,17 @@ def table_of(lines: Sequence[str], at: str, error: type[P2PGanError]) -> Table:
         error: if a quote is not closed.
     """
     lines = [_without_comment(line) for line in lines]
-    if lines and (told := re.fullmatch(r'"?sep=([,;|\t ])"?[,;\s]*', lines[0])):
-        separator, lines = told[1], ["", *lines[1:]]
+    if lines and (declared := re.fullmatch(r'"?sep=([,;|\t ])"?[,;\s]*', lines[0])):
+        separator, lines = declared[1], ["", *lines[1:]]
     else:
         separator = _separator([line for line in lines if line.strip()][:_SAMPLE])
     split = _words(lines) if separator == " " else _fields(lines, separator, at, error)
     rows = []
-    for line, found in split:
-        cells = [_tidy(cell) for cell in found]
+    for line, fields in split:
+        cells = [_tidy(cell) for cell in fields]
         while cells and not cells[-1]:
             cells.pop()
-        if any(cell.strip("-=:") for cell in cells):  # else it is empty, or a rule
+        if any(cell.strip("-=:") for cell in cells):  # skip empty rows and ruler lines
             rows.append(Row(line, cells))
     if margin := min(
         (next(i for i, cell in enumerate(row.cells) if cell) for row in rows), default=0
@@ -93,11 +95,11 @@ def is_comment(line: str) -> bool:
 def _without_comment(line: str) -> str:
     if is_comment(line):
         return ""
-    return found[1] if "#" in line and (found := _REMARKED.fullmatch(line)) else line
+    return match[1] if "#" in line and (match := _REMARKED.fullmatch(line)) else line
 
 
 def column_name(cell: str) -> str:
-    """A cell of a header as a key: `Latency (s)` is `latency_s`."""
+    """Converts a header cell to a key: `Latency (s)` becomes `latency_s`."""
     return re.sub(r"\W+", "_", cell.casefold()).strip("_")
 
 
@@ -118,7 +120,8 @@ def _separator(lines: Sequence[str]) -> str:
         )
         votes.update(marks or [" "] * (len(line.split()) > 1))
     best = max("\t;,| ", key=votes.__getitem__) if votes else " "
-    if best in "\t " and votes["\t"] and votes[" "]:  # typed by hand: tabs count if names need them
+    # Mixed: split at tabs only if names have spaces.
+    if best in "\t " and votes["\t"] and votes[" "]:
         needs_tabs = any(
             "\t" in line and re.search(r"[^\s\d] +\S", line) and not _SPACED.fullmatch(line)
             for line in bare
@@ -128,7 +131,10 @@ def _separator(lines: Sequence[str]) -> str:
 
 
 def _has_spaced_weights(lines: Sequence[str]) -> bool:
-    """Whether `b 2` after a tab is a name and a number, since `b` alone begins another line."""
+    """Returns whether lines such as `a<TAB>b 2` end in a name and a weight.
+
+    The evidence is that `b` alone starts another line.
+    """
     if not all(re.fullmatch(r"[^\s,;|]+\t[^\s,;|]+( +[0-9.]+)?", line) for line in lines):
         return False
     rows = [line.split() for line in lines]
@@ -137,8 +143,10 @@ def _has_spaced_weights(lines: Sequence[str]) -> bool:
 
 
 def _has_marked_names(lines: Sequence[str]) -> bool:
-    """Whether each line is two words with marks inside, such as `a|1 b|1`, and some word stands
-    on both sides or all are a name and a number."""
+    """Returns whether the lines are pairs of names that contain separators, such as `a|1 b|1`.
+
+    The evidence is that a name occurs in both columns, or that all names end in a number.
+    """
     word = r"[^\s,;|]+(?:[,;|][^\s,;|]+)+"
     if not lines or not all(re.fullmatch(rf"{word} +{word}( +[0-9.]+)?", line) for line in lines):
         return False
@@ -150,7 +158,7 @@ def _has_marked_names(lines: Sequence[str]) -> bool:
 
 def _words(lines: Sequence[str]) -> Iterator[Row]:
     for number, line in enumerate(lines, 1):
-        words = (found[0] for found in _WORD.finditer(line))
+        words = (match[0] for match in _WORD.finditer(line))
         yield Row(number, [word for word in words if word[0] != "#" or not is_comment(word)])
 
 
@@ -174,9 +182,9 @@ def _fields(
 
 
 def _without_remark(line: str, separator: str) -> str:
-    """Cuts off a comment outside quotes; `Ward #3` and `#REF!` are cells."""
-    if found := re.match(r'((?:"[^"]*"|[^"])*?)(\s#|(?<![0-9])\s%)\s', line):
-        line = found[1]
+    """Removes a trailing comment outside quotes. `Ward #3` and `#REF!` are not comments."""
+    if match := re.match(r'((?:"[^"]*"|[^"])*?)(\s#|(?<![0-9])\s%)\s', line):
+        line = match[1]
     quoted, quote, rest = line.rpartition('"')
     rest = re.split(r"\s#\s", rest, maxsplit=1)[0]
     cells, mark, last = rest.rpartition(separator)

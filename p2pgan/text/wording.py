@@ -8,7 +8,7 @@ from p2pgan.text.escaping import printable as printable
 
 
 def bytes_text(size_bytes: float) -> str:
-    """A size in the unit that leaves one to three digits before the point; a kB has 1000 B."""
+    """Formats a size with one to three digits before the point. A kB is 1000 B."""
     for unit in ("B", "kB", "MB"):
         if abs(size_bytes) < 1000:
             return f"{size_bytes:.0f} B" if unit == "B" else f"{size_bytes:.1f} {unit}"
@@ -17,19 +17,21 @@ def bytes_text(size_bytes: float) -> str:
 
 
 def count_text(count: int, noun: str) -> str:
-    """A number of things, such as `1 node` or `2 nodes`."""
+    """Formats a count with its noun, such as `1 node` or `2 nodes`."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def number_text(value: float | None) -> str:
-    """Four digits, or a dash for a number that is missing or not finite."""
+    """Formats a number with four significant digits, or as a dash if it is missing or not
+    finite."""
     if value is None or not math.isfinite(value):
         return "-"
     return f"{value:.4g}"
 
 
 def figure_text(value: float | None) -> str:
-    """Three digits, or all before the point, for tables and pages: `0.421`, `5.91`, `1,303`."""
+    """Formats a number for tables, with three digits or all whole ones: `0.421`, `5.91`,
+    `1,303`."""
     if value is None or not math.isfinite(value):
         return "–"
     if abs(value) >= 10:
@@ -45,7 +47,7 @@ def like(value: float, told: str) -> str:
 
 
 def duration_text(duration_s: float) -> str:
-    """A time in its two largest units: `8.2 s`, `3 min 20 s`, `2 h 5 min`."""
+    """Formats a duration in its two largest units: `8.2 s`, `3 min 20 s`, `2 h 5 min`."""
     if duration_s < 100:
         return f"{duration_s:.1f} s"
     for unit_s, unit, below_s, below in ((86400, "d", 3600, "h"), (3600, "h", 60, "min")):
@@ -55,7 +57,7 @@ def duration_text(duration_s: float) -> str:
 
 
 def names_text(names: Iterable[str], most: int = 6) -> str:
-    """Names of nodes in natural order, no more of them than can be read: `a`, `b` and 3 more."""
+    """Lists up to `most` names in natural order and counts the rest: `a`, `b` and 3 more."""
     ordered = sorted(names, key=natural)
     shown = [f"`{printable(name)}`" for name in ordered[:most]]
     if len(ordered) > most:

@@ -1,1 +1,1 @@
-"""The private default: a mixture of Gaussians per class, from statistics that are released once."""
+"""Implements the default private model: per-class Gaussian mixtures, fitted to noisy statistics."""

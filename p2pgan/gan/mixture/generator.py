@@ -1,8 +1,8 @@
 """The generator of the mixture models. It has no trained weights, only a table of components.
 
-A component is a Gaussian over low cosine frequencies, with a curve for the grey levels. Its row is
-stored times a *presence*, which is 1 where the site writes it. Any weighted mean of tables
-therefore holds the same components, and one exchange is enough.
+A component is a Gaussian over low cosine frequencies, with a tone curve for the gray levels. Its
+row is stored multiplied by a *presence*, which the owning site sets to 1. Dividing by it undoes any
+averaging, so every weighted mean of tables holds the same components and one exchange is enough.
 
 Shape letters: B batch, K classes, N components, C H W image, F frequencies.
 """
@@ -14,36 +14,39 @@ from torch import Tensor, nn
 
 
 class MixtureGenerator(nn.Module):
-    """Makes images of all sites, each site's as often as it has images."""
+    """Generates images of all sites, in proportion to each site's number of images."""
 
     # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
     CHOOSERS, NOISE, KNOTS = 4, 28, 32
-    """Latents that choose the component and that vary the image; points of the curve of greys."""
+    """The latent values that choose the component, those that vary the image, and the tone curve's
+    number of points."""
 
     def __init__(self, channels: int, side: int, classes: int, slots: int) -> None:
         super().__init__()
         self.channels, self.side, self.classes, self.slots = channels, side, classes, slots
         self.fine, self.coarse = min(side, 32), min(side, 14 if channels == 1 else 10)
-        """The frequencies along each side, of the mean and of the variation."""
+        """The number of frequencies per side, for the mean (`fine`) and the variation
+        (`coarse`)."""
         self.parts = [
             max(1, classes),
             channels * self.fine**2,
             self.NOISE * channels * self.coarse**2,
             self.KNOTS,
         ]
-        """A row after its presence: size by class, mean, factors of the covariance, and knots."""
+        """The widths of a row's parts after its presence: class sizes, mean, covariance factors,
+        knots."""
         self.rows = self.rows_of(classes, slots)
         self.unused = nn.Parameter(torch.zeros(1))
         self.table = nn.Buffer(torch.zeros(1, slots, self.rows * (1 + sum(self.parts))))
 
     @staticmethod
     def rows_of(classes: int, slots: int) -> int:
-        """The most components of one site."""
+        """Returns the maximum number of components per site."""
         return max(16, classes, 160 // slots)
 
     def forward(self, latents: Tensor) -> Tensor:
-        """Images of normal latents `(B, Z)`. With classes, their last K values are the one-hot
-        code of a class, or zeros for any class."""
+        """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
+        latent are a one-hot class, or zeros for any class."""
         table = self.table.view(self.slots * self.rows, -1)
         presence = table[:, :1].clamp(min=1e-30)
         sizes_NK = (table[:, 1 : 1 + self.parts[0]] / presence).clamp(min=0)
@@ -66,7 +69,7 @@ class MixtureGenerator(nn.Module):
         return levels * (2 / (self.KNOTS - 1)) - 1
 
     def drawn(self, mean: Tensor, factors: Tensor, noise: Tensor) -> Tensor:
-        """Images `(B, C, H, W)` before the curve of greys."""
+        """Returns the images `(B, C, H, W)` before the tone curve is applied."""
         moved = (noise[:, None] @ torch.unflatten(factors, 1, (self.NOISE, -1)))[:, 0]
         images: list[Tensor] = []
         for values, count in ((mean, self.fine), (moved, self.coarse)):
@@ -75,7 +78,7 @@ class MixtureGenerator(nn.Module):
         return (images[0] + images[1]) * (self.side * math.sqrt(self.channels))
 
     def waves(self, count: int, device: torch.device) -> Tensor:
-        """The first rows of the orthonormal cosine transform."""
+        """Returns the first `count` rows of the orthonormal cosine transform."""
         places = torch.arange(self.side, device=device)
         waves = torch.cos(math.pi / self.side * (places + 0.5) * places[:count, None])
         return waves * ((2 - (places[:count, None] == 0).float()) / self.side).sqrt()

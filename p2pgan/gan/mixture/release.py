@@ -24,23 +24,23 @@ from p2pgan.seeds import NoiseSource
 Floats = npt.NDArray[np.float64]
 
 SIZE_UNIT: Final = 10_000
-"""Images that count as 1 in the table, which keeps its values as small as weights."""
+"""The number of images that counts as 1 in the table, to keep its values as small as weights."""
 
 _COUNT, _RADIUS, _GREYS = 0.02, 0.006, 0.08
-"""Shares of the budget; those of means and covariances depend on the number of clusters."""
+"""Shares of the privacy budget. Those of means and covariances depend on the number of clusters."""
 
 _RADII: Final = 2 * 2.0 ** (np.arange(-27, 1) / 4)
 _CLUSTER_NEEDS: Final = 450
-"""Images of a cluster, in units of σ."""
+"""The number of images that a cluster needs, in units of σ."""
 
 _AXES, _CLUSTER_AXES, _LLOYD_STEPS = 40, 12, 3
 _WIDER: Final = 2.0
-"""Factor of the variances, which clipping at the median has narrowed."""
+"""The factor that widens the variances again after clipping at the median has shrunk them."""
 
 
 @dataclass
 class _Sums:
-    """Noisy sums over the weighted images of one class, and the budget that they have left."""
+    """Computes noisy sums over one class's weighted images, and tracks the remaining budget."""
 
     weights_M: Floats
     sigma: float
@@ -48,14 +48,15 @@ class _Sums:
     left: float = 1.0
 
     def noisy(self, exact: Floats, reach: float, share: float) -> tuple[Floats, float]:
-        """Returns sums that one image changes by at most `reach`, and their noise's deviation."""
+        """Adds noise to sums of sensitivity `reach`, and returns them with its standard
+        deviation."""
         self.left -= share
         assert self.left >= 0, "the shares of the budget add up to more than 1"
         deviation = self.sigma * reach / math.sqrt(share)
         return exact + deviation * self.noise.standard_normal(exact.shape), deviation
 
     def radius(self, x_MD: Floats, quantile: float) -> float:
-        """Returns about the length that this share of the rows has at most."""
+        """Returns a private estimate of the given quantile of the rows' norms."""
         bins_M = np.searchsorted(_RADII[:-1], np.linalg.norm(x_MD, axis=1))
         counts, deviation = self.noisy(
             np.bincount(bins_M, self.weights_M, len(_RADII)).astype(float), 1, _RADIUS
@@ -64,7 +65,7 @@ class _Sums:
         return float(_RADII[np.searchsorted(below, quantile * below[-1])]) if below[-1] else 0.6
 
     def total(self, x_MD: Floats, radius: float, share: float) -> tuple[Floats, float]:
-        """Returns the sum of the clipped rows."""
+        """Returns the noisy sum of the clipped rows, and the noise's standard deviation."""
         return self.noisy(self.weights_M @ _clipped(x_MD, radius), radius, share)
 
     def means(
@@ -82,7 +83,7 @@ class _Sums:
     def covariances(
         self, x_MD: Floats, in_MJ: Floats, counts_J: Floats, radius: float, share: float
     ) -> Iterator[tuple[Floats, Floats, float]]:
-        """Yields each cluster's variances, falling, their axes, and the variance of pure noise."""
+        """Yields each cluster's variances in descending order, their axes, and the noise floor."""
         x_MD = _clipped(x_MD, radius)
         exact = np.stack([(x_MD.T * (own_M * self.weights_M)) @ x_MD for own_M in in_MJ.T])
         sums, deviation = self.noisy(exact, radius**2, share)
@@ -97,13 +98,15 @@ def _clipped(x_MD: Floats, radius: float) -> Floats:
 
 
 def _denoised(variances: Floats, floor: float) -> Floats:
-    """Shrinks the eigenvalues of a noisy matrix by as much as noise has raised them and turned
-    their axes (Gavish and Donoho 2017). Those near the noise's own become 0."""
+    """Shrinks a noisy matrix's eigenvalues to correct for noise (Gavish and Donoho 2017).
+
+    Eigenvalues near the noise floor become 0.
+    """
     return np.where(variances > 1.05 * floor, np.sqrt(abs(variances**2 - floor**2)), 0)
 
 
 def _filtered(values_D: Floats, bands_D: npt.NDArray[np.int64], noise: float) -> Floats:
-    """A Wiener filter: it damps each band of frequencies by the share of noise in its power."""
+    """Applies a Wiener filter, which damps each frequency band by its share of noise power."""
     power_D = np.bincount(bands_D, values_D**2)[bands_D] / np.bincount(bands_D)[bands_D]
     return np.asarray(values_D * (1 - noise / power_D.clip(1e-30)).clip(0))
 
@@ -163,7 +166,7 @@ def _components(
     smooth = [
         _filtered(axis, bands_D[is_low_D], one) for axis, one in zip(axes.T, turned, strict=True)
     ]
-    found = [
+    components = [
         (
             count,
             np.zeros(len(axes)),
@@ -173,8 +176,10 @@ def _components(
     if clusters > 1:
         axes = axes[:, : min(_AXES, np.count_nonzero(variances > 0.8 * floor) + 4)]
         inner = _clusters(x_MD @ axes, variances[: axes.shape[1]].clip(0), radius, sums, clusters)
-        found = [(size, axes @ centre, axes @ factors) for size, centre, factors in inner] or found
-    for size, centre, factors in found:
+        components = [
+            (size, axes @ centre, axes @ factors) for size, centre, factors in inner
+        ] or components
+    for size, centre, factors in components:
         moved_D, wide_RD = mean_D.copy(), np.zeros((shape.NOISE, len(mean_D)))
         moved_D[is_low_D] += centre
         wide_RD[: factors.shape[1], is_low_D] = factors.T[: shape.NOISE] * math.sqrt(_WIDER)
@@ -184,7 +189,7 @@ def _components(
 def _clusters(
     x_MR: Floats, variances_R: Floats, radius: float, sums: _Sums, count: int
 ) -> Iterator[tuple[float, Floats, Floats]]:
-    """Runs Lloyd's algorithm in the principal axes of a class, and yields what each cluster has."""
+    """Runs private k-means in a class's principal axes; yields each size, center and factors."""
     is_used_R = np.arange(len(variances_R)) < _CLUSTER_AXES
     centres_JR = sums.noise.standard_normal((count, len(is_used_R))) * np.sqrt(variances_R) * 0.6
     centres_JR *= is_used_R
@@ -214,11 +219,11 @@ def _clusters(
 def _knots(
     shape: MixtureGenerator, images: ImagesU8, sums: _Sums, rows: list[tuple[float, Floats, Floats]]
 ) -> Floats:
-    """Returns the curve that gives a class's Gaussians the greys of its images."""
+    """Returns the tone curve that matches a class's Gaussians to the gray levels of its images."""
     bins = (np.arange(256) * (shape.KNOTS - 1) / 255).round().astype(np.uint8)
     shares = [np.bincount(bins[one].ravel(), minlength=shape.KNOTS) / one.size for one in images]
     counts, deviation = sums.total(np.reshape(shares, (-1, shape.KNOTS)), 1, _GREYS)
-    is_rare, around = counts < 3 * deviation, np.ones(9)  # rare greys are averaged with the next
+    is_rare, around = counts < 3 * deviation, np.ones(9)  # smooth rare levels over their neighbors
     rare = np.convolve(counts * is_rare, around, "same") / np.convolve(
         is_rare, around, "same"
     ).clip(1)

@@ -1,4 +1,4 @@
-"""The training step of the mixture models: a node writes its release into its generator."""
+"""Implements the mixture models' only step: a node writes its statistics into its generator."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from p2pgan.gan.training_step import Block, Feed
 
 @dataclass(frozen=True)
 class MixtureTask:
-    """Has the slot and the release of each node of a cohort."""
+    """Writes each node's noisy statistics (its release) into its slot of the generator's table."""
 
     slots: Sequence[int]
     releases: list[Tensor]

@@ -1,1 +1,1 @@
-"""Networks that users bring as modules of PyTorch."""
+"""Supports networks that users supply as PyTorch modules."""

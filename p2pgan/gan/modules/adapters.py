@@ -1,5 +1,8 @@
-"""A user's modules in the form that training takes: flat latents to images `(B, C, H, W)` in
-[-1, 1], and those to logits `(B, 1 + classes)`."""
+"""Adapts a user's modules to the interface that training expects.
+
+A generator maps flat latents to images `(B, C, H, W)` in [-1, 1], and a discriminator maps those to
+logits `(B, 1 + classes)`.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
@@ -21,56 +24,56 @@ HOOKS: Final = "_p2pgan_hooks"
 
 @dataclass(frozen=True, kw_only=True)
 class GeneratorForm:
-    """What a generator takes and makes; shapes are of one sample."""
+    """Describes a generator's inputs and outputs. Shapes are those of one sample."""
 
     latent_shape: tuple[int, ...]
     labels: int
-    """Classes that its second argument names; 0: it has none."""
+    """The number of classes that its second argument can select; 0 if it takes no label."""
     image_shape: tuple[int, int, int]
     is_unit: bool
     """Whether its pixels are in [0, 1]."""
     is_one_hot: bool = False
     """Whether it takes a label as a one-hot code."""
     range: tuple[float, float] | None = None
-    """Its black and white, if the user has stated them."""
+    """The pixel values of black and white, if the user has stated them."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class DiscriminatorForm:
-    """What a discriminator takes and makes."""
+    """Describes a discriminator's inputs and outputs."""
 
     input_shape: tuple[int, ...]
     is_unit: bool
     sigmoid: int | None
-    """Which of its calls of a sigmoid makes a probability of the logit."""
+    """The index of the sigmoid call that turns the logit into a probability, if there is one."""
     has_softmax: bool
     """Whether its class outputs are probabilities."""
     labels: int = 0
-    """Classes that its second argument names; 0: it has none."""
+    """The number of classes that its second argument can select; 0 if it takes no label."""
     is_one_hot: bool = False
     range: tuple[float, float] | None = None
     logits: tuple[int, ...] = ()
-    """The outputs that are logits of labels, patches or scales; empty: it has one logit."""
+    """The indices of the outputs that hold label, patch or scale logits; empty for one logit."""
     sigmoids: tuple[int, ...] = ()
-    """As `sigmoid`, for those."""
+    """The indices of the sigmoid calls that turn the outputs in `logits` into probabilities."""
     is_reversed: bool = False
     """Whether its features come first, and its logit last."""
     outputs: int | None = None
-    """How many of its outputs count, if features follow."""
+    """The number of leading outputs to use, if the remaining ones are features."""
 
 
 class Adapter(nn.Module):
-    """Holds a user's module."""
+    """The base class of wrappers around a user's module."""
 
     def __init__(self, module: nn.Module) -> None:
         super().__init__()
         self.module = module
         self.hooks: dict[str, list[Any]] = getattr(module, HOOKS, {})
         if not any(parameter.requires_grad for parameter in module.parameters()):
-            self.unused = nn.Parameter(torch.ones(1))  # a vector has something to train
+            self.unused = nn.Parameter(torch.ones(1))  # the vector needs a trained value
 
     def hook(self) -> None:
-        """Puts the gradient hooks of the user's parameters, which no copy has, on the tensors."""
+        """Registers the user's gradient hooks on the current tensors, since copying drops them."""
         for name, hooks in self.hooks.items():
             tensor = attrgetter(name)(self.module)
             for hook in hooks if tensor.requires_grad and not tensor._backward_hooks else ():
@@ -78,7 +81,7 @@ class Adapter(nn.Module):
 
 
 class GeneratorAdapter(Adapter):
-    """The class that is asked for is a one-hot code at the end of a latent."""
+    """Wraps a user's generator. The requested class is a one-hot code at the end of a latent."""
 
     def __init__(self, module: nn.Module, form: GeneratorForm) -> None:
         super().__init__(module)
@@ -90,9 +93,9 @@ class GeneratorAdapter(Adapter):
             latents, code = latents[:, : -form.labels], latents[:, -form.labels :]
             labels = [code if form.is_one_hot else code.argmax(1)]
         self.hook()
-        made = heads(self.module(_shaped(latents, form.latent_shape), *labels))[0]
+        output = heads(self.module(_shaped(latents, form.latent_shape), *labels))[0]
         images = _shaped(
-            made if made.dtype == latents.dtype else made.to(latents), form.image_shape
+            output if output.dtype == latents.dtype else output.to(latents), form.image_shape
         )
         if form.range is not None:
             images = (images - form.range[0]) / (form.range[1] - form.range[0])
@@ -101,7 +104,11 @@ class GeneratorAdapter(Adapter):
 
 
 class DiscriminatorAdapter(Adapter):
-    """A last sigmoid is left out, not undone: in float32 it is 1 from a logit of 17 on."""
+    """Wraps a user's discriminator so that it returns logits.
+
+    A final sigmoid is skipped instead of inverted, because in float32 it saturates at a logit of
+    17.
+    """
 
     def __init__(self, module: nn.Module, form: DiscriminatorForm) -> None:
         super().__init__(module)
@@ -109,7 +116,7 @@ class DiscriminatorAdapter(Adapter):
 
     def forward(self, images: Tensor) -> Tensor:
         form = self.form
-        if form.logits:  # outside the training step, an image counts as of the first class
+        if form.logits:  # outside the training step, every image gets class 0
             logits = self.logits(images, torch.zeros_like(images[:, 0, 0, 0], dtype=torch.int64))
             return torch.stack([one.mean(1) for one in logits]).mean(0)[:, None]
         parts = self._parts(images, form.sigmoid)
@@ -118,7 +125,7 @@ class DiscriminatorAdapter(Adapter):
         return parts[0] if len(parts) == 1 else torch.cat(parts, 1)
 
     def logits(self, images: Tensor, labels: Tensor) -> list[Tensor]:
-        """The logits `(B, patches)` of each scale."""
+        """Returns the logits `(B, patches)` of each scale."""
         form = self.form
         if form.is_one_hot:
             labels = nn.functional.one_hot(labels, form.labels).to(images)
@@ -134,18 +141,19 @@ class DiscriminatorAdapter(Adapter):
             inputs = inputs * (form.range[1] - form.range[0]) + form.range[0]
         self.hook()
         with nullcontext() if skipped is None else Sigmoids(skipped):
-            made = heads(self.module(_shaped(inputs, form.input_shape), *more))
-        made = made[::-1] if form.is_reversed else made
+            outputs = heads(self.module(_shaped(inputs, form.input_shape), *more))
+        outputs = outputs[::-1] if form.is_reversed else outputs
         parts = [
-            one.reshape(len(images), -1) for one in made[: None if form.logits else form.outputs]
+            one.reshape(len(images), -1) for one in outputs[: None if form.logits else form.outputs]
         ]
         return [one if one.dtype == images.dtype else one.to(images) for one in parts]
 
 
 def heads(made: Any) -> list[Any]:
-    """Returns the outputs of a module that has one or several.
+    """Returns a module's output or outputs as a flat list.
 
-    Of a list of lists it takes each last entry: those are scales, with features before the logits.
+    A list of lists is taken for a multi-scale output, and only each scale's last entry, the logits,
+    is kept.
     """
     parts = [*made.values()] if isinstance(made, Mapping) else made
     if not isinstance(parts, tuple | list):
@@ -160,7 +168,7 @@ def _shaped(batch: Tensor, shape: tuple[int, ...]) -> Tensor:
 
 
 class Sigmoids(TorchFunctionMode):
-    """While entered, keeps the result of each sigmoid; that of number `skipped` is its input."""
+    """Records the result of each sigmoid call, and makes the calls in `skipped` the identity."""
 
     def __init__(self, skipped: int | tuple[int, ...] | None = None) -> None:
         super().__init__()

@@ -19,11 +19,11 @@ from torch import Tensor, nn
 _OF_MODULES: Final = vars(nn.Module()).keys()
 _TABLES: Final = ("_parameters", "_buffers")
 _DEPTH_MAX: Final = 10
-"""Objects may refer to each other in a circle."""
+"""The nesting limit, which ends the recursion if objects refer to each other in a cycle."""
 
 
 def saved_module(module: nn.Module, skipped: Collection[str]) -> dict[str, Any]:
-    """Returns all of a module and its parts that training may change, but the `skipped` tensors."""
+    """Returns the mutable state of a module and its submodules, except the `skipped` tensors."""
     return {
         name: [saved(_state(part, name, skipped)), saved(_gradients(part))]
         for name, part in module.named_modules()
@@ -87,7 +87,7 @@ def saved(value: Any, depth: int = 0) -> tuple[str, Any]:
 
 
 def _is_users(kind: type) -> bool:
-    """The insides of a library's objects, such as loggers, are not a task's state."""
+    """Returns whether the user defined a class. Library objects, such as loggers, are not saved."""
     is_installed = "-packages" in (getattr(sys.modules.get(kind.__module__), "__file__", "") or "")
     is_standard = kind.__module__.partition(".")[0] in sys.stdlib_module_names
     return kind is SimpleNamespace or not (is_installed or is_standard)
@@ -104,7 +104,7 @@ def restored(value: Any, pair: Any, device: torch.device) -> Any:
         )
         if not (isinstance(value, nn.Parameter) or getattr(value, "requires_grad", False)):
             return tensor
-        value.data.copy_(tensor)  # an optimiser refers to it
+        value.data.copy_(tensor)  # in place, because an optimizer refers to it
     elif kind == "dict":
         value = copy.copy(value) if isinstance(value, dict) else {}
         for key, one in state.items():

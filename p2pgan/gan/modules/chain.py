@@ -1,7 +1,7 @@
-"""Multilayer perceptrons among users' modules, as chains of built-in layers.
+"""Converts a user's multilayer perceptron to a chain of built-in layers.
 
-Those have their gradients written out. For a small network that is three times as fast as `vmap`
-and autograd, whose time goes into calls and not into arithmetic.
+Built-in layers have explicit gradients. For a small network that is three times as fast as `vmap`
+and autograd, whose time goes into call overhead.
 """
 
 import dis
@@ -24,13 +24,13 @@ SIZES: Final = frozenset({"size", "dim", "__len__", "__get__"})
 
 @dataclass(frozen=True)
 class Chain:
-    """Layers that compute what a module does."""
+    """A sequence of built-in layers that computes the same function as a user's module."""
 
     links: tuple[tuple[Layer, tuple[int, ...]], ...]
-    """Each with the positions of its weight and bias among the module's tensors, if it has any."""
+    """Each layer, with the indices of its weight and bias among the module's tensors, if any."""
 
     def vjp(self, tensors: Sequence[Tensor], x: Tensor) -> tuple[Tensor, Pullback]:
-        """As `Layer.vjp`."""
+        """Returns the output and its pullback, like `Layer.vjp`."""
         tape = []
         for layer, places in self.links:
             own = (tensors[places[0]], tensors[places[1]][:, None]) if places else ()
@@ -41,21 +41,22 @@ class Chain:
         def pullback(
             gradient: Tensor, *, inputs: bool, parameters: bool
         ) -> tuple[Tensor | None, Sequence[Tensor]]:
-            found: dict[int, Tensor] = {}
+            gradients: dict[int, Tensor] = {}
             pulled: Tensor | None = gradient
             for number, (pull, places) in reversed([*enumerate(tape)]):
                 if pulled is not None:
                     pulled, own = pull(
                         pulled, inputs=inputs or number > first, parameters=parameters
                     )
-                    found.update(zip(places, own, strict=parameters))
-            return pulled, [found[place].view_as(tensors[place]) for place in sorted(found)]
+                    gradients.update(zip(places, own, strict=parameters))
+            return pulled, [gradients[place].view_as(tensors[place]) for place in sorted(gradients)]
 
         return x, pullback
 
 
 def chain_of(adapter: nn.Module, x: Tensor) -> Chain | None:
-    """The chain of an adapter's module, which is tried on a batch; `None`: it is anything else."""
+    """Traces an adapter's module on a batch, and returns its chain; `None` if it is no plain
+    MLP."""
     entries = entries_of(adapter)
     _, *parts = adapter.modules()
     if any(entry.slot.is_buffer for entry in entries) or not all(map(_is_straight, parts)):
@@ -68,8 +69,11 @@ def chain_of(adapter: nn.Module, x: Tensor) -> Chain | None:
 
 
 def _is_straight(part: nn.Module) -> bool:
-    """Whether one pass shows all that a part ever does: it has no hook, and a user's `forward`
-    neither branches, nor stores anything, nor calls a function of its own."""
+    """Returns whether a single trace captures everything that a module can do.
+
+    That holds if it has no hooks, and a user's `forward` does not branch, store anything or call
+    custom functions.
+    """
     if any(hooks for name, hooks in vars(part).items() if name.endswith("_hooks")):
         return False
     forward = inspect.getattr_static(part, "forward")
@@ -94,14 +98,15 @@ def _is_foreign_module(value: object) -> bool:
 
 
 class _Links(TorchFunctionMode):
-    """Follows a batch from call to call, for as long as each is a built-in layer of the last."""
+    """Traces a batch through PyTorch calls, as long as each is a built-in layer on the last
+    result."""
 
     def __init__(self, tensors: Sequence[Tensor], x: Tensor) -> None:
         super().__init__()
         self._places = {id(tensor): place for place, tensor in enumerate(tensors)}
         self.links: list[tuple[Layer, tuple[int, ...]]] = []
         self.last: Tensor | None = x
-        """`None`: something else was called."""
+        """The output of the last traced layer; `None` once an unsupported call was seen."""
 
     def __torch_function__(
         self,

@@ -1,6 +1,6 @@
 """Copies a user's `Task` so that the copy trains as the original would.
 
-`copy.deepcopy` drops gradient hooks and the hooks of optimisers, and leaves closures such as
+`copy.deepcopy` drops gradient hooks and the hooks of optimizers, and leaves closures such as
 `lambda x: self.net(x)` with the original.
 """
 
@@ -48,7 +48,7 @@ def copy_of(task: Module) -> Module:
 
 
 def _parts(value: Any, seen: set[int]) -> Iterator[Any]:
-    """Yields all that can be reached by attributes, containers, hooks and closures."""
+    """Yields every object that is reachable through attributes, containers, hooks and closures."""
     if id(value) in seen or isinstance(value, type | ModuleType | str | float | int):
         return
     seen.add(id(value))
@@ -77,7 +77,7 @@ def _with_empty_cells(function: FunctionType) -> FunctionType:
 
 
 class _Stepper:
-    """Takes the place of the wrapper by which a scheduler watches its optimiser."""
+    """Replaces the `step` wrapper with which a learning-rate scheduler watches its optimizer."""
 
     _wrapped_by_lr_sched = True
 
@@ -90,8 +90,11 @@ class _Stepper:
 
 
 def in_training(module: Module) -> Module:
-    """Calls `train()`, as any loop does. Parts that the author has put into evaluation mode, within
-    a module that trains, stay so."""
+    """Puts a module into training mode, and returns it.
+
+    If it was already training, submodules that the user put into evaluation mode stay in that
+    mode.
+    """
     resting = [part for part in module.modules() if module.training and not part.training]
     module.train()
     for part in resting:

@@ -1,4 +1,4 @@
-"""The training steps, by autograd, of a user's GANs that the explicit gradients do not cover."""
+"""Implements autograd training steps for users' GANs that the explicit gradients do not cover."""
 
 import zlib
 from collections.abc import Sequence
@@ -36,13 +36,13 @@ class Bound:
             own.data = entry.for_module(recordable(row[0]))
 
     def descend(self, loss: Tensor) -> None:
-        """One step of the node's optimiser along the gradient of a loss."""
+        """Takes one step of the node's optimizer on `loss`."""
         gradients = torch.autograd.grad(loss, self.trained, materialize_grads=True)
         pairs = zip(self._entries, gradients, strict=False)
         with torch.inference_mode():
             self._player.step([entry.for_vector(g).contiguous()[None] for entry, g in pairs])
         for entry, own, row in zip(self._entries, self.trained, self._player.tensors, strict=False):
-            if entry.is_channels_last:  # it is a copy
+            if entry.is_channels_last:  # such a tensor is a copy, not a view
                 own.data.copy_(row[0])
 
     def write_back(self) -> None:
@@ -63,7 +63,7 @@ class ModuleGame:
         del nodes
         with torch.inference_mode(False), torch.enable_grad():
             maker, judge = Bound(block.generator), Bound(block.critics.player)
-            with blamed("modules that train", maker.place):
+            with blamed("the modules to train without an error", maker.place):
                 losses = [self._iterate(block, feed, maker, judge) for _ in range(iterations)]
         maker.write_back()
         judge.write_back()
@@ -97,7 +97,7 @@ class ModuleGame:
 
 
 class PlainGan(Task):
-    """The non-saturating GAN, with Adam, of examples that are no images."""
+    """Trains a non-saturating GAN with Adam on data other than images."""
 
     images = False
 
@@ -116,8 +116,8 @@ class PlainGan(Task):
 
     def sample(self, count: int) -> Tensor:
         device = next(self.parameters()).device
-        made: Tensor = heads(self.generator(torch.randn(count, *self.latent, device=device)))[0]
-        return made.float()
+        samples: Tensor = heads(self.generator(torch.randn(count, *self.latent, device=device)))[0]
+        return samples.float()
 
     def step(self, batch: Any) -> dict[str, Tensor]:
         real = heads(batch)[0].float()
@@ -127,7 +127,7 @@ class PlainGan(Task):
         return {"loss_d": loss_d, "loss_g": loss_g}
 
     def evaluate(self, batch: Any) -> Tensor:
-        """The energy distance between samples and held-out examples."""
+        """Returns the energy distance between samples and held-out examples."""
         real = heads(batch)[0].float().flatten(1)
         fake = self.sample(len(real)).flatten(1)
         within = (

@@ -1,7 +1,7 @@
-"""Any module of PyTorch as one layer of N nodes.
+"""Wraps any PyTorch module as one layer of N nodes.
 
-The module is a pattern: `functional_call` runs it with a node's tensors, `vmap` does so for all
-nodes at once where it can, and autograd gives the gradients.
+The module is a template: `functional_call` runs it with a node's tensors, `vmap` does so for all
+nodes at once where possible, and autograd gives the gradients.
 
 Shape letters: N nodes, B batch.
 """
@@ -30,32 +30,33 @@ from p2pgan.gan.modules.state import (
 from p2pgan.user_code import blamed
 
 SEED_VALUES: Final = 256
-"""Values of inputs and of weights that a seed is hashed from."""
+"""The approximate number of values per tensor that are hashed into a seed."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ModuleTraits:
-    """How a module behaves in training. The defaults are right for any, and slowest."""
+    """Describes a module's behavior in training. The defaults are always safe, and slowest."""
 
     is_random: bool = True
     """Whether it draws random numbers, as dropout does."""
     couples_samples: bool = True
-    """Whether a batch in two halves gives other outputs, or other buffers."""
+    """Whether splitting a batch in two changes the outputs or the buffers."""
     is_batched: bool = False
     """Whether `vmap` computes the same as a loop over nodes."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
 class ModuleLayer(Layer):
-    """A module of one input and one output."""
+    """A layer that runs a PyTorch module with one input and one output."""
 
     module: nn.Module
-    """On the CPU, in float32 and in the modes that it trains in; never run or changed here."""
+    """The template module: float32, on the CPU, in its training modes. It is never run or
+    changed."""
     place: str
-    """Named in an error that has no line of the user's."""
+    """The place that an error names if its traceback has no line of the user's code."""
     traits: ModuleTraits = field(default_factory=ModuleTraits)
     chain: Chain | None = None
-    """Trained in the module's place, if there is one."""
+    """The equivalent built-in layers, if any, which are trained instead of the module."""
     is_contiguous: bool = False
     """Whether the module gets copies of its transposed matrices, as `weight.view(-1)` needs."""
 
@@ -113,7 +114,7 @@ class ModuleLayer(Layer):
     def _vjp(
         self, tensors: Sequence[Tensor], x: Tensor, *, batched: bool = False
     ) -> tuple[Tensor, Pullback]:
-        """`vjp` of one node, without a node axis; or `batched`, of all."""
+        """Computes `vjp` for one node without a node axis, or for all nodes if `batched`."""
         with torch.inference_mode(False), torch.enable_grad():
             x, *tensors = map(recordable, (x, *tensors))
             trained = [tensor.requires_grad_() for tensor in tensors[: self.trained]]
@@ -123,21 +124,25 @@ class ModuleLayer(Layer):
             gradient: Tensor, *, inputs: bool, parameters: bool
         ) -> tuple[Tensor | None, Sequence[Tensor]]:
             wanted = [x] * inputs + trained * parameters
-            with torch.inference_mode(False), blamed("a module that has gradients", self.place):
-                found = torch.autograd.grad(y, wanted, gradient, materialize_grads=True)
-            return found[0] if inputs else None, _apart(found[inputs:])
+            with (
+                torch.inference_mode(False),
+                blamed("a module that autograd can differentiate", self.place),
+            ):
+                gradients = torch.autograd.grad(y, wanted, gradient, materialize_grads=True)
+            return gradients[0] if inputs else None, _apart(gradients[inputs:])
 
         return y.detach(), pullback
 
     def _run(
         self, tensors: Sequence[Tensor], x: Tensor, training: bool, *, batched: bool = False
     ) -> Tensor:
-        """The outputs; in training, buffers are brought up to date."""
+        """Runs the module and returns its outputs. In training it also updates the buffers."""
         call = partial(self._call, self._pattern(x.device, training))
         run = partial(_vmapped, call) if batched else call
-        is_seeded = self.is_random and (x.is_cpu or not training)  # the cohort seeds a GPU's round
+        # The cohort seeds a GPU per round.
+        is_seeded = self.is_random and (x.is_cpu or not training)
         alone = seeded(self.seed(tensors, x), x.device) if is_seeded else EXCLUSIVE
-        with alone, blamed("a module that runs", self.place):
+        with alone, blamed("the module to run without an error", self.place):
             y, *buffers = run(x, *tensors)
         if training:
             for kept, now in zip(tensors[self.trained :], buffers, strict=True):
@@ -145,8 +150,10 @@ class ModuleLayer(Layer):
         return y
 
     def _call(self, pattern: nn.Module, x: Tensor, *tensors: Tensor) -> tuple[Tensor, ...]:
-        """One node's outputs and buffers. The module may overwrite inputs and buffers: it gets
-        copies."""
+        """Returns one node's outputs and new buffers.
+
+        The module gets copies of inputs and buffers, because it may overwrite them.
+        """
         given = [*tensors[: self.trained], *(t.clone() for t in tensors[self.trained :])]
         state: dict[str, Tensor] = {}
         for entry, tensor in zip(self.entries, given, strict=True):
@@ -156,10 +163,10 @@ class ModuleLayer(Layer):
         return y, *(state[entry.names[0]] for entry in self.entries[self.trained :])
 
     def seed(self, tensors: Sequence[Tensor], x: Tensor) -> int:
-        """The seed of one pass: a hash of some inputs and weights.
+        """Returns the random seed for one pass, hashed from a sample of inputs and weights.
 
-        Both differ from pass to pass and from node to node, and follow from the run's seed. So a
-        run repeats, and goes on from a checkpoint to the bit, with no stream to keep.
+        Both differ between passes and nodes, and follow from the run's seed. So runs are
+        reproducible and resume exactly, without a random stream to save.
         """
         seed = 0
         for tensor in (x, tensors[0], tensors[self.trained - 1]):
@@ -169,8 +176,10 @@ class ModuleLayer(Layer):
         return seed
 
     def _pattern(self, device: torch.device, training: bool) -> nn.Module:
-        """The module with empty tensors: code that gets past a node's own fails, and does not
-        compute with the first ones."""
+        """Returns a cached copy of the module whose tensors are empty.
+
+        Code that bypasses a node's tensors then fails instead of using the initial weights.
+        """
         if (device, training) not in self._patterns:
             with torch.inference_mode(False):
                 own = tensors_of(self.module, self.entries)
@@ -185,9 +194,11 @@ class ModuleLayer(Layer):
 
 
 def _vmapped(call: Callable[..., Sequence[Tensor]], *inputs: Tensor) -> list[Tensor]:
-    """`torch.func.vmap(call, randomness="different")(*inputs)` without its walks over nested
-    arguments, which take a quarter of a small network's time. If a PyTorch lacks these functions,
-    the trial fails and nodes take the loop."""
+    """Computes `torch.func.vmap(call, randomness="different")(*inputs)` with less overhead.
+
+    It skips the handling of nested arguments, which takes a quarter of a small network's time. If
+    PyTorch lacks these private functions, the trial run fails and nodes are looped over instead.
+    """
     functorch, nodes = torch._C._functorch, len(inputs[0])
     level = functorch._vmap_increment_nesting(nodes, "different")
     try:
@@ -198,7 +209,7 @@ def _vmapped(call: Callable[..., Sequence[Tensor]], *inputs: Tensor) -> list[Ten
 
 
 def recordable(tensor: Tensor) -> Tensor:
-    """The same memory as a leaf for autograd, which takes no tensor of inference mode."""
+    """Returns an alias of an inference-mode tensor that autograd accepts as a leaf."""
     place = (tensor.storage_offset(), tensor.shape, tensor.stride())
     return tensor.new_empty(0).set_(tensor.untyped_storage(), *place)
 
@@ -208,9 +219,9 @@ def _stacked(tensors: Sequence[Tensor]) -> Tensor:
 
 
 def _apart(gradients: Sequence[Tensor]) -> list[Tensor]:
-    """Contiguous, each in memory of its own: autograd gives both terms of a sum one tensor."""
-    found: dict[int, Tensor] = {}
+    """Makes gradients contiguous and unaliased; autograd gives both terms of a sum one tensor."""
+    by_storage: dict[int, Tensor] = {}
     for gradient in map(Tensor.contiguous, gradients):
-        own = gradient.clone() if gradient.untyped_storage().data_ptr() in found else gradient
-        found[own.untyped_storage().data_ptr()] = own
-    return list(found.values())
+        own = gradient.clone() if gradient.untyped_storage().data_ptr() in by_storage else gradient
+        by_storage[own.untyped_storage().data_ptr()] = own
+    return list(by_storage.values())

@@ -1,4 +1,4 @@
-"""A user's single network with its loss: `p2pgan.Learner`, and the model that nodes train."""
+"""Defines `p2pgan.Learner`, a user's single network with its loss, and its helpers."""
 
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -18,16 +18,16 @@ from p2pgan.gan.modules.trial import Shape, batch, noise
 from p2pgan.user_code import caller
 
 IMAGE_SHAPES: Final = ((1, 8, 8), (1, 28, 28), (3, 32, 32))
-"""Of the built-in data sets."""
+"""The image shapes of the built-in data sets."""
 
 OF_LABELS: Final = (nn.CrossEntropyLoss, nn.NLLLoss)
 
 
 @dataclass(frozen=True)
 class Learner:
-    """A single network and its loss, in a GAN's place: a classifier, a regressor.
+    """A single network and its loss, such as a classifier or regressor, to train instead of a GAN.
 
-    The module is copied, and stays as it is.
+    The module is copied, so the original is not modified.
 
     >>> import p2pgan
     >>> run = p2pgan.simulate(model=Learner(nn.Linear(64, 10)), nodes=2, iterations=200)
@@ -38,17 +38,19 @@ class Learner:
     module: nn.Module
     """Maps a batch of float32 inputs to one tensor."""
     loss: Callable[[Tensor, Tensor], Tensor] | None = None
-    """`loss(outputs, targets)` of a batch, its mean or one for each example; `None`: cross-entropy
-    of logits and labels."""
+    """`loss(outputs, targets)` returns a batch's mean loss or one loss per example. The default is
+    the cross-entropy of logits and labels."""
     _: KW_ONLY
     input_shape: tuple[int, ...] | None = None
-    """Of one example; `None`: flat if the first layer is linear, else a built-in data set's."""
+    """The shape of one example. By default it is flat if the first layer is linear, and otherwise
+    that of a built-in data set."""
     accuracy: bool | None = None
-    """Whether it is a classifier, scored by accuracy too; `None`: with cross-entropy or NLL."""
+    """Whether to score it by accuracy too. By default that is done for cross-entropy and NLL."""
     batch_size: int = 32
-    """Examples per step, unless the run's settings say."""
+    """The number of examples per step, unless the run's settings override it."""
     learning_rate: float | None = None
-    """The step size, unless the run's settings say; `None`: 0.001 for Adam, 0.05 for SGD."""
+    """The learning rate, unless the run's settings override it. The default is 0.001 for Adam and
+    0.05 for SGD."""
 
     def __post_init__(self) -> None:
         loss, shape, rate = self.loss, self.input_shape, self.learning_rate
@@ -60,7 +62,7 @@ class Learner:
             ("input_shape", shape is None or are_sizes(shape), "a tuple of sizes"),
             ("accuracy", self.accuracy in (None, True, False), "`True` or `False`"),
             ("batch_size", are_sizes([self.batch_size]), "a whole number above 0"),
-            ("learning_rate", is_rate, "above 0"),
+            ("learning_rate", is_rate, "a number above 0"),
         ):
             if not is_right:
                 at = f"{caller() or 'Learner'}: {name}"
@@ -75,7 +77,7 @@ def classifies(learner: Learner) -> bool:
 
 
 def input_shape(learner: Learner, place: str) -> Shape:
-    """What the module takes, if it is said or leaves no doubt; else a `ConfigError`."""
+    """Returns the stated or inferred shape of one input. Raises `ConfigError` if it is unclear."""
     if learner.input_shape is not None:
         return tuple(learner.input_shape)
     first = next((m for m in learner.module.modules() if [*m.parameters(recurse=False)]), None)
@@ -88,15 +90,14 @@ def input_shape(learner: Learner, place: str) -> Shape:
         if len(fitting) == 1:
             return fitting[0]
     raise ConfigError(
-        expected="the shape of one input",
-        got="a module that does not tell it",
+        message="cannot infer the shape of the module's input",
         at=place,
-        hint="such as `p2pgan.Learner(module, input_shape=(24, 3))`",
+        hint="state it, as in `p2pgan.Learner(module, input_shape=(24, 3))`",
     )
 
 
 class LearnerAdapter(Adapter):
-    """Returns several outputs as one row for each input, which `Outputs` splits again."""
+    """Wraps a learner's module, and joins multiple outputs into one row that `Outputs` splits."""
 
     def __init__(self, module: nn.Module, original: nn.Module | None = None) -> None:
         super().__init__(module)
@@ -104,16 +105,16 @@ class LearnerAdapter(Adapter):
 
     def forward(self, inputs: Tensor) -> Any:
         self.hook()
-        made = self.module(inputs)
-        if isinstance(made, tuple | list) and all(isinstance(one, Tensor) for one in made):
-            return torch.cat([one.reshape(len(inputs), -1).to(inputs) for one in made], 1)
-        is_half = isinstance(made, Tensor) and made.dtype in (torch.bfloat16, torch.float16)
-        return made.float() if is_half else made
+        output = self.module(inputs)
+        if isinstance(output, tuple | list) and all(isinstance(one, Tensor) for one in output):
+            return torch.cat([one.reshape(len(inputs), -1).to(inputs) for one in output], 1)
+        is_half = isinstance(output, Tensor) and output.dtype in (torch.bfloat16, torch.float16)
+        return output.float() if is_half else output
 
 
 @dataclass(frozen=True)
 class Outputs:
-    """Calls a loss with the outputs of a module as the module has returned them."""
+    """Splits joined output rows back into the module's tuple of outputs, and calls the loss."""
 
     loss: Callable[[Any, Tensor], Tensor]
     shapes: tuple[Shape, ...]
@@ -125,7 +126,7 @@ class Outputs:
 
 
 def has_hooks(adapter: Adapter, x: Tensor) -> bool:
-    """Whether gradients pass through hooks, which `vmap` may leave out."""
+    """Returns whether the module uses gradient hooks, which `vmap` may skip."""
     with _Calls() as calls, torch.enable_grad():
         copied(adapter)(x.clone().requires_grad_().clone())
     hooked = (part._backward_hooks or part._backward_pre_hooks for part in adapter.modules())

@@ -1,4 +1,4 @@
-"""What a user says of a pair of modules: `p2pgan.Model`."""
+"""Defines `p2pgan.Model`, with which a user describes a generator and a discriminator."""
 
 import math
 from dataclasses import KW_ONLY, dataclass
@@ -11,9 +11,9 @@ from p2pgan.user_code import caller
 
 @dataclass(frozen=True)
 class Model:
-    """A generator and a discriminator, with what a trial run cannot find out about them.
+    """A generator and a discriminator, with the settings that a trial run cannot infer.
 
-    The modules are copied, and stay as they are.
+    The modules are copied, so the originals are not modified.
 
     >>> generator = nn.Sequential(nn.Linear(16, 6 * 10), nn.Tanh())
     >>> Model(generator, nn.Linear(6 * 10, 1), image_shape=(1, 6, 10)).image_shape
@@ -26,19 +26,20 @@ class Model:
     """Maps images to a logit each, or a probability after a sigmoid; class outputs may follow."""
     _: KW_ONLY
     latent: int | tuple[int, ...] | None = None
-    """Size or shape of one latent; `None`: what the generator's first layer takes."""
+    """The size or shape of one latent. By default it is inferred from the first layer."""
     image_shape: tuple[int, int, int] | None = None
-    """Channels, height and width; `None`: what the generator makes, a square if that is flat."""
+    """The channels, height and width of an image. By default they are inferred from the generator's
+    output, and a flat output is taken for a square."""
     classes: int = 0
-    """Classes that the discriminator has outputs for, or takes as labels."""
+    """The number of classes that the discriminator has outputs for, or takes as labels."""
     batch_size: int = 32
-    """Images per step, unless the run's settings say."""
+    """The number of images per step, unless the run's settings override it."""
     learning_rate: float = 2e-4
-    """Adam's step size of both, unless the run's settings say."""
+    """Adam's learning rate for both networks, unless the run's settings override it."""
     range: tuple[float, float] | None = None
-    """Black and white, as both networks have them; `None`: -1 and 1, or 0 and 1 after a sigmoid."""
+    """The pixel values of black and white. The default is -1 and 1, or 0 and 1 after a sigmoid."""
     images: bool = True
-    """`False`: examples are floats of any shape, and are trained on as they are."""
+    """Whether the data are images. If not, examples are floats of any shape and are used as is."""
 
     def __post_init__(self) -> None:
         latent, shape, rate = self.latent, self.image_shape, self.learning_rate
@@ -50,9 +51,13 @@ class Model:
             ("range", self.range is None or _is_range(self.range), "two numbers, the lower first"),
             ("latent", is_latent, "a size or a shape"),
             ("image_shape", is_image, "(channels, height, width), with 1 or 3 channels"),
-            ("classes", self.classes == 0 or are_sizes([self.classes]), "their number"),
+            ("classes", self.classes == 0 or are_sizes([self.classes]), "the number of classes"),
             ("batch_size", are_sizes([self.batch_size]), "a whole number above 0"),
-            ("learning_rate", isinstance(rate, int | float) and 0 < rate < math.inf, "above 0"),
+            (
+                "learning_rate",
+                isinstance(rate, int | float) and 0 < rate < math.inf,
+                "a number above 0",
+            ),
         ):
             if not is_right:
                 at = f"{caller() or 'Model'}: {name}"

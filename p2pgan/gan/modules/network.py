@@ -1,4 +1,4 @@
-"""A network that is one module of PyTorch."""
+"""Defines a network that consists of one PyTorch module."""
 
 import hashlib
 from collections.abc import Callable
@@ -21,27 +21,29 @@ class ModuleNetwork(Network):
     layers: tuple[ModuleLayer]
     outline: tuple[str, ...]
     made: Callable[[int], nn.Module]
-    """The module with the initial weights of a seed."""
+    """A function that builds the module with the initial weights for a seed."""
 
     def digest(self) -> str:
         return hashlib.blake2b("\n".join(self.outline).encode(), digest_size=8).hexdigest()
 
     def initial_vector(self, rng: np.random.Generator, init: Init) -> Tensor:
-        """The weights that the user's code gives the module; `init` is for built-in layers.
+        """Returns the initial weights that the user's code sets. `init` is ignored.
 
         Raises:
-            ConfigError: if the user's function makes other modules than at its first call.
+            ConfigError: if the user's function returns different modules than at its first call.
         """
         (layer,) = self.layers
         module = self.made(int(rng.integers(2**63)))
         if entries_of(module) != layer.entries:
             raise ConfigError(
-                expected="modules of the same shapes at every call", got="others", at=layer.place
+                message="the model function returned modules of different shapes on a later call",
+                at=layer.place,
+                hint="build the same architecture on every call",
             )
         return torch.cat([values.flatten() for values in values_of(module, layer.entries)])
 
     def with_weights(self, vector_P: Tensor) -> nn.Module:
-        """A copy of the module with a node's weights, on the CPU, ready to be used."""
+        """Returns a copy of the module with a node's weights, on the CPU and in evaluation mode."""
         (layer,) = self.layers
         module = copied(layer.module).eval().requires_grad_(False)
         views = self.views(vector_P.detach().cpu()[None])

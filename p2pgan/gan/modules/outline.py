@@ -1,9 +1,9 @@
-"""The structure of a module as lines of text: its steps in the order in which they run, and its
-tensors. Equal outlines mean exchangeable vectors.
+"""Describes a module's structure as lines of text: its operations in order, and its tensors.
 
-`repr` would miss what `forward` does, and changes with PyTorch's version. Here a layer of PyTorch
-is its name with the arguments that are not the defaults, and so is a function that the user's code
-calls. Files, comments, the names of the user's classes and all weights are no part of it.
+Modules with equal outlines can exchange vectors. `repr` would miss what `forward` does, and changes
+with PyTorch's version. Here each PyTorch layer, and each function that the user's code calls, is
+written as its name and non-default arguments. File names, comments, the names of the user's classes
+and all weights are left out.
 """
 
 import inspect
@@ -19,7 +19,7 @@ from p2pgan.gan.modules.adapters import Adapter, heads
 from p2pgan.gan.modules.state import copied, entries_of, seeded
 
 READS: Final = frozenset({"item", "tolist", "numpy", "nonzero", "__bool__", "__float__", "__int__"})
-"""After these, the steps may depend on the weights."""
+"""Calls that read tensor values. Tracing stops there, as later steps may depend on the weights."""
 
 WITHOUT_EFFECT: Final = frozenset(
     {"inplace", "training", "to", "cpu", "float", "contiguous", "clone", "__get__"}
@@ -28,7 +28,7 @@ WITHOUT_EFFECT: Final = frozenset(
 
 
 def outline(adapter: Adapter, x: Tensor, *, training: bool = False) -> list[str]:
-    """The lines of an adapter's module, which is tried on a batch."""
+    """Traces an adapter's module on a batch, and returns the lines of its outline."""
     tried, steps = copied(adapter).train(training), _Steps()
     layers = {
         part: f"{name} {_layer(part)}".strip()
@@ -52,7 +52,8 @@ def outline(adapter: Adapter, x: Tensor, *, training: bool = False) -> list[str]
 
 
 class _Steps(TorchFunctionMode):
-    """Writes down what the user's code calls, and nothing that PyTorch's layers or ours do."""
+    """Records the calls of the user's code, but not those inside PyTorch's layers or our
+    adapters."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -93,7 +94,7 @@ def _layer(layer: nn.Module) -> str:
 
 
 def _unusual(function: Callable[..., Any], given: Mapping[str, Any]) -> list[str]:
-    """Named arguments that are plain values, and not the defaults."""
+    """Returns `name=value` for each argument that has a plain, non-default value."""
     usual: dict[str, str] = {}
     with suppress(ValueError, TypeError):  # built-in functions have no signature
         usual = {n: _plain(p.default) for n, p in inspect.signature(function).parameters.items()}
@@ -102,7 +103,10 @@ def _unusual(function: Callable[..., Any], given: Mapping[str, Any]) -> list[str
 
 
 def _plain(value: object) -> str:
-    """A number, a text, a slice or a tuple of such; one for equal ones. Else empty."""
+    """Formats a number, string, slice or tuple of these, and returns "" for anything else.
+
+    A tuple of equal values is written as one value.
+    """
     if isinstance(value, tuple | list):
         parts = list(filter(None, map(_plain, value)))
         return f"({', '.join(parts)})" if len({*parts}) > 1 else "".join(parts[:1])

@@ -1,4 +1,4 @@
-"""From what a user brings to a pair of networks that nodes train."""
+"""Converts a user's modules, `Model`, `Learner` or `Task` into a model that nodes can train."""
 
 import hashlib
 import itertools
@@ -46,7 +46,7 @@ _FROZEN: Final = "frozen weights"
 
 
 def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
-    """The own name of a user's networks, by which `p2pgan.gan.models.model` finds them.
+    """Registers a user's networks, and returns the name by which `models.model` finds them.
 
     `text_of` describes the loss of a single network and the methods of a task, which are a part of
     the name. A module that fails on the usual trial inputs is tried on positive ones, and at its
@@ -67,13 +67,13 @@ def register(code: Brought, text_of: Callable[[object], str] = repr) -> str:
 
 @dataclass(frozen=True)
 class _Reading:
-    """One way to read a user's code."""
+    """One interpretation of a user's code as a model."""
 
     code: Brought
     text_of: Callable[[object], str]
     trial: tuple[int, float]
     sends_frozen: bool = False
-    """As the versions before 0.2.0 do."""
+    """Whether frozen weights are part of the vector, as in versions before 0.2.0."""
     has_images: bool = True
 
     def register(self) -> str:
@@ -101,8 +101,8 @@ class _Reading:
 
 
 def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
-    """The model of a `Task`, or of a function that returns one."""
-    with blamed("a task that can be copied", code.place, "keep files and locks out of it"):
+    """Builds the model for a `Task`, or for a function that returns one."""
+    with blamed("a task that can be copied", code.place, "do not keep files or locks in it"):
         first: Task = copy_of(_called(code)).cpu()
 
     def made(seed: int) -> Task:
@@ -116,13 +116,15 @@ def _task_of(code: Brought, text_of: Callable[[object], str]) -> models.Model:
 
 
 def _of_any_shape(code: Brought) -> models.Model:
-    """The model of a GAN whose examples are no images."""
+    """Builds the model for a GAN whose examples are not images."""
     model = _made(code)
-    latent, labels, made = trial.latent_of(model, code.place)
-    with blamed(f"a discriminator of examples of {tuple(made.shape[1:])}", code.place):
-        judged = heads(model.discriminator(made))[0]
+    latent, labels, samples = trial.latent_of(model, code.place)
+    with blamed(
+        f"a discriminator that takes examples of shape {tuple(samples.shape[1:])}", code.place
+    ):
+        judged = heads(model.discriminator(samples))[0]
     if labels or trial.is_bounded(judged):
-        message = "a GAN of other examples than images takes no labels, and returns logits"
+        message = "with `images=False`, the GAN must take no labels and must return raw logits"
         raise ConfigError(message=message, at=code.place, hint=trial.OWN_STEP)
 
     def gan(seed: int) -> Task:
@@ -134,7 +136,7 @@ def _of_any_shape(code: Brought) -> models.Model:
 
 
 class _AnyGenerator(Adapter):
-    """Holds a generator for its outline."""
+    """Wraps a generator so that `outline` can trace it."""
 
     def forward(self, latents: Tensor) -> Any:
         return self.module(latents)
@@ -143,11 +145,11 @@ class _AnyGenerator(Adapter):
 def _single_of(
     code: Brought, text_of: Callable[[object], str], *, sends_frozen: bool
 ) -> models.Model:
-    """The model of a `Learner`, or of a function that returns one."""
+    """Builds the model for a `Learner`, or for a function that returns one."""
     learner, place = _called(code), code.place
     if not any(parameter.requires_grad for parameter in learner.module.parameters()):
-        hint = "call its `requires_grad_()`"
-        raise ConfigError(expected="parameters to train", got="none", at=place, hint=hint)
+        message = "the module has no trainable parameters"
+        raise ConfigError(message=message, at=place, hint="call its `requires_grad_()`")
     shape, function = input_shape(learner, place), learner.loss
     if isinstance(function, nn.Module) and any(one.requires_grad for one in function.parameters()):
         line = f"the parameters of the loss at {place} are not trained; {trial.OWN_STEP}"
@@ -156,11 +158,11 @@ def _single_of(
     def adapter(seed: int) -> Adapter:
         with torch.inference_mode(False), seeded(seed):
             own = _called(code).module
-            with blamed(f"a module that can be copied, for inputs of {shape}", place):
+            with blamed(f"a module that can be copied and takes inputs of shape {shape}", place):
                 return _filled(LearnerAdapter(_for_training(own)), shape, sends_frozen=sends_frozen)
 
     module, x = adapter(0), trial.noise(trial.batch(), *shape)
-    with blamed(f"a module that takes inputs of {shape}", place):
+    with blamed(f"a module that takes inputs of shape {shape}", place):
         y = copied(module)(x.clone())
         lines = tuple(
             f"network: {line}" for line in (f"takes {shape}", *outline(module, x), *_frozen(module))
@@ -171,7 +173,7 @@ def _single_of(
     if not is_batch or (classifies(learner) and (y.dim() != 2 or y.shape[1] < 2)):
         raise ConfigError(
             expected="a logit for each input and class" if is_batch else "an output for each input",
-            got=f"{tuple(y.shape)} of {len(x)}"
+            got=f"shape {tuple(y.shape)} for {len(x)} inputs"
             if isinstance(y, Tensor)
             else f"`{type(y).__name__}`",
             at=place,
@@ -179,15 +181,15 @@ def _single_of(
         )
     if isinstance(several, tuple | list):
         if function is None:
-            expected = "a `loss` for the several outputs of the module"
-            raise ConfigError(expected=expected, got="none", at=place)
+            message = "the module has several outputs, so the `Learner` needs a `loss` function"
+            raise ConfigError(message=message, at=place)
         function = Outputs(function, tuple(tuple(one.shape[1:]) for one in several))
     elif function is None and y.dim() > 2:  # a label for each pixel
         function = nn.functional.cross_entropy
     layer = _layer(module, shape, place, "network")
     if layer.trained < len(layer.entries):  # a buffer may switch dropout on later
         layer = replace(layer, traits=replace(layer.traits, is_random=True))
-    # A module that came as an object may change in the user's hands: the copy counts.
+    # The user may later modify a module that was passed as an object, so use our copy.
     network = ModuleNetwork(
         (layer,), lines, adapter if _is_function(code.value) else lambda _: module
     )
@@ -198,12 +200,12 @@ def _single_of(
         place=place,
     )
     weights = b"".join(values.numpy().tobytes() for values in values_of(module, layer.entries))
-    told = f"{network.digest()} {objective.classifies} {text_of(learner.loss)}"
+    identity = f"{network.digest()} {objective.classifies} {text_of(learner.loss)}"
     return models.single(
         network,
         shape,
         objective,
-        name=own_name(code.label or "learner", told),
+        name=own_name(code.label or "learner", identity),
         batch_size=learner.batch_size,
         learning_rate=learner.learning_rate or 0.0,
         outline=lines,
@@ -213,7 +215,7 @@ def _single_of(
 
 
 def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
-    """The networks of two modules, a `Model`, or a function that returns either.
+    """Builds the model for two modules, a `Model`, or a function that returns either.
 
     Raises:
         ConfigError: naming file and line, if they cannot be trained.
@@ -224,19 +226,19 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
         form_g, form_d = trial.forms(_copy(model, code.place), code.place)
         latent = math.prod(form_g.latent_shape) + form_g.labels
         if model.classes >= latent:
-            expected = f"fewer than {latent} classes, which are a part of the latent"
+            expected = f"fewer than {latent} classes (the size of the generator's latent)"
             raise ConfigError(expected=expected, got=f"`{model.classes}`", at=code.place)
         shapes: dict[Net, trial.Shape] = {"G": (latent,), "D": form_g.image_shape}
-        # Modules that came as objects may change in the user's hands: the copies count.
+        # The user may later modify modules that were passed as objects, so use our copies.
         source = code if _is_function(code.value) else code._replace(value=model)
 
         def adapter(net: Net, seed: int) -> Adapter:
             with torch.inference_mode(False), seeded(seed):
-                made = _made(source)
+                modules = _made(source)
                 own = (
-                    GeneratorAdapter(made.generator, form_g)
+                    GeneratorAdapter(modules.generator, form_g)
                     if net == "G"
-                    else DiscriminatorAdapter(made.discriminator, form_d)
+                    else DiscriminatorAdapter(modules.discriminator, form_d)
                 )
                 return _filled(own, shapes[net], sends_frozen=sends_frozen)
 
@@ -245,9 +247,9 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
         def network(net: Net, title: str) -> ModuleNetwork:
             module = adapter(net, 0)
             layer = _layer(module, shapes[net], code.place, title)
-            with blamed("a module that runs after `eval()`", code.place):
+            with blamed("the module to run in `eval()` mode", code.place):
                 lines = outline(module, trial.noise(trial.batch(), *shapes[net]))
-            with blamed("a module that runs", code.place):
+            with blamed("the module to run without an error", code.place):
                 steps = outline(module, trial.noise(trial.batch(), *shapes[net]), training=True)
             fingerprint.update("\n".join(steps).encode())
             for values in values_of(module, layer.entries):
@@ -277,11 +279,14 @@ def pair_of(code: Brought, *, sends_frozen: bool = False) -> models.Model:
 
 
 def _check_frozen(model: Model, place: str) -> None:
-    """`Run.generator` and many training loops leave a whole module frozen."""
+    """Raises for a fully frozen generator, and warns of a fully frozen discriminator.
+
+    `Run.generator` and many training loops leave a whole module frozen.
+    """
     hint = "call its `requires_grad_()`"
     if {p.requires_grad for p in model.generator.parameters()} == {False}:
-        got = "one whose parameters are all frozen"
-        raise ConfigError(expected="a generator to train", got=got, at=place, hint=hint)
+        message = "cannot train the generator: its parameters are all frozen"
+        raise ConfigError(message=message, at=place, hint=hint)
     if {p.requires_grad for p in model.discriminator.parameters()} == {False}:
         warnings.warn(f"the discriminator at {place} is frozen; to train it, {hint}", stacklevel=1)
 
@@ -291,16 +296,16 @@ def _is_function(value: object) -> bool:
 
 
 def _called(code: Brought) -> Any:
-    """What the user has brought, or what that returns."""
+    """Returns the user's object, or its result if it is a function."""
     value: Any = code.value
     if not _is_function(value):
         return value
-    with blamed("a function without arguments that makes two modules", code.place):
+    with blamed("a function without arguments that returns the model", code.place):
         return value()
 
 
 def _made(code: Brought) -> Model:
-    """Copies of the user's modules."""
+    """Returns copies of the user's modules as a `Model`."""
     value = _called(code)
     if isinstance(value, Model):
         return _copy(value, code.place)
@@ -310,7 +315,7 @@ def _made(code: Brought) -> Model:
             expected="a generator and a discriminator, two `nn.Module`s, or a `p2pgan.Model`",
             got=", ".join(f"`{type(part).__name__}`" for part in parts) or "nothing",
             at=code.place,
-            hint="such as `return Generator(), Discriminator()`; else `p2pgan.Learner` or `Task`",
+            hint="write `return Generator(), Discriminator()`, or use `p2pgan.Learner` or `Task`",
         )
     return _copy(Model(*parts), code.place)
 
@@ -319,26 +324,30 @@ def _copy(model: Model, place: str) -> Model:
     trained = {p for p in model.generator.parameters() if p.requires_grad}
     if trained & {*model.discriminator.parameters()}:
         raise ConfigError(
-            expected="a generator and a discriminator with parameters of their own",
-            got="some that both have",
+            message="the generator and the discriminator share trainable parameters",
             at=place,
+            hint="give each network its own layers",
         )
-    hint = "every node needs its own; keep locks, files and generators out of its attributes"
+    hint = "every node needs a copy; keep locks, files and Python generators out of its attributes"
     with blamed("a module that can be copied", place, hint):
         generator, discriminator = map(_for_training, (model.generator, model.discriminator))
     return replace(model, generator=generator, discriminator=discriminator)
 
 
 def _for_training(module: nn.Module) -> nn.Module:
-    """A float32 copy on the CPU, without `torch.compile` or `DataParallel` around it. Parts that
-    are in evaluation mode within a module that trains stay so."""
+    """Returns a float32 copy on the CPU, unwrapped from `torch.compile` or `DataParallel`.
+
+    Submodules in evaluation mode within a training module stay in that mode.
+    """
     module = getattr(module, "_orig_mod", module)
     if isinstance(module, nn.DataParallel | nn.parallel.DistributedDataParallel):
         return _for_training(module.module)
     if any(isinstance(part, torch.jit.ScriptModule) for part in module.modules()):
-        raise TypeError("TorchScript takes no other tensors than its own")
+        raise TypeError("TorchScript modules are not supported; pass the original module")
     if any(t.is_complex() for t in (*module.parameters(), *module.buffers())):
-        raise TypeError("a vector holds no complex numbers; see `torch.view_as_complex`")
+        raise TypeError(
+            "complex tensors are not supported; use `torch.view_as_complex` on real ones"
+        )
     own = copied(module).cpu().float()
     hooks = {
         k: [*v._backward_hooks.values()] for k, v in module.named_parameters() if v._backward_hooks
@@ -348,7 +357,7 @@ def _for_training(module: nn.Module) -> nn.Module:
 
 
 def _filled(adapter: Adapter, shape: trial.Shape, *, sends_frozen: bool) -> Adapter:
-    """Lazy layers get their tensors in a first pass, and frozen ones may stay out of the vector."""
+    """Initializes lazy layers with one pass, and may exclude frozen weights from the vector."""
     x = trial.noise(trial.batch(), *shape)
     with torch.no_grad():
         if any(map(nn.parameter.is_lazy, (*adapter.parameters(), *adapter.buffers()))):

@@ -1,5 +1,4 @@
-"""The state of a module: which of its tensors lie in a node's vector, copies of it, and the random
-numbers that it draws."""
+"""Maps a module's tensors to a node's vector, copies modules, and seeds their random numbers."""
 
 import copy
 import hashlib
@@ -25,11 +24,12 @@ CPU: Final = torch.device("cpu")
 
 _CONSTANTS: Final = "_p2pgan_constants"
 _CONSTANTS_MIN: Final = 50_000
-"""Fewer frozen values travel, so that a checkpoint does not depend on the code's random numbers."""
+"""The fewest frozen values that are left out of the vector. Smaller amounts are sent and saved, so
+that a checkpoint does not depend on the code's random numbers."""
 
 EXCLUSIVE: Final = threading.RLock()
-"""Held while shared state is a node's, such as a module or the global generator: nodes may be
-threads of one process."""
+"""The lock that a node holds while it uses shared state, such as a module or the global random
+generator. Nodes may be threads of one process."""
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(
@@ -41,10 +41,10 @@ if hasattr(os, "register_at_fork"):
 
 @dataclass(frozen=True)
 class Entry:
-    """A parameter or buffer, as the module has it and as a vector does."""
+    """Describes a module's parameter or buffer, and converts it to and from a node's vector."""
 
     names: tuple[str, ...]
-    """More than one if it is tied."""
+    """The tensor's names in the module. A tied tensor has several."""
     shape: tuple[int, ...]
     dtype: torch.dtype
     role: Role
@@ -56,23 +56,25 @@ class Entry:
 
     @property
     def is_transposed(self) -> bool:
-        """Trained matrices lie as `(inputs, outputs)`, as those of built-in layers do: batched
-        products are faster so, and their gradients need no copy."""
+        """Whether the tensor is a trained matrix, which is stored as `(inputs, outputs)`.
+
+        Built-in layers do the same: batched products are faster, and gradients need no copy.
+        """
         return len(self.shape) == 2 and self.role == "weight"
 
     def for_vector(self, tensor: Tensor) -> Tensor:
-        """A tensor of the module's as one node's values of the slot."""
+        """Converts the module's tensor to the layout of a node's vector."""
         return (
             (tensor.mT if self.is_transposed else tensor).detach().float().reshape(self.slot.shape)
         )
 
     def for_module(self, values: Tensor) -> Tensor:
-        """One node's values of the slot, in the module's shape, type and memory format."""
+        """Converts values from a node's vector to the module's shape, dtype and memory format."""
         if self.is_transposed:
             return values.mT
         if not self.shape:
             values = values.view(())
-        if self.role == "integer":  # a mean of whole numbers is none
+        if self.role == "integer":  # averaging makes integers fractional
             return values.round().to(self.dtype)
         if self.is_channels_last:
             return values.contiguous(memory_format=torch.channels_last)
@@ -80,20 +82,20 @@ class Entry:
 
 
 def entries_of(module: nn.Module) -> tuple[Entry, ...]:
-    """What a vector holds of a module: trained parameters, then frozen ones and buffers.
+    """Returns a module's tensors in vector order: trained ones, then frozen ones and buffers.
 
-    Left out are masks with infinities, which no node takes from another, and the count of batches
-    of a batch norm that does not read it.
+    It leaves out masks with infinities, which other nodes would reject, and the batch counter of a
+    batch norm that does not use it.
     """
-    found: dict[Tensor, list[str]] = {}
+    names_of: dict[Tensor, list[str]] = {}
     for prefix, part in module.named_modules():
         for named in (part.named_parameters, part.named_buffers):
             for name, tensor in named(prefix, recurse=False, remove_duplicate=False):
                 if not _is_left_out(part, tensor):
-                    found.setdefault(tensor, []).append(name)
+                    names_of.setdefault(tensor, []).append(name)
     entries = [
         Entry(tuple(names), tuple(t.shape), t.dtype, _role(names[0], t), _is_channels_last(t))
-        for t, names in found.items()
+        for t, names in names_of.items()
     ]
     return tuple(sorted(entries, key=lambda entry: entry.slot.is_buffer))
 
@@ -139,18 +141,18 @@ def _is_channels_last(tensor: Tensor) -> bool:
 
 
 def tensors_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
-    """The module's own tensor of each entry."""
+    """Returns the module's tensor for each entry."""
     places = (entry.names[0].rpartition(".") for entry in entries)
     return [getattr(module.get_submodule(owner), name) for owner, _, name in places]
 
 
 def values_of(module: nn.Module, entries: Sequence[Entry]) -> list[Tensor]:
-    """The same as a vector holds them."""
+    """Returns the module's tensor for each entry, in the layout of a node's vector."""
     return list(map(Entry.for_vector, entries, tensors_of(module, entries)))
 
 
 def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> Module:
-    """A deep copy, with some tensors replaced.
+    """Returns a deep copy of a module, with the tensors in `replaced` substituted.
 
     Weights that a hook has computed (spectral and weight norm) are copied without their history,
     which `deepcopy` refuses.
@@ -165,8 +167,7 @@ def copied(module: Module, replaced: Mapping[Tensor, Tensor] | None = None) -> M
 
 @contextmanager
 def seeded(seed: int, device: torch.device = CPU) -> Iterator[torch.Generator]:
-    """While entered, PyTorch's global generator of a device, which modules draw from, follows from
-    a seed. Afterwards it is where it was."""
+    """Temporarily seeds PyTorch's global random generator for a device, which modules draw from."""
     is_gpu = device.type == "cuda"
     generator = torch.cuda.default_generators[device.index] if is_gpu else torch.default_generator
     with EXCLUSIVE:
@@ -180,7 +181,7 @@ def seeded(seed: int, device: torch.device = CPU) -> Iterator[torch.Generator]:
 # --------------------------------------------------------------------------------------------------
 # Spectral norm after averaging.
 #
-# PyTorch divides a weight W by `uᵀ W v`, with unit vectors that only a pass in training renews. A
+# PyTorch divides a weight W by `uᵀ W v`, and updates the unit vectors u and v only in training. A
 # mean of unit vectors is shorter, so in evaluation mode a mixed weight would come out too large.
 
 ROUNDING: Final = 1e-5
@@ -188,22 +189,23 @@ ROUNDING: Final = 1e-5
 
 
 def renewed(module: nn.Module, entries: Sequence[Entry], values: Sequence[Tensor]) -> list[Tensor]:
-    """One node's values, with a step of the power iteration wherever u or v is a mean."""
-    found = list(values)
+    """Returns a node's values with averaged spectral-norm vectors repaired by a power iteration."""
+    result = list(values)
     places = {name: place for place, entry in enumerate(entries) for name in entry.names}
     for names, axis in _norms(module):
         if not all(name in places for name in names):  # the norm of a vector has no u and v
             continue
         w, u, v = (places[name] for name in names)
-        if any(abs(found[place].norm() - 1) > ROUNDING for place in (u, v)):
-            matrix = entries[w].for_module(found[w].detach()).movedim(axis, 0).flatten(1)
-            found[v] = normalize(found[u] @ matrix, dim=0)
-            found[u] = normalize(matrix @ found[v], dim=0)
-    return found
+        if any(abs(result[place].norm() - 1) > ROUNDING for place in (u, v)):
+            matrix = entries[w].for_module(result[w].detach()).movedim(axis, 0).flatten(1)
+            result[v] = normalize(result[u] @ matrix, dim=0)
+            result[u] = normalize(matrix @ result[v], dim=0)
+    return result
 
 
 def _norms(module: nn.Module) -> Iterator[tuple[list[str], int]]:
-    """The names of W, u and v, and the axis of W that u belongs to, for both of PyTorch's forms."""
+    """Yields the names of W, u and v, and W's axis for u, for both spectral-norm APIs of
+    PyTorch."""
     for name, part in module.named_modules():
         if isinstance(part, _SpectralNorm) and name.endswith(".0"):
             yield [f"{name.removesuffix('.0')}.original", f"{name}._u", f"{name}._v"], part.dim

@@ -28,12 +28,12 @@ from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed
 
 _WATCHED: Final = 32
-"""Steps after which every trainable parameter should have had a gradient."""
+"""The number of steps within which every trainable parameter should get a gradient."""
 
 
 @contextmanager
 def own_randomness(device: torch.device) -> Iterator[Any]:
-    """Yields a function that seeds the global generators, and puts them back afterwards."""
+    """Yields a function that seeds the global random generators, and restores them on exit."""
     before = random.getstate(), np.random.get_state()  # noqa: NPY002 - transforms draw from it
     with seeded(0) as generator, seeded(0, device) as on_device:
 
@@ -64,13 +64,16 @@ def on_device(batch: Any, device: torch.device) -> Any:
 
 
 def in_range(task: Task, images: Tensor) -> Tensor:
-    """Returns a copy of images in [-1, 1], in the task's range."""
+    """Returns a copy of images rescaled from [-1, 1] to the task's pixel range."""
     return (images + 1) * ((task.range[1] - task.range[0]) / 2) + task.range[0]
 
 
 class _Node:
-    """One node's task, and its place in its data. Each step is seeded by its number, so resuming
-    needs no state of the global generators."""
+    """Holds one node's task and its position in its data.
+
+    Each step is seeded by its number, so resuming needs no state of the global random
+    generators.
+    """
 
     def __init__(self, task: Task, name: tuple[int, str], loader: Iterable[Any] | None) -> None:
         self.task, self.name, self.loader = task, name, loader
@@ -82,7 +85,8 @@ class _Node:
         self._pass_began = saved(self._generators)
 
     def next(self, seed: Any, place: str) -> Any:
-        """Returns the next batch. After a restart it reads the current pass again up to there."""
+        """Returns the next batch. After a resume it skips the batches already used in this
+        epoch."""
         assert self.loader is not None
         while True:
             skipped = 0
@@ -97,7 +101,7 @@ class _Node:
                 self._taken += 1
                 return batch
             if not self._taken:
-                raise ConfigError(message=f"the data of `{self.name[1]}` has no batch", at=place)
+                raise ConfigError(message=f"the data of `{self.name[1]}` yields no batch", at=place)
             self._batches, self._passes, self._taken = None, self._passes + 1, 0
             self._pass_began = saved(self._generators)
 
@@ -112,10 +116,10 @@ class _Node:
 
 
 class OwnStep:
-    """The task of a cohort whose step is a user's.
+    """Trains a cohort by calling the `step` of a user's `Task`.
 
     Args:
-        loaders: each node's batches; `None`: the run's images and labels.
+        loaders: each node's batches; `None` uses the run's images and labels.
         every: the iterations of a round.
         total: the iterations of the run.
     """
@@ -146,8 +150,8 @@ class OwnStep:
         (index,), layer = nodes, self._layer
         node, rows = self._nodes[index], [tensor[0] for tensor in block.generator.tensors]
         real = [] if node.loader is not None else feed.real
-        told = self._steps(node, rows, iterations, iter(real))
-        if not (told or layer.is_image or has(node.task, "evaluate")):
+        metrics = self._steps(node, rows, iterations, iter(real))
+        if not (metrics or layer.is_image or has(node.task, "evaluate")):
             message = "`step` returns no loss, and there is no `evaluate` to score the task by"
             raise ConfigError(message=message, at=layer.place, hint="return the loss from `step`")
         self._watched += iterations * (index == 0)
@@ -155,18 +159,18 @@ class OwnStep:
             self._warn_of_idle(self._watched)
         for row, values in zip(rows, values_of(node.task, layer.entries), strict=True):
             row.copy_(values)
-        loss_g = next((told[k] for k in ("loss_g", "loss", *told) if k in told), np.nan)
-        return Losses(*np.array([[told.get("loss_d", np.nan)], [loss_g]], np.float32))
+        loss_g = next((metrics[k] for k in ("loss_g", "loss", *metrics) if k in metrics), np.nan)
+        return Losses(*np.array([[metrics.get("loss_d", np.nan)], [loss_g]], np.float32))
 
     def _steps(
         self, node: _Node, rows: list[Tensor], iterations: int, real: Iterator[Any]
     ) -> dict[str, float]:
-        task, place, told = node.task, self._layer.place, defaultdict[str, list[float]](list)
-        returned: list[Any] = []  # it is read late, since that waits for a GPU
+        task, place, metrics = node.task, self._layer.place, defaultdict[str, list[float]](list)
+        returned: list[Any] = []  # read later, because reading blocks on a GPU
         with torch.inference_mode(False), torch.enable_grad(), own_randomness(self._device) as seed:
             put(task, self._layer.entries, rows)
             for left in reversed(range(iterations)):
-                with blamed("data that can be read, and a `step` that runs", place):
+                with blamed("data loading and `step` to run without an error", place):
                     batch = self._batch(node, seed, real)
                     seed(*node.name, node.iterations)
                     returned.append(tree_map_only(Tensor, _value, task.step(batch)))
@@ -174,13 +178,13 @@ class OwnStep:
                     if left and node.iterations % self._every:
                         continue
                     for name, value in (p for r in returned for p in numbers_of(r, place).items()):
-                        told[name].append(value)
+                        metrics[name].append(value)
                         node.sums[name].append(value)
                     returned.clear()
                     if node.iterations % self._every == 0:
                         task.on_round(node.iterations // self._every, _means(node.sums))
                         node.sums.clear()
-        return _means(told)
+        return _means(metrics)
 
     def _batch(self, node: _Node, seed: Any, real: Iterator[Any]) -> Any:
         if node.loader is not None:
@@ -191,7 +195,7 @@ class OwnStep:
         return in_range(node.task, images) if is_image else images, own.labels_NB[0].clone()
 
     def _watch_gradients(self, task: Task) -> None:
-        """Notes which parameters of a task get a gradient, until `_warn_of_idle`."""
+        """Records which parameters of a task get a gradient, until `_warn_of_idle` is called."""
         for name, parameter in task.named_parameters():
             if parameter.requires_grad:
                 self._idle[name] = parameter.register_hook(partial(self._got_gradient, name))  # type: ignore[no-untyped-call]
@@ -203,7 +207,7 @@ class OwnStep:
         for handle in self._idle.values():
             handle.remove()
         if idle := [name for name in self._idle if name not in self._busy]:
-            at, hint = self._layer.place, "freeze what `step` is not meant to train"
+            at, hint = self._layer.place, "freeze the parameters that `step` should not train"
             line = (
                 f"{names_text(idle)} of the task at {at} got no gradient in {steps} steps; {hint}"
             )
@@ -211,7 +215,7 @@ class OwnStep:
         self._idle.clear()
 
     def remember(self, node: int) -> bytes:
-        """Returns a node's local tensors, optimisers and place in its data."""
+        """Serializes a node's local tensors, its optimizers and its position in its data."""
         shared = {name for one in self._layer.entries for name in one.names}
         return packed(self._nodes[node].state(shared))
 

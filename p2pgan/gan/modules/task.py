@@ -1,4 +1,4 @@
-"""A user's own training step: `p2pgan.Task`."""
+"""Defines `p2pgan.Task`, the base class for a user's own training step."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -9,7 +9,7 @@ Metrics = Mapping[str, Tensor | float] | Tensor | float | None
 
 
 class Task(nn.Module):
-    """A module that holds networks and their optimisers, and says how they train.
+    """A module that holds networks and their optimizers, and says how they train.
 
     Every node trains a copy. Its parameters and buffers are exchanged, except those in `local`.
     Attributes with a `state_dict`, random generators, tensors and numbers are saved for resuming.
@@ -34,13 +34,13 @@ class Task(nn.Module):
     local: tuple[str, ...] = ()
     """The attributes whose parameters and buffers never leave a node."""
     batch_size: int = 32
-    """Examples per step, unless the run's settings or a `DataLoader` say."""
+    """The number of examples per step, unless the run's settings or a `DataLoader` override it."""
     range: tuple[float, float] = (-1, 1)
     """The values of black and white, in image samples and in the batches of image files."""
     image_shape: tuple[int, int, int] = (3, 32, 32)
-    """What image files are fitted to, unless `sample` makes images."""
+    """The shape that image files are resized to, unless `sample` returns images."""
     images: bool = True
-    """`False`: samples are not scored as images, even if they have the shape of one."""
+    """Whether samples that have the shape of an image are scored as images."""
     node: str = ""
     """The id of the node that trains this copy."""
 
@@ -60,7 +60,7 @@ class Task(nn.Module):
         raise NotImplementedError
 
     def on_round(self, number: int, metrics: dict[str, float]) -> None:
-        """Is called before each exchange, with the means of what `step` has returned."""
+        """Runs before each exchange, and gets the round's mean of each metric from `step`."""
 
 
 def has(task: Task, method: str) -> bool:

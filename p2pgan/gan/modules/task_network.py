@@ -1,4 +1,4 @@
-"""The shared tensors of a `Task` as a network, to be exchanged, saved and sampled."""
+"""Wraps the shared tensors of a `Task` as a network that can be exchanged, saved and sampled."""
 
 import hashlib
 import warnings
@@ -32,29 +32,29 @@ from p2pgan.user_code import blamed, own_name
 
 
 def shared_entries(task: Task) -> tuple[Entry, ...]:
-    """Returns the tensors that leave a node."""
+    """Returns the task's tensors that are exchanged, which are all except those in `local`."""
     entries = entries_of(task)
     return tuple(one for one in entries if not {n.split(".")[0] for n in one.names} & {*task.local})
 
 
 def put(task: Task, entries: Sequence[Entry], values: Sequence[Tensor]) -> None:
-    """Writes the values of a vector into a task's own tensors, which its optimisers refer to."""
+    """Writes the values of a vector into a task's own tensors, which its optimizers refer to."""
     with torch.no_grad():
         for entry, own, new in zip(entries, tensors_of(task, entries), values, strict=True):
             own.copy_(entry.for_module(new))
 
 
 def numbers_of(metrics: Any, place: str) -> dict[str, float]:
-    """Returns what `step` or `evaluate` has returned, by name."""
+    """Converts the return value of `step` or `evaluate` to a dictionary of floats."""
     named = (
         metrics if isinstance(metrics, Mapping) else {} if metrics is None else {"loss": metrics}
     )
-    with blamed("a number, or numbers by name, from `step` and `evaluate`", place):
+    with blamed("`step` and `evaluate` to return a number or a dict of numbers", place):
         return {str(k): float(v.detach() if isinstance(v, Tensor) else v) for k, v in named.items()}
 
 
 class Samples(Adapter):
-    """Makes as many samples as it gets latents; the task draws its own noise."""
+    """Wraps a task as a generator. Latents only set the count; the task draws its own noise."""
 
     def __init__(self, task: Task, *, is_image: bool) -> None:
         super().__init__(task)
@@ -62,18 +62,22 @@ class Samples(Adapter):
 
     def forward(self, latents: Tensor) -> Tensor:
         task = cast(Task, self.module)
-        made = task.sample(latents.shape[0]) if has(task, "sample") else torch.zeros_like(latents)
+        samples = (
+            task.sample(latents.shape[0]) if has(task, "sample") else torch.zeros_like(latents)
+        )
         if self.ends is None:
-            return made
-        return (2 * (made.float() - self.ends[0]) / (self.ends[1] - self.ends[0]) - 1).clamp(-1, 1)
+            return samples
+        return (2 * (samples.float() - self.ends[0]) / (self.ends[1] - self.ends[0]) - 1).clamp(
+            -1, 1
+        )
 
 
 @dataclass(frozen=True, eq=False, repr=False)
 class TaskLayer(Layer):
-    """The shared tensors of a task, whose output is its samples."""
+    """A layer whose tensors are a task's shared ones, and whose output is the task's samples."""
 
     task: Task
-    """As it begins; it is copied, and never changed."""
+    """The task in its initial state. It is copied, and never changed."""
     place: str
     is_image: bool
 
@@ -93,7 +97,7 @@ class TaskLayer(Layer):
 
     def apply(self, tensors: Sequence[Tensor], x: Tensor, *, training: bool) -> Tensor:
         del training
-        made = []
+        outputs = []
         for node, latents in enumerate(x):
             samples = Samples(self.loaded([one[node] for one in tensors]), is_image=self.is_image)
             seed = zlib.crc32(latents.cpu().numpy().tobytes())
@@ -101,10 +105,10 @@ class TaskLayer(Layer):
                 seeded(seed, x.device),
                 torch.inference_mode(False),
                 torch.no_grad(),
-                blamed("a `sample` that runs", self.place),
+                blamed("`sample` to run without an error", self.place),
             ):
-                made.append(samples(latents))
-        return torch.stack(made)
+                outputs.append(samples(latents))
+        return torch.stack(outputs)
 
 
 @dataclass(frozen=True)
@@ -114,7 +118,7 @@ class TaskNetwork(Network):
     layers: tuple[TaskLayer]
     outline: tuple[str, ...]
     made: Callable[[int], Task]
-    """The task with the initial weights of a seed."""
+    """A function that builds the task with the initial weights for a seed."""
 
     def digest(self) -> str:
         return hashlib.blake2b("\n".join(self.outline).encode(), digest_size=8).hexdigest()
@@ -123,8 +127,8 @@ class TaskNetwork(Network):
         del init
         task, entries = self.made(int(rng.integers(2**63))), self.layers[0].entries
         if shared_entries(task) != entries:
-            expected = "a task of the same shapes at every call"
-            raise ConfigError(expected=expected, got="another", at=self.layers[0].place)
+            message = "the task function must return the same tensor shapes on every call"
+            raise ConfigError(message=message, at=self.layers[0].place)
         return torch.cat([values.flatten() for values in values_of(task, entries)])
 
     def task_of(self, vector_P: Tensor) -> Task:
@@ -134,13 +138,13 @@ class TaskNetwork(Network):
         )
 
     def with_weights(self, vector_P: Tensor) -> nn.Module:
-        """Returns the same as a generator."""
+        """Returns the task with a node's shared tensors, wrapped as a generator."""
         samples = Samples(self.task_of(vector_P), is_image=self.layers[0].is_image)
         return samples.eval().requires_grad_(False)
 
 
 def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> models.Model:
-    """Returns the model of a task, whose methods `code` describes.
+    """Builds the model for a task. `code` is a text that identifies the task's methods.
 
     Raises:
         ConfigError: if it has no step or nothing to share, or its samples need a local network.
@@ -155,7 +159,7 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
         "a task needs a trainable parameter outside `local`": all(
             e.slot.is_buffer for e in entries
         ),
-        "a shared tensor must be float32 or a whole number; use `torch.autocast` for less": any(
+        "a shared tensor must be float32 or integer; for lower precision use `torch.autocast`": any(
             e.dtype.is_complex or (e.dtype.is_floating_point and e.dtype != torch.float32)
             for e in entries
         ),
@@ -188,11 +192,14 @@ def model_of(made: Callable[[int], Task], label: str, place: str, code: str) -> 
 
 
 def _sample_shape(task: Task, place: str) -> tuple[int, ...]:
-    """Samples are taken from the shared tensors alone, so a trained local one must not matter."""
+    """Returns the shape of one sample, and warns if `sample` depends on a local network.
+
+    Sampling uses only the shared tensors, so a local network would be untrained.
+    """
     tried, shaken = copy_of(task).eval(), copy_of(task).eval()
     with (
         torch.no_grad(),
-        blamed("a `sample(count)` that returns a tensor of so many examples", place),
+        blamed("`sample(count)` to return a tensor of `count` examples", place),
     ):
         for name, parameter in shaken.named_parameters():
             parameter.add_(0.1 * (parameter.requires_grad and name.split(".")[0] in task.local))
@@ -201,8 +208,8 @@ def _sample_shape(task: Task, place: str) -> tuple[int, ...]:
         with seeded(0):
             second = shaken.sample(2)
         if len(first) != 2:
-            raise ValueError(f"{len(first)} examples for a count of 2")
+            raise ValueError(f"sample(2) returned {len(first)} examples")
     if task.local and not torch.allclose(first, second, equal_nan=True):
-        line = f"`sample` at {place} seems to use a network in `local`, which it gets untrained"
+        line = f"`sample` at {place} seems to use a network in `local`, which will be untrained"
         warnings.warn(line, stacklevel=1)
     return tuple(first.shape[1:])

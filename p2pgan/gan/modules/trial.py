@@ -1,4 +1,4 @@
-"""Trial runs, by which a user's modules tell what they take, what they make and how they behave."""
+"""Infers the inputs, outputs and behavior of a user's modules by running them on trial inputs."""
 
 import inspect
 import math
@@ -24,7 +24,7 @@ from p2pgan.text.wording import names_text
 from p2pgan.user_code import blamed, defined_at
 
 BATCH: Final = 8
-"""Batch size of a trial; the usual groups of mini-batch statistics divide it."""
+"""The batch size of a trial. Common group sizes of mini-batch statistics divide it."""
 
 CHANNELS: Final = (1, 3)
 
@@ -35,10 +35,10 @@ KEEP_RANGE: Final = (
     *("View", "UnsafeView", "Reshape", "Squeeze", "Unsqueeze", "Select", "Slice", "Permute"),
     *("Transpose", "Clone", "Alias", "ToCopy", "Mean", "AvgPool", "AdaptiveAvgPool", "Upsample"),
 )
-"""Beginnings of autograd's names for steps after which a probability still is one."""
+"""The name prefixes of autograd operations that keep a probability within [0, 1]."""
 
 BOUNDED: Final = frozenset({"sigmoid", "tanh", "hardsigmoid", "hardtanh", "clamp", "clip"})
-"""Functions that give an output its range."""
+"""The functions whose output is bounded."""
 
 _LABEL_NAMES: Final = (["y"], ["c"], ["cond"], ["condition"], ["label"], ["labels"], ["classes"])
 
@@ -46,66 +46,67 @@ Shape = tuple[int, ...]
 
 
 TRIAL: Final[ContextVar[tuple[int, float]]] = ContextVar("trial", default=(BATCH, -1.0))
-"""The batch size and the least input of the trials; other ones are tried if these fail."""
+"""The batch size and the lowest input value of the trials. Others are tried if these fail."""
 
-OWN_STEP: Final = "a `p2pgan.Task` trains any networks, by a step of your own"
+OWN_STEP: Final = "for other designs, write your own training step as a `p2pgan.Task`"
+_LABELS_HINT: Final = (
+    f"if the second argument is a label, use `p2pgan.Model(G, D, classes=10)`; {OWN_STEP}"
+)
 
 
 def batch() -> int:
-    """The batch size of a trial."""
+    """Returns the batch size of the current trial."""
     return TRIAL.get()[0]
 
 
 def noise(*shape: int) -> Tensor:
-    """Inputs of a trial, the same every time."""
+    """Returns deterministic pseudorandom inputs for a trial."""
     values = np.random.default_rng(0).uniform(TRIAL.get()[1], 1, shape)
     return torch.from_numpy(values.astype(np.float32))
 
 
 def forms(model: Model, place: str) -> tuple[GeneratorForm, DiscriminatorForm]:
-    """What both modules take and make. They are run, and their buffers change.
+    """Infers the inputs and outputs of both modules by running them, which changes their buffers.
 
     Raises:
-        ConfigError: naming file and line, if they are no generator and discriminator of images.
+        ConfigError: if they are not an image generator and discriminator; it names file and line.
     """
-    generator, made = _generator(model, place)
-    flat = (math.prod(made),)
-    shapes = list(dict.fromkeys([made, generator.image_shape, flat]))
+    generator, image_shape = _generator(model, place)
+    flat = (math.prod(image_shape),)
+    shapes = list(dict.fromkeys([image_shape, generator.image_shape, flat]))
     at = _place_of(model.discriminator, place)
     return generator, _discriminator(model, shapes, at, is_unit=generator.is_unit)
 
 
 def latent_of(model: Model, place: str) -> tuple[Shape, list[Tensor], Tensor]:
-    """The shape of a generator's latents, the labels that it takes, and its first output."""
+    """Returns a generator's latent shape, its label arguments, and its first output in a trial."""
     (names, required), at = _arguments(model.generator), _place_of(model.generator, place)
     if required > 1 and not model.classes:
-        hint = (
-            f"if the second is a label, say how many: `p2pgan.Model(G, D, classes=10)`; {OWN_STEP}"
-        )
-        raise _error("a generator of latents alone", f"`forward({', '.join(names)})`", at, hint)
+        got = f"`forward({', '.join(names)})`"
+        raise _error("a generator that takes only latents", got, at, _LABELS_HINT)
     labels = model.classes if required > 1 or names[1:2] in _LABEL_NAMES else 0
     first = next((m for m in model.generator.modules() if [*m.parameters(recurse=False)]), None)
     if isinstance(first, nn.Conv2d) and first.in_channels <= 4 and min(first.kernel_size) > 1:
         if not isinstance(model.latent, Sequence):
-            raise _error("a generator of latents", "an image-to-image network", at, OWN_STEP)
-        warnings.warn(f"the image-to-image network at {at} gets noise; {OWN_STEP}", stacklevel=1)
-    hint = f"say the size or shape of a latent, `p2pgan.Model(G, D, latent=100)`; else {OWN_STEP}"
+            raise _error("a generator that takes latents", "an image-to-image network", at)
+        warnings.warn(f"the image-to-image network at {at} is fed noise; {OWN_STEP}", stacklevel=1)
+    hint = f"state the latent's size or shape, as in `p2pgan.Model(G, D, latent=100)`; {OWN_STEP}"
     shapes = _latent_shapes(model, labels)
     if not shapes:
-        raise _error("a generator whose first layer tells what it takes", "none", at, hint)
-    with blamed(f"a generator that takes latents of {shapes[0]}", at, hint):
-        more, (shape, made, _) = _with_labels(model.generator, shapes, labels)
-    first_made = heads(made)[0] if heads(made) else made
-    if not isinstance(first_made, Tensor) or first_made.shape[:1] != (batch(),):
-        expected = f"a generator that makes {batch()} images of {batch()} latents"
-        raise _error(expected, _told(made), at, OWN_STEP)
-    return shape, more, first_made
+        raise ConfigError(message="cannot infer the generator's latent size", at=at, hint=hint)
+    with blamed(f"a generator that takes latents of shape {shapes[0]}", at, hint):
+        more, (shape, output, _) = _with_labels(model.generator, shapes, labels)
+    first_output = heads(output)[0] if heads(output) else output
+    if not isinstance(first_output, Tensor) or first_output.shape[:1] != (batch(),):
+        expected = f"a generator that makes {batch()} images from {batch()} latents"
+        raise _error(expected, _told(output), at, OWN_STEP)
+    return shape, more, first_output
 
 
 def _with_labels(
     module: nn.Module, shapes: Sequence[Shape], classes: int
 ) -> tuple[list[Tensor], tuple[Shape, Any, list[Tensor]]]:
-    """As `_first_that_runs`, with the labels that the module takes: none, numbers or codes."""
+    """Calls `_first_that_runs` with integer, one-hot or no labels; returns labels and result."""
     more = [torch.arange(batch()) % classes] if classes else []
     try:
         return more, _first_that_runs(module, shapes, *more)
@@ -117,19 +118,19 @@ def _with_labels(
 
 
 def is_bounded(made: Tensor) -> bool:
-    """Whether a generator ends in a function that gives its outputs a range."""
+    """Returns whether an output was produced by a bounded function, such as tanh."""
     return _ends_with(made, "Sigmoid", "Tanh", "Clamp", "Hardtanh")
 
 
 def _generator(model: Model, place: str) -> tuple[GeneratorForm, Shape]:
-    """With the shape in which the module makes an image."""
-    shape, more, made = latent_of(model, place)
-    own = tuple(made.shape[1:])
+    """Infers a generator's form, and returns it with the module's own shape for one image."""
+    shape, more, output = latent_of(model, place)
+    own = tuple(output.shape[1:])
     form = GeneratorForm(
         latent_shape=shape,
         labels=model.classes * bool(more),
         image_shape=_image_shape(own, model.image_shape, _place_of(model.generator, place)),
-        is_unit=_ends_with(made, "Sigmoid") or _spans_unit(model.generator, shape, *more),
+        is_unit=_ends_with(output, "Sigmoid") or _spans_unit(model.generator, shape, *more),
         is_one_hot=bool(more) and more[0].dim() > 1,
         range=model.range,
     )
@@ -137,7 +138,7 @@ def _generator(model: Model, place: str) -> tuple[GeneratorForm, Shape]:
 
 
 def _latent_shapes(model: Model, labels: int) -> list[Shape]:
-    """What a generator may take, the most likely first."""
+    """Returns the latent shapes that a generator may take, the most likely first."""
     if isinstance(model.latent, Sequence):
         return [tuple(model.latent)]
     parts = list(model.generator.modules())
@@ -146,14 +147,17 @@ def _latent_shapes(model: Model, labels: int) -> list[Shape]:
         part.in_features if isinstance(part, nn.Linear) else part.in_channels for part in layers
     ]
     codes = [0, labels, *(part.embedding_dim for part in parts if isinstance(part, nn.Embedding))]
-    said = [getattr(model.generator, name, None) for name in LATENT_NAMES]
-    guessed = [*said, *(width - code for width in widths for code in codes)]
+    declared = [getattr(model.generator, name, None) for name in LATENT_NAMES]
+    guessed = [*declared, *(width - code for width in widths for code in codes)]
     sizes = [n for n in ([model.latent] if model.latent else guessed) if type(n) is int and n > 0]
     return [shape for size in dict.fromkeys(sizes) for shape in ((size,), (size, 1, 1))]
 
 
 def _image_shape(made: Shape, said: Sequence[int] | None, at: str) -> tuple[int, int, int]:
-    """Images may be flat or lack their one channel; axes in another order are never reshaped."""
+    """Infers `(C, H, W)` from an output shape, which may be flat or lack its single channel.
+
+    Axes in another order are rejected and never reshaped.
+    """
     values = math.prod(made)
     if said is not None:
         possible = [tuple(said)]
@@ -169,7 +173,7 @@ def _image_shape(made: Shape, said: Sequence[int] | None, at: str) -> tuple[int,
     hint = "flat images that are not square need `p2pgan.Model(G, D, image_shape=(1, 6, 10))`"
     is_open = said is None and len(made) == 1
     hint = f"{hint}; " * is_open + "other data need `p2pgan.Model(G, D, images=False)`"
-    raise _error(f"a generator of images of {wanted}", f"one of {made}", at, hint)
+    raise _error(f"generated images of shape {wanted}", f"shape {made}", at, hint)
 
 
 def _discriminator(
@@ -177,27 +181,28 @@ def _discriminator(
 ) -> DiscriminatorForm:
     names, required = _arguments(model.discriminator)
     if required > 1 and not model.classes:
-        hint = (
-            f"if the second is a label, say how many: `p2pgan.Model(G, D, classes=10)`; {OWN_STEP}"
-        )
-        raise _error("a discriminator of images alone", f"`forward({', '.join(names)})`", at, hint)
+        got = f"`forward({', '.join(names)})`"
+        raise _error("a discriminator that takes only images", got, at, _LABELS_HINT)
     labels = model.classes if required > 1 or names[1:2] in _LABEL_NAMES else 0
-    with blamed(f"a discriminator that takes the generator's images of {shapes[0]}", at, OWN_STEP):
-        more, (shape, made, sigmoids) = _with_labels(model.discriminator, shapes, labels)
-    parts = heads(made)
+    with blamed(f"a discriminator that takes generated images of shape {shapes[0]}", at, OWN_STEP):
+        more, (shape, output, sigmoids) = _with_labels(model.discriminator, shapes, labels)
+    parts = heads(output)
     if not model.classes and names[1:2] in _LABEL_NAMES:
         line = f"the discriminator at {at} gets no labels without `p2pgan.Model(G, D, classes=...)`"
         warnings.warn(line, stacklevel=1)
     if not parts or not all(isinstance(p, Tensor) and p.shape[:1] == (batch(),) for p in parts):
-        raise _error(f"a discriminator with outputs for each of {batch()} images", _told(made), at)
+        raise _error(
+            f"a discriminator with outputs for each of {batch()} images", _told(output), at
+        )
     outputs, counted = sum(part.numel() for part in parts) // batch(), None
     is_reversed = not _is_logit(parts[0]) and parts[-1].numel() == batch() and not model.classes
     parts = parts[::-1] if is_reversed else parts
     steps = [result.grad_fn for result in sigmoids]
     sizes = [part.numel() // batch() for part in parts]
-    # Scales are alike. A map after one logit, or a second number in a tuple, is another head.
+    # Several scales have outputs of one kind. A map after a single logit, or a second number in a
+    # tuple, is a different head.
     are_logits = [
-        _is_logit(part) and (sizes[0] > 1 or place == 0 or (isinstance(made, list) and size == 1))
+        _is_logit(part) and (sizes[0] > 1 or place == 0 or (isinstance(output, list) and size == 1))
         for place, (size, part) in enumerate(zip(sizes, parts, strict=True))
     ]
     places = tuple(place for place in range(len(parts)) if all(are_logits[: place + 1]))
@@ -219,7 +224,9 @@ def _discriminator(
             sigmoids=tuple(steps.index(one) for one in last_steps if one in steps),
         )
     if labels:
-        raise _error("one logit from a discriminator that takes labels", _told(made), at, OWN_STEP)
+        raise _error(
+            "one logit from a discriminator that takes labels", _told(output), at, OWN_STEP
+        )
     if (
         not is_plain
         and sizes[0] == 1
@@ -229,16 +236,20 @@ def _discriminator(
     if outputs != 1 + model.classes:
         wanted = f"1 + {model.classes} outputs" if model.classes else "one output"
         hint = "return patches as `(B, 1, H, W)`; only outputs for classes need `classes=`"
-        hint = f"{hint}; {OWN_STEP}" if outputs > 1 else "real or not, then each class"
-        raise _error(f"a discriminator with {wanted} for an image", f"{outputs}", at, hint)
+        hint = (
+            f"{hint}; {OWN_STEP}"
+            if outputs > 1
+            else "return the real/fake logit, then one per class"
+        )
+        raise _error(f"a discriminator with {wanted} per image", f"{outputs}", at, hint)
     if len(parts) > 1 and parts[0].numel() != batch():
-        raise _error("whether an image is real as the first output", _told(made), at)
+        raise _error("the real/fake logit as the discriminator's first output", _told(output), at)
     last = _last_step(parts[0])
     if last is None or _ends_with(parts[0], "Softmax", "LogSoftmax"):
         got = "one without a gradient" if last is None else "a softmax"
         raise _error("a logit or its sigmoid as the discriminator's first output", got, at)
     if last not in steps and _spans_unit(model.discriminator, shape):
-        got, hint = "a probability made in another way", "return the logit"
+        got, hint = "a probability that no sigmoid produced", "return the logit"
         raise _error("a logit, or a sigmoid as the discriminator's last step", got, at, hint)
     return DiscriminatorForm(
         input_shape=shape,
@@ -252,17 +263,17 @@ def _discriminator(
 
 
 def _is_logit(part: Tensor) -> bool:
-    """Whether an output is one number for each image, or a map of patches."""
+    """Returns whether an output is one number per image, or a map of patch logits."""
     return part.numel() == batch() or part.dim() == 3 or (part.dim() > 2 and part.shape[1] == 1)
 
 
 def _first_that_runs(
     module: nn.Module, shapes: Sequence[Shape], *more: Tensor
 ) -> tuple[Shape, Any, list[Tensor]]:
-    """The first shape of inputs that a module takes, with its outputs and those of its sigmoids.
+    """Returns the first input shape that a module accepts, its outputs, and its sigmoids' results.
 
     Raises:
-        Exception: if there is none, that of the try in which most of its parts have run.
+        Exception: if no shape works, the error of the attempt that ran the most submodules.
     """
     failures: list[tuple[int, Exception]] = []
     done: list[nn.Module] = []
@@ -272,8 +283,8 @@ def _first_that_runs(
             done.clear()
             try:
                 with Sigmoids() as sigmoids:
-                    made = module(noise(batch(), *shape).requires_grad_().clone(), *more)
-                return shape, made, sigmoids.results
+                    output = module(noise(batch(), *shape).requires_grad_().clone(), *more)
+                return shape, output, sigmoids.results
             except Exception as error:  # noqa: BLE001 - one of them is raised below
                 failures.append((len(done), error))
     finally:
@@ -283,14 +294,14 @@ def _first_that_runs(
 
 
 def _arguments(module: nn.Module) -> tuple[list[str], int]:
-    """Names of the positional arguments of `forward`, and how many have no default."""
+    """Returns the names of `forward`'s positional arguments, and how many are required."""
     every = inspect.signature(module.forward).parameters.values()
     named = [p for p in every if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
     return [p.name for p in named], sum(p.default is p.empty for p in named)
 
 
 def _last_step(output: Tensor) -> Any:
-    """The node of autograd that decides the range of an output."""
+    """Returns the autograd node that determines the range of an output."""
     step = output.grad_fn
     while step is not None and step.name().startswith(KEEP_RANGE):
         step = step.next_functions[0][0]
@@ -303,16 +314,16 @@ def _ends_with(output: Tensor, *names: str) -> bool:
 
 
 def _spans_unit(module: nn.Module, shape: Shape, *more: Tensor) -> bool:
-    """Whether a module's first output goes from 0 to 1, as `(tanh(x) + 1) / 2` does."""
+    """Returns whether a module's first output ranges from 0 to 1, as `(tanh(x) + 1) / 2` does."""
     # A bounded function within the module may be what keeps a later step from failing.
     with suppress(Exception), torch.no_grad(), _Saturated():
-        made = heads(module(noise(batch(), *shape), *more))[0]
-        return {round(first, 2) for first in made.reshape(batch(), -1)[:, 0].tolist()} == {0, 1}
+        output = heads(module(noise(batch(), *shape), *more))[0]
+        return {round(first, 2) for first in output.reshape(batch(), -1)[:, 0].tolist()} == {0, 1}
     return False
 
 
 class _Saturated(TorchFunctionMode):
-    """While entered, bounded functions are at one end for half a batch, and else at the other."""
+    """Drives bounded functions to their lower limit for half a batch, and upper for the rest."""
 
     def __torch_function__(
         self,
@@ -335,7 +346,7 @@ def _place_of(module: nn.Module, place: str) -> str:
 
 def _told(made: object) -> str:
     return ", ".join(
-        f"a tensor of {tuple(p.shape)}" if isinstance(p, Tensor) else f"`{type(p).__name__}`"
+        f"a tensor of shape {tuple(p.shape)}" if isinstance(p, Tensor) else f"`{type(p).__name__}`"
         for p in heads(made) or [made]
     )
 
@@ -345,22 +356,21 @@ def _error(expected: str, got: str, at: str, hint: str = OWN_STEP) -> ConfigErro
 
 
 def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
-    """The layer of a module, with the traits that it shows on inputs of that shape.
+    """Wraps a module as a layer, with the traits that it shows on inputs of this shape.
 
     Raises:
-        ConfigError: if it cannot be trained with a node's tensors in the place of its own.
+        ConfigError: if the module does not work with a node's tensors substituted for its own.
     """
     layer, x = ModuleLayer(module, place), noise(2, batch(), *shape)
     try:
-        made = layer.apply(_of_two(layer), x, training=True)
+        output = layer.apply(_of_two(layer), x, training=True)
     except ConfigError:
         layer = replace(layer, is_contiguous=True)
-        made = layer.apply(_of_two(layer), x, training=True)
-    if made.requires_grad:
-        hint = "a lambda, a global or a plain list holds some; `nn.ModuleList` registers layers"
-        raise _error(
-            "a module whose copy has all its parameters", "one that uses others", place, hint
-        )
+        output = layer.apply(_of_two(layer), x, training=True)
+    if output.requires_grad:
+        message = "the module uses parameters that are not registered in it"
+        hint = "keep layers in attributes or an `nn.ModuleList`, not in a lambda, global or list"
+        raise ConfigError(message=message, at=place, hint=hint)
     is_random, is_coupled = _draws_and_couples(layer, x[0])
     looped = _results(layer, x)
     is_stateful = not all(map(torch.equal, _of_two(layer), looped))
@@ -375,12 +385,12 @@ def tried_layer(module: nn.Module, shape: Shape, place: str) -> ModuleLayer:
 
 
 def _of_two(layer: ModuleLayer) -> list[Tensor]:
-    """The module's tensors as those of two nodes."""
+    """Returns the module's tensors duplicated for two nodes."""
     return [torch.stack([values] * 2) for values in values_of(layer.module, layer.entries)]
 
 
 def _results(layer: ModuleLayer, x: Tensor) -> list[Tensor]:
-    """Tensors after a pass forth and back, and its outputs."""
+    """Runs a forward and backward pass, and returns the resulting tensors and the outputs."""
     tensors = _of_two(layer)
     y, pullback = layer.vjp(tensors, x)
     pullback(noise(*y.shape), inputs=True, parameters=True)
@@ -392,16 +402,16 @@ def _is_near(one: Tensor, other: Tensor) -> bool:
 
 
 def _draws_and_couples(layer: ModuleLayer, x: Tensor) -> tuple[bool, bool]:
-    """Whether a module draws random numbers, and whether other samples change the first's output.
+    """Returns whether a module draws random numbers, and whether samples affect each other.
 
-    Weights are shaken first: one that begins at 0 hides what its branch does.
+    The weights are perturbed first, because a weight of 0 would hide what its branch does.
     """
     shaken = copied(layer.module).requires_grad_(False)
     for weight in tensors_of(shaken, layer.entries[: layer.trained]):
         weight.add_(noise(weight.numel()).view(weight.shape), alpha=0.01)
     outputs = []
     for inputs in (x.clone(), torch.cat([x[:1], x[:1] + x[1:] / 100])):
-        with seeded(0) as generator, blamed("a module that runs", layer.place):
+        with seeded(0) as generator, blamed("the module to run without an error", layer.place):
             before = generator.get_state()
             outputs.append(copied(shaken)(inputs)[0])
             draws = not torch.equal(generator.get_state(), before)
@@ -413,8 +423,12 @@ def warn_of_idle(adapter: nn.Module, x: Tensor, title: str, place: str) -> None:
     tried = copied(adapter)
     named = {k: v for k, v in tried.get_submodule("module").named_parameters() if v.requires_grad}
     with seeded(0), suppress(RuntimeError):
-        found = torch.autograd.grad(tried(x.clone()).sum(), [*named.values()], allow_unused=True)
-        if idle := [name for name, gradient in zip(named, found, strict=True) if gradient is None]:
+        gradients = torch.autograd.grad(
+            tried(x.clone()).sum(), [*named.values()], allow_unused=True
+        )
+        if idle := [
+            name for name, gradient in zip(named, gradients, strict=True) if gradient is None
+        ]:
             warnings.warn(
                 f"{names_text(idle)} of the {title} at {place} got no gradient in a trial. "
                 f"Labels are passed only with `p2pgan.Model(G, D, classes=...)`; {OWN_STEP}",

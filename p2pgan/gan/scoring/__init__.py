@@ -1,1 +1,1 @@
-"""Measures of generated images: FID and MS, precision and recall, memorisation and utility."""
+"""Scores generated images: FID, mode score (MS), precision, recall, memorization and utility."""

@@ -1,7 +1,7 @@
 """Features of DINOv2-small (Oquab et al. 2023), the scorer of a user's own images.
 
-No discriminator uses this network, so a generator cannot learn to please it. To keep a score cheap,
-it sees small images and runs only its first blocks.
+No discriminator uses this network, so a generator cannot overfit to it. To keep scoring cheap, it
+sees small images and runs only its first blocks.
 
 Shape letters: B batch, C H W image, T tokens, M width of a token, F features.
 """
@@ -23,19 +23,19 @@ WEIGHTS: Final = HubFile(
     revision="ed25f3a31f01632728cabb09d1542f84ab7b0056",
     sha256="ae1e99fcefd534ed978cdeb8326f08030c96e28b7a81ffcbc98a857c84d14be1",
 )
-"""88 MB, under the Apache licence 2.0."""
+"""The pinned weights file: 88 MB, under the Apache License 2.0."""
 
 FEATURES: Final = 32
-"""So few that the test images of a small site determine their covariance."""
+"""The number of features, small enough that a small site's test images fix their covariance."""
 
 _WIDTH, _HEADS, _PATCH, _TRAINED_GRID = 384, 6, 14, 37
 _BLOCKS, _GRID = 4, 5
 _SCALE: Final = 1.0
-"""Makes distances easy to read."""
+"""The factor on the features, chosen to make distances easy to read."""
 
 
 class DinoFeatures(nn.Module):
-    """The mean token after the first blocks, mixed into `FEATURES` numbers that `rng` draws."""
+    """Computes the mean token after the first blocks, randomly projected to `FEATURES` values."""
 
     def __init__(self, path: Path, rng: np.random.Generator) -> None:
         super().__init__()
@@ -51,7 +51,7 @@ class DinoFeatures(nn.Module):
             self.register_buffer(name.replace(".", "/"), tensor)
 
     def forward(self, images_BCHW: Tensor) -> tuple[Tensor, Tensor]:
-        """Logits `[B, 1]`, all 0, and features `[B, F]`."""
+        """Returns dummy logits `[B, 1]`, all 0, and features `[B, F]`."""
         seen = functional.interpolate(images_BCHW, _GRID * _PATCH, mode="bilinear", antialias=True)
         patches = functional.conv2d(
             normalised(seen), *self._of("embeddings/patch_embeddings/projection"), stride=_PATCH

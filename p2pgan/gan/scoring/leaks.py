@@ -1,6 +1,6 @@
-"""What a generator gives away: copies of training images, and who was among them.
+"""Measures what a generator leaks: copies of training images, and membership in the training set.
 
-Shape letters: K images that are looked up, M images among which they are, J candidates.
+Shape letters: K query images, M images that are searched, J candidates.
 """
 
 import itertools
@@ -16,14 +16,15 @@ from p2pgan.gan.scoring.merit import recognition
 from p2pgan.pixels import ImagesU8, to_float
 
 _SIDE, _SHIFT, _CANDIDATES = 32, 3, 4
-"""Images are compared at this side at most, moved by up to so many of its pixels."""
+"""The largest side at which images are compared, the largest shift in pixels, and the number of
+candidates per search."""
 
 _Z: Final = 1.96
 FALSE_ALARMS: Final = 0.01
 
 
 class Estimate(NamedTuple):
-    """A figure with its 95 % interval."""
+    """A measured value with its 95 % confidence interval."""
 
     value: float
     low: float
@@ -31,7 +32,7 @@ class Estimate(NamedTuple):
 
     @classmethod
     def of_share(cls, hits: int, count: int) -> "Estimate":
-        """Wilson's interval."""
+        """Returns the proportion `hits / count` with its Wilson interval."""
         share, widened = hits / count, count + _Z**2
         middle = (hits + _Z**2 / 2) / widened
         half = _Z * math.sqrt(count * share * (1 - share) + _Z**2 / 4) / widened
@@ -52,8 +53,8 @@ def thumbnails(images: ImagesU8) -> Tensor:
 def pixel_distances(images_KCHW: Tensor, among_MCHW: Tensor) -> tuple[Tensor, Tensor]:
     """Returns each thumbnail's distance to the nearest of the others, and that one's index.
 
-    It may be flipped and shifted. Blurred images propose candidates for each flip, which are then
-    compared at every shift.
+    Thumbnails may be flipped and shifted to match. For each flip, blurred images select candidates,
+    which are then compared at every shift.
     """
     height, width = images_KCHW.shape[2:]
     shift = min(_SHIFT, min(height, width) // 8)
@@ -61,7 +62,7 @@ def pixel_distances(images_KCHW: Tensor, among_MCHW: Tensor) -> tuple[Tensor, Te
     offsets = [*itertools.product(range(2 * shift + 1), repeat=2)]
     distances, places = [], []
     for part in torch.split(images_KCHW, 100):
-        found, chosen = [], []
+        exact, chosen = [], []
         for flipped in (part, part.flip(3), part.flip(2), part.flip(2, 3)):
             padded = functional.pad(flipped, [shift] * 4, mode="replicate")
             moved = torch.stack([padded[..., y : y + height, x : x + width] for y, x in offsets], 1)
@@ -85,26 +86,29 @@ def pixel_distances(images_KCHW: Tensor, among_MCHW: Tensor) -> tuple[Tensor, Te
             near_KJ = rough.topk(min(_CANDIDATES, len(blurred_MD)), largest=False).indices.view(
                 len(part), -1
             )
-            found.append(torch.cdist(moved.flatten(2), among_MCHW[near_KJ].flatten(2)).amin(1))
+            exact.append(torch.cdist(moved.flatten(2), among_MCHW[near_KJ].flatten(2)).amin(1))
             chosen.append(near_KJ)
-        least_K, best_K = torch.cat(found, 1).min(1)
+        least_K, best_K = torch.cat(exact, 1).min(1)
         distances.append(least_K)
         places.append(torch.cat(chosen, 1).gather(1, best_K[:, None])[:, 0])
     return torch.cat(distances).double(), torch.cat(places)
 
 
 class Attack(NamedTuple):
-    """How well a score tells training images from held-out ones."""
+    """The result of a membership inference attack, which tells training from held-out images."""
 
     auc: Estimate
     """The chance that a training image has the higher score; 0.5 is guessing."""
     hits: Estimate
-    """Training images that score above all but `FALSE_ALARMS` of the held-out ones."""
+    """The true-positive rate at a false-positive rate of `FALSE_ALARMS`."""
     controls: int
 
     @classmethod
     def of(cls, members_K: Tensor, controls_M: Tensor) -> "Attack":
-        """The interval of the AUC is Hanley and McNeil's (1982)."""
+        """Evaluates the scores of training and held-out images.
+
+        The AUC's interval follows Hanley and McNeil (1982).
+        """
         members, controls = len(members_K), len(controls_M)
         (auc,) = recognition(
             members_K.contiguous(), torch.zeros(members, dtype=torch.int64), controls_M, 1
@@ -118,12 +122,13 @@ class Attack(NamedTuple):
 
     @property
     def succeeds(self) -> bool:
-        """Whether it beats chance. The margins allow for several attacks, and for few controls."""
+        """Whether the attack beats chance, with margins for multiple attacks and few controls."""
         alarms = Estimate.of_share(int(FALSE_ALARMS * self.controls), self.controls)
         return self.auc.low > 0.52 or self.hits.low > alarms.high
 
     def outcome(self, planted: "Attack | None") -> Literal["leak", "no leak found", "inconclusive"]:
-        """Finding nothing counts only if the same attack has found a planted leak."""
+        """Returns the verdict. "No leak found" requires that the attack found the `planted`
+        leak."""
         if self.succeeds:
             return "leak"
         return "no leak found" if planted is not None and planted.succeeds else "inconclusive"

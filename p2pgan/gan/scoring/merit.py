@@ -1,7 +1,7 @@
-"""Cheap measures of a network: its merit on a node's shard, and its recognition of classes.
+"""Computes cheap scores of a network: its merit on a node's shard, and its per-class AUC.
 
-FID needs hundreds of images and the roots of large matrices, for every arrival. A forged network
-shows in a hundred images already.
+FID needs hundreds of images and large matrix roots, too much for every received network. A hundred
+images are enough to expose a forged one.
 
 Shape letters: K images, C H W image, F features.
 """
@@ -16,17 +16,19 @@ from p2pgan.gan.models import Model
 from p2pgan.gan.scoring.scorer import Scorer
 
 IMAGES = 100
-"""Most images that a merit rests on."""
+"""The maximum number of images used to compute a merit."""
 
 
 def mean_features(scorer: Scorer, images_KCHW: Tensor) -> Tensor:
-    """The mean of the scorer's features, `(F,)`."""
+    """Returns the mean of the scorer's features over the images, `(F,)`."""
     return scorer(images_KCHW)[1].mean(0).double().cpu()
 
 
 def generator_merit(scorer: Scorer, real_F: Tensor, images_KCHW: Tensor) -> float:
-    """One over FID's first term `‖μ_r - μ_g‖²`, with μ_r in `real_F`; 0 if images are not
-    finite."""
+    """Returns `1 / ‖μ_r - μ_g‖²`, the inverse of FID's first term; 0 for non-finite images.
+
+    `real_F` is μ_r, the mean features of real images.
+    """
     if not images_KCHW.isfinite().all():
         return 0.0
     apart = float((mean_features(scorer, images_KCHW) - real_F).square().sum())
@@ -36,15 +38,15 @@ def generator_merit(scorer: Scorer, real_F: Tensor, images_KCHW: Tensor) -> floa
 def discriminator_merit(
     model: Model, vector_P: Tensor, own_P: Tensor, images: Tensor, *, projection: bool = False
 ) -> float:
-    """How far a discriminator agrees with the node's own: the correlation of their logits, or 0.
+    """Returns the correlation between the logits of a discriminator and the node's own, at least 0.
 
-    How well it tells real images from generated ones would be no measure: one that was trained
-    against another generator often does no better than a lie.
+    Accuracy on real and generated images would not work, because a discriminator that was trained
+    against another generator often does no better than a forged one.
 
     Args:
         model: the pair that both belong to.
-        vector_P: the discriminator.
-        own_P: the node's own.
+        vector_P: the discriminator to rate.
+        own_P: the node's own discriminator.
         images: real and generated ones, `(K, C, H, W)`.
         projection: whether an image has a logit for each class; all of them count.
     """
@@ -58,12 +60,11 @@ def discriminator_merit(
 
 
 # --------------------------------------------------------------------------------------------------
-# What a discriminator still knows of each class: whether it tells real images of it from
-# generated ones.
+# Per-class recognition: how well a discriminator tells real images of a class from generated ones.
 #
-# Losses and logits of two discriminators do not compare: one is surer than the other, and each
-# has another generator against it. That a real image looks more real than a generated one is a
-# matter of order alone, and means the same for every loss and method.
+# Losses and logits are not comparable between discriminators, which differ in confidence and face
+# different generators. Whether a real image ranks above a generated one depends only on order, so
+# it means the same for every loss and method.
 #
 # Shape letters: M real images, K generated ones, C classes.
 
@@ -71,32 +72,32 @@ def discriminator_merit(
 def logits(
     model: Model, discriminator_P: Tensor, images_KCHW: Tensor, *, projection: bool = False
 ) -> Tensor:
-    """How real a discriminator finds images, `(K,)` float64 on the CPU; more is more real.
+    """Returns a discriminator's logits, `(K,)` float64 on the CPU; higher means more real.
 
-    With `projection` an image counts as one of the class that suits it best.
+    With `projection`, each image gets the logit of its best-matching class.
     """
     views = model.discriminator.views(discriminator_P[None])
     with torch.no_grad():
-        found = [
+        outputs = [
             model.discriminator.apply(views, part.to(discriminator_P)[None], training=False)
             for part in torch.split(images_KCHW, IMAGES_AT_ONCE)
         ]
-    y_KO = torch.cat(found, 1)[0].double().cpu()
+    y_KO = torch.cat(outputs, 1)[0].double().cpu()
     return y_KO[:, 0] + y_KO[:, 1:].amax(1) if projection else y_KO[:, 0]
 
 
 def recognition(real_M: Tensor, labels_M: Tensor, fake_K: Tensor, classes: int) -> list[float]:
-    """For each class, how often a real image of it looks more real than a generated one.
+    """Returns for each class how often its real images get higher logits than generated ones.
 
-    That is the area under the ROC curve of the class against the generated images, in which ties
-    count half (Hanley and McNeil 1982). 1: always; 0.5: they cannot be told apart; below: the
-    class is taken for generated.
+    That is the area under the ROC curve of the class against the generated images, with ties
+    counting half (Hanley and McNeil 1982). 1 means always and 0.5 is chance. Below 0.5, the
+    discriminator takes the class for generated.
 
     Args:
         real_M: logits of real images.
         labels_M: their classes, whole numbers.
         fake_K: logits of generated images, at least one.
-        classes: C.
+        classes: C, the number of classes.
     Returns:
         C numbers in [0, 1]; NaN for a class without an image, and for all if a logit is not finite.
     """
@@ -107,5 +108,5 @@ def recognition(real_M: Tensor, labels_M: Tensor, fake_K: Tensor, classes: int) 
     not_above_M = torch.searchsorted(sorted_K, real_M, right=True)
     share_M = (below_M + not_above_M).double() / (2 * len(fake_K))
     sums_C = torch.bincount(labels_M, weights=share_M, minlength=classes)
-    found: list[float] = (sums_C / torch.bincount(labels_M, minlength=classes)).tolist()
-    return found
+    areas: list[float] = (sums_C / torch.bincount(labels_M, minlength=classes)).tolist()
+    return areas

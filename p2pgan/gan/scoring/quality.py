@@ -1,8 +1,8 @@
-"""The thorough measurement at the end of a run: many images, and more than MS and FID say of them.
+"""Measures image quality thoroughly at the end of a run, with more metrics than MS and FID.
 
-FID says how far generated images are from real ones, but not in which way: images that do not look
-real, real ones that are never generated, and training images learned by heart have figures of
-their own here. All but the last rest on the scorer's view of the images.
+FID says how far generated images are from real ones, but not why. Separate metrics here cover
+unrealistic images (precision), real images that are never generated (recall), and memorized
+training images. All but the last use the scorer's features.
 
 Shape letters: K generated images, M real ones, C classes (or channels, before height and width),
 F features.
@@ -21,19 +21,19 @@ from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.gan.scoring.scores import Reference, activations, scores_of
 
 # --------------------------------------------------------------------------------------------------
-# Whether a generator makes training images again.
+# Detection of copied training images.
 #
-# Held-out images lie at some distance from their nearest training images. Generated
-# ones that lie nearer than nearly all of those are copies, or next to it.
+# Held-out images lie at some distance from their nearest training images. A generated image that is
+# closer than nearly all of them counts as a copy.
 #
 # Shape letters: K generated images, M test images.
 
 NEAR: Final = 0.01
-"""Share of test images that lie as near to a training image as what is counted here."""
+"""The quantile of the test images' distances below which a generated image counts as a copy."""
 
 TOO_MANY: Final = 0.05
-"""Share of generated images above which it is no chance: three in ten of a generator that has
-learned its images by heart, or more, and none of others (`docs/guides/generators.md`)."""
+"""The fraction of copies above which a generator counts as memorizing. Memorizing generators had
+three in ten or more, and others none (`docs/guides/generators.md`)."""
 
 
 _DUPLICATE: Final = 0.15
@@ -41,29 +41,32 @@ _DUPLICATE: Final = 0.15
 
 
 def are_held_out(tests_M: Tensor) -> Tensor:
-    """Tells test images from near-duplicates of training images, by their distances to those. A few
-    duplicates would make the threshold so low that no copy is found."""
+    """Returns a mask of the test images that are not near-duplicates of training images.
+
+    `tests_M` holds their distances to the nearest training image. A few duplicates would lower the
+    threshold so far that no copy is found.
+    """
     return tests_M >= _DUPLICATE * tests_M.quantile(0.9)
 
 
 @dataclass(frozen=True)
 class Copies:
-    """What a comparison with training images has found."""
+    """The result of searching generated images for copies of training images."""
 
     images: int
     """Number of generated images."""
     near: int
-    """Those of them that lie nearer to a training image than 99 % of test images do."""
+    """The number of generated images closer to a training image than 99 % of test images are."""
     training: int
-    """Training images that they were compared with."""
+    """The number of training images that were searched."""
     tests: int
-    """Test images that say how near is near."""
+    """The number of test images that set the threshold."""
     threshold: float = 0.0
     """The distance below which an image is near."""
 
     @classmethod
     def of(cls, generated_K: Tensor, tests_M: Tensor, training: int) -> "Copies":
-        """By the distances of generated and of test images to the nearest of `training` images.
+        """Counts copies, given each generated and test image's distance to the training images.
 
         Test images that are near-duplicates of training images are left out.
         """
@@ -74,9 +77,11 @@ class Copies:
 
     @property
     def are_many(self) -> bool:
-        """Whether the generator makes training images again. Of few test images even the nearest
-        may be far off: of images like them, more than `5 / (tests + 1)` lie nearer in one case of
-        `exp(5)`."""
+        """Whether there are more copies than chance explains.
+
+        With few test images the threshold may be too high. Honest images exceed a copy rate of
+        `5 / (tests + 1)` with a probability of `exp(-5)`.
+        """
         by_chance = min(5 / (self.tests + 1), 0.9)
         return self.near > max(TOO_MANY, by_chance) * self.images
 
@@ -90,28 +95,29 @@ class Copies:
 # Shape letters: K and M vectors, F features.
 
 NEIGHBORS = 3
-"""k: the authors' choice, which they found to be a fair trade of recall against precision."""
+"""k, as chosen by Kynkaanniemi et al. for a fair trade-off between recall and precision."""
 
 ROWS_AT_ONCE = 1000
 """Rows of a distance matrix computed at a time: 40 MB with 5,000 columns."""
 
 ROUNDING = 1e-10
-"""Tolerance of squared distances, relative to the largest squared length. A ball of radius
-0 (equal vectors: a generator that lost its modes) must hold its own center."""
+"""The tolerance of squared distances, relative to the largest squared norm. It ensures that a ball
+of radius 0 (equal vectors, after mode collapse) contains its own center."""
 
 
 @dataclass(frozen=True, eq=False)
 class Manifold:
-    """A set of vectors with their balls."""
+    """Estimates a distribution's support as the union of k-nearest-neighbor balls around
+    vectors."""
 
     centers_MF: Tensor
-    """float64."""
+    """The vectors, in float64."""
     squared_radii_M: Tensor
-    """Squared distance of each to its k-th nearest neighbor, rounding allowed for."""
+    """Each vector's squared distance to its k-th nearest neighbor, plus a rounding tolerance."""
 
     @classmethod
     def of(cls, vectors_MF: Tensor) -> "Manifold":
-        """The manifold of these vectors; up to `NEIGHBORS` of them reach to the furthest."""
+        """Builds the manifold. With at most `NEIGHBORS` vectors, balls reach the furthest one."""
         vectors_MF = vectors_MF.double()
         squares_M = vectors_MF.square().sum(1)
         radii = [
@@ -125,7 +131,7 @@ class Manifold:
         return cls(vectors_MF, squared_radii_M + ROUNDING * squares_M.max())
 
     def share_within(self, vectors_KF: Tensor) -> float:
-        """Share of these vectors that lie in at least one ball."""
+        """Returns the fraction of these vectors that lie in at least one ball."""
         squares_M = self.centers_MF.square().sum(1)
         # Within the ball of `m`: |v - m|^2 - r_m^2 <= 0. The least of these over `m` decides.
         return sum(
@@ -141,12 +147,12 @@ class Manifold:
 
 
 def precision_recall(real: Manifold, generated_KF: Tensor) -> tuple[float, float]:
-    """Share of generated vectors in the real manifold, and of real ones in the generated manifold.
+    """Returns precision and recall: the fraction of each set that lies in the other's manifold.
 
     Args:
-        real: of features of real images.
-        generated_KF: features of generated images; as many, since the more there are of a kind,
-            the smaller its balls.
+        real: the manifold of the real images' features.
+        generated_KF: the features of equally many generated images, since larger sets have smaller
+            balls.
     Returns:
         Precision and recall in [0, 1].
     Source: Kynkaanniemi et al. 2019, section 3, equations 1 and 2; deviation: features of a small
@@ -157,12 +163,12 @@ def precision_recall(real: Manifold, generated_KF: Tensor) -> tuple[float, float
 
 
 def _less_own_square(vectors_KF: Tensor, others_MF: Tensor, squares_M: Tensor) -> Tensor:
-    """`squares_m - 2 v m`, shape `(K, M)`: squared distances, the square of `v` still to come."""
+    """Returns `squares_m - 2 v m`, `(K, M)`: squared distances without the term `‖v‖²`."""
     return torch.addmm(squares_M, vectors_KF, others_MF.mT, alpha=-2.0)
 
 
 # --------------------------------------------------------------------------------------------------
-# How far images are from the nearest training image: a generator that copies shows itself here.
+# Distances to the nearest training image, which expose a generator that copies.
 #
 # Shape letters: K images, M training images, D pixels of an image.
 
@@ -170,26 +176,25 @@ def _less_own_square(vectors_KF: Tensor, others_MF: Tensor, squares_M: Tensor) -
 def nearest_distances(
     images_KCHW: Tensor, training: Iterable[Tensor], device: torch.device
 ) -> Tensor:
-    """The distances of `nearest_neighbors`."""
+    """Returns each image's distance to its nearest training image; see `nearest_neighbors`."""
     return nearest_neighbors(images_KCHW, training, device)[0]
 
 
 def nearest_neighbors(
     images_KCHW: Tensor, training: Iterable[Tensor], device: torch.device
 ) -> tuple[Tensor, Tensor]:
-    """Euclidean distance of each image to the nearest training image, over all its pixels.
+    """Finds each image's nearest training image by Euclidean distance over all pixels.
 
-    It is not divided by the number of pixels, as is usual: it compares within one data set only.
-    The nearest is found in float32, by products; its distance is then taken anew, in float64, so
-    that a copy has distance 0.
+    Distances are not divided by the number of pixels, so they are comparable only within a data
+    set. The search uses float32 products. The distance is then recomputed in float64, so that a
+    copy has distance 0.
 
     Args:
         images_KCHW: images in [-1, 1], float32.
-        training: all training images, `(M, C, H, W)` each time; some thousands at a time bound the
-            memory.
+        training: all training images, in chunks `(M, C, H, W)` of a few thousand to limit memory.
         device: where it is computed.
     Returns:
-        Distances, float64, and places among the training images; shape `(K,)`, on the CPU.
+        The float64 distances and the indices of the training images, `(K,)` each, on the CPU.
     """
     images_KD = images_KCHW.flatten(1).to(device)
     least_K = torch.full((len(images_KD),), torch.inf, device=device)
@@ -199,26 +204,26 @@ def nearest_neighbors(
         part_MD = part.flatten(1).to(device)
         squares_M = part_MD.square().sum(1)
         # |x - t|^2 less |x|^2, which is the same for every t.
-        found_K, index_K = torch.addmm(squares_M, images_KD, part_MD.mT, alpha=-2.0).min(1)
+        rough_K, index_K = torch.addmm(squares_M, images_KD, part_MD.mT, alpha=-2.0).min(1)
         exact_K = (images_KD.double() - part_MD[index_K].double()).square().sum(1).sqrt()
-        distance_K = torch.where(found_K < least_K, exact_K, distance_K)
-        place_K = torch.where(found_K < least_K, start + index_K, place_K)
-        least_K = torch.minimum(found_K, least_K)
+        distance_K = torch.where(rough_K < least_K, exact_K, distance_K)
+        place_K = torch.where(rough_K < least_K, start + index_K, place_K)
+        least_K = torch.minimum(rough_K, least_K)
         start += len(part)
     return distance_K.cpu(), place_K.cpu()
 
 
 # --------------------------------------------------------------------------------------------------
-# All figures together.
+# All metrics together.
 
 COMPARED_MAX = 5_000
-"""Images of each side that precision and recall take: their cost grows with the square. For
-real MNIST images 10,000 give the same within 0.01; poor ones may differ by 0.1, as one
-far-off real image has a large ball."""
+"""The most real or generated images used for precision and recall, whose cost is quadratic. For
+real MNIST images, 10,000 give the same result within 0.01. For poor images it may differ by 0.1,
+because one outlying real image has a large ball."""
 
 NEAREST_MAX = 1_000
-"""Images whose nearest training images are looked for, each among all of them: on MNIST 94 GFLOP.
-The mean of so many is known to about 1 %."""
+"""The most images whose nearest training image is searched for, which costs 94 GFLOP on MNIST.
+Their mean distance is accurate to about 1 %."""
 
 SEEN_SHARE = 1 / 1000
 """The share of images that a class must have to count as seen. MNIST's scorer misreads 0.4 % of
@@ -226,28 +231,28 @@ real images, so a class that is never generated gets about 0.04 % of them by mis
 this, while a fair share is a hundred times as much."""
 
 SURE = 0.9
-"""Probability of one class from which the scorer counts as sure of an image."""
+"""The class probability from which the scorer counts as confident about an image."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Quality:
-    """All measures of one set of images. Every figure is NaN if an image is not finite."""
+    """All quality metrics of one set of images. They are NaN if any image is not finite."""
 
     samples: int
-    """Images that FID, MS and the classes rest on."""
+    """The number of images used for FID, MS and the class metrics."""
     fid: float
     """Frechet distance to the test images' features; 0 at best, no upper bound."""
     ms: float
     """Mode score; from 1 to the number of classes."""
     compared: int
-    """Images of each side in precision and recall."""
+    """The number of real and of generated images used for precision and recall."""
     precision: float
     """Share of the images that look like test images, in [0, 1]."""
     recall: float
     """Share of test images that look like some of the images, in [0, 1]."""
     classes: float
-    """Classes that at least one image in 1,000 belongs to, by the scorer. NaN if the scorer knows
-    other classes than the data's; so are `class_kl`, `sure` and `histogram`."""
+    """The number of classes to which the scorer assigns at least one image in 1,000. If the
+    scorer's classes differ from the data's, this, `class_kl`, `sure` and `histogram` are NaN."""
     class_kl: float
     """`KL(histogram || data)` against the training labels, in nats; 0 at best."""
     sure: float = math.nan
@@ -255,19 +260,19 @@ class Quality:
     nearest: float
     """Mean Euclidean distance to the nearest training image, over the pixels in [-1, 1]."""
     nearest_samples: int
-    """Images that `nearest` rests on."""
+    """The number of images used for `nearest`."""
     histogram: tuple[float, ...]
     """Share of the images in each class, by the scorer."""
 
     @classmethod
     def of_numbers(cls, numbers: Sequence[float]) -> "Quality":
-        """The inverse of `numbers`."""
+        """Rebuilds a `Quality` from the result of `numbers`."""
         figures = dict(zip(_FIGURES, numbers, strict=False))
         counts = {name: int(figures.pop(name)) for name in _COUNTS}
         return cls(**figures, **counts, histogram=tuple(numbers[len(_FIGURES) :]))  # type: ignore[arg-type]
 
     def numbers(self) -> list[float]:
-        """All of it as `FIGURES + C` numbers in a row, which travel between processes."""
+        """Returns all fields as `FIGURES + C` numbers, to be sent between processes."""
         return [*(getattr(self, name) for name in _FIGURES), *self.histogram]
 
 
@@ -275,28 +280,27 @@ _FIGURES = tuple(field.name for field in fields(Quality) if field.name != "histo
 _COUNTS = ("samples", "compared", "nearest_samples")
 
 FIGURES = len(_FIGURES)
-"""Numbers of a `Quality`, its histogram left out."""
+"""The number of fields of a `Quality`, without its histogram."""
 
 
 @dataclass(frozen=True, eq=False)
 class Yardstick:
-    """The real images that generated ones are held against."""
+    """Holds the real images that generated ones are compared with, and computes the metrics."""
 
     scorer: Scorer
     test_MCHW: Tensor
-    """Test images in [-1, 1], float32, at least 2, in random order; as many as are generated, where
-    there are."""
+    """At least 2 shuffled test images, float32 in [-1, 1]; if possible as many as are generated."""
     training: Callable[[], Iterable[Tensor]]
-    """All training images, some at a time."""
+    """A function that yields all training images in chunks."""
     shares_C: Tensor
-    """Share of each class among them, float64, by their labels."""
+    """The fraction of training images in each class, float64."""
 
     def quality(self, images_KCHW: Tensor, *, probes_KCHW: Tensor | None = None) -> Quality:
         """Measures generated images.
 
         Args:
             images_KCHW: generated images in [-1, 1], float32; at least 2.
-            probes_KCHW: those whose nearest training images are looked for; `None`: the same.
+            probes_KCHW: the images for the nearest-neighbor search; `None` uses `images_KCHW`.
         Raises:
             ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
         """
@@ -325,9 +329,9 @@ class Yardstick:
         )
 
     def real(self, images_MCHW: Tensor) -> Quality:
-        """What training images get in place of generated ones; no generator should do better.
+        """Measures training images as a baseline that no generator should beat.
 
-        `nearest` is that of the test images: training images have themselves.
+        `nearest` is measured on the test images, because a training image would find itself.
         """
         return self.quality(images_MCHW, probes_KCHW=self.test_MCHW)
 
@@ -348,7 +352,7 @@ class Yardstick:
         return Manifold.of(self._features_MF[: self._compared])
 
     def _manifold(self, count: int) -> Manifold:
-        """The manifold of `count` test images: both sides must have equally many."""
+        """Returns the manifold of `count` test images, to match the number of generated ones."""
         return self._whole if count == self._compared else Manifold.of(self._features_MF[:count])
 
     def _histogram(self, probabilities_KC: Tensor) -> Tensor:
@@ -379,22 +383,23 @@ class Yardstick:
 
 
 def class_histogram(probabilities_KC: Tensor) -> Tensor:
-    """Share of the images whose likeliest class is each, `(C,)` float64."""
+    """Returns the fraction of images assigned to each class, `(C,)` float64."""
     samples, classes = probabilities_KC.shape
     counts_C = torch.bincount(probabilities_KC.argmax(1), minlength=classes)
     return counts_C.double() / samples
 
 
 def classes_seen(histogram_C: Tensor) -> float:
-    """Classes with at least `SEEN_SHARE` of the images; NaN if the histogram is."""
+    """Counts the classes with at least `SEEN_SHARE` of the images; NaN for a NaN histogram."""
     return math.nan if histogram_C.isnan().any() else float((histogram_C >= SEEN_SHARE).sum())
 
 
 def class_divergence(histogram_C: Tensor, shares_C: Tensor) -> float:
-    """`KL(histogram || shares)` in nats: finite for lost classes, which the reverse is not.
+    """Returns `KL(histogram || shares)` in nats, which unlike the reverse is finite for lost
+    classes.
 
-    Of `C` equally frequent classes of which `c` are left, equally frequent, it is `ln(C / c)`.
-    Infinite if there are images of a class that the data does not have.
+    If `c` of `C` equally frequent classes are generated equally often, it is `ln(C / c)`. It is
+    infinite if there are images of a class that the data does not have.
     """
     has_any = histogram_C != 0  # 0 log 0 is 0, also where the data has none; NaN is not 0
     return float((histogram_C * (histogram_C / shares_C).log())[has_any].sum().clamp(min=0.0))

@@ -1,11 +1,11 @@
 """Features of a small pretrained network, for data without a scorer of its own.
 
-A ResNet-18 (He et al. 2016) that timm trained on ImageNet-1k, without its last stage: that one
-knows photographs by what they show, and tells worse images from real ones less well. Its 256 maps
-are mixed into 64 features by numbers that never change: 500 images settle the covariance of so few,
-and by all 256 the FID of real images hides differences that it should show.
+The network is a ResNet-18 (He et al. 2016) that timm trained on ImageNet-1k. Its last stage is
+dropped, because it encodes the content of photographs and is worse at telling degraded images from
+real ones. A fixed random projection reduces the 256 maps to 64 features. 500 images determine the
+covariance of so few, whereas with all 256 the FID's sampling error hides real differences.
 
-`tools/studies/scorers.py` holds scorers against each other.
+`tools/studies/scorers.py` compares the scorers.
 
 Shape letters: B batch, C channels, H height, W width, M maps, F features.
 """
@@ -26,21 +26,21 @@ from torch.nn import functional
 from p2pgan.errors import CheckpointError, ConfigError
 
 # --------------------------------------------------------------------------------------------------
-# Files of pretrained networks: fetched once from a model hub, and known by their contents.
+# Pretrained weights, which are downloaded once from a model hub and verified by their hash.
 #
-# They lie in the cache of the hub's own client, whose variables hold here as well: `HF_HOME` names
-# another folder, and with `HF_HUB_OFFLINE=1` nothing is asked of a network. A machine without
-# access to the hub takes them from the folder that `P2PGAN_WEIGHTS_DIR` names.
+# They are kept in the hub client's cache, so its variables apply: `HF_HOME` names another folder,
+# and `HF_HUB_OFFLINE=1` disables network access. A machine without access to the hub reads them
+# from the folder that `P2PGAN_WEIGHTS_DIR` names.
 
 FOLDER_VARIABLE = "P2PGAN_WEIGHTS_DIR"
 
-INSTEAD = "`score.scorer=random` needs no file"
+INSTEAD = "or set `score.scorer=random`, which needs no download"
 """The hint for a machine without the weights."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class HubFile:
-    """One file of a hub, as it was when it was chosen."""
+    """A file on the model hub, pinned to a revision and a hash."""
 
     repository: str
     """`OWNER/NAME` at huggingface.co."""
@@ -51,11 +51,11 @@ class HubFile:
 
 
 def fetched(file: HubFile, scorer: str) -> Path:
-    """The path of a file, downloaded if need be; `scorer` names what needs it, for errors.
+    """Returns the path of a hub file, downloading it if needed. `scorer` is named in errors.
 
     Raises:
         ConfigError: if the file is in neither the user's folder, nor the cache, nor the hub.
-        CheckpointError: if its contents are not those of the pinned one.
+        CheckpointError: if the file's hash differs from the pinned one.
     """
     folder = os.environ.get(FOLDER_VARIABLE, "").strip()
     path = Path(folder, file.repository, file.name).expanduser()
@@ -80,7 +80,7 @@ def fetched(file: HubFile, scorer: str) -> Path:
 
 
 def _reason(error: Exception) -> str:
-    """The first sentence of what the client says, which may fill a page."""
+    """Returns the first sentence of the hub client's error, which may fill a page."""
     lines = str(error).strip().splitlines()
     return f"`{lines[0].split('. ')[0].rstrip('.') if lines else type(error).__name__}`"
 
@@ -88,13 +88,13 @@ def _reason(error: Exception) -> str:
 def _check(path: Path, sha256: str) -> None:
     try:
         with path.open("rb") as opened:
-            found = hashlib.file_digest(opened, "sha256").hexdigest()
+            actual = hashlib.file_digest(opened, "sha256").hexdigest()
     except OSError as error:
-        found = error.strerror or str(error)
-    if found != sha256:
+        actual = error.strerror or str(error)
+    if actual != sha256:
         raise CheckpointError(
             expected=f"the SHA-256 `{sha256[:12]}…`",
-            got=f"`{found[:12]}…`" if len(found) == len(sha256) else found,
+            got=f"`{actual[:12]}…`" if len(actual) == len(sha256) else actual,
             at=str(path),
             hint="the file is damaged; delete it and download it again",
         )
@@ -109,7 +109,7 @@ WEIGHTS = HubFile(
     revision="491b427b45c94c7fb0e78b5474cc919aff584bbf",
     sha256="80c49dee3da4822c009c5a7fe591e9223c5a2cfcf95a4067ca4dfb5a7b89c612",
 )
-"""47 MB, under the Apache licence 2.0."""
+"""The pinned weights file: 47 MB, under the Apache License 2.0."""
 
 MAPS = (64, 128, 256)
 """Feature maps of each stage, which has two blocks."""
@@ -117,24 +117,24 @@ MAPS = (64, 128, 256)
 FEATURES = 64
 
 SCALE = 1.5
-"""Features are so many times larger than they come, which makes distances easy to read."""
+"""The factor on the features, chosen to make distances easy to read."""
 
 SIDE = 64
-"""Pixels: smaller images are enlarged, larger ones seen as they are."""
+"""The minimum image side in pixels. Smaller images are upscaled, and larger ones are kept."""
 
 _MEAN, _DEVIATION = (0.485, 0.456, 0.406), (0.229, 0.224, 0.225)
-"""Of ImageNet's colours in [0, 1], by which the network's input is scaled."""
+"""ImageNet's channel means and standard deviations in [0, 1], which normalize the input."""
 
 _EPSILON = 1e-5
-"""Of batch norm."""
+"""The epsilon of the network's batch norm."""
 
 
 class ResNetFeatures(nn.Module):
-    """Three stages of a ResNet-18; it knows none of the data's classes, so that MS is 1.
+    """Extracts features with three stages of a ResNet-18. It has no classes, so MS is always 1.
 
     Args:
         tensors: the weights, by timm's names.
-        rng: draws what mixes the maps.
+        rng: draws the random projection of the feature maps.
     """
 
     def __init__(self, tensors: Mapping[str, Tensor], rng: np.random.Generator) -> None:
@@ -151,20 +151,20 @@ class ResNetFeatures(nn.Module):
         self.mixing_MF = nn.Buffer(torch.from_numpy(mixing_MF.astype(np.float32)))
 
     def forward(self, images_BCHW: Tensor) -> tuple[Tensor, Tensor]:
-        """Logits `[B, 1]`, all 0, and features `[B, F]`."""
+        """Returns dummy logits `[B, 1]`, all 0, and features `[B, F]`."""
         features_BF = self.stages(images_BCHW)[-1].mean((2, 3)) @ self.mixing_MF
         return features_BF.new_zeros(len(features_BF), 1), features_BF
 
     def stages(self, images_BCHW: Tensor) -> list[Tensor]:
-        """The maps after each stage."""
+        """Returns the feature maps after each stage."""
         maps = self.first(self._scaled(images_BCHW))
-        found = [functional.max_pool2d(maps, 3, stride=2, padding=1).relu()]
+        outputs = [functional.max_pool2d(maps, 3, stride=2, padding=1).relu()]
         for block in self.blocks:
-            found.append(block(found[-1]))
-        return found[2::2]
+            outputs.append(block(outputs[-1]))
+        return outputs[2::2]
 
     def _scaled(self, images_BCHW: Tensor) -> Tensor:
-        """As the network was trained to see them: three channels, and no smaller than `SIDE`."""
+        """Upscales images to at least `SIDE`, and normalizes them to three channels."""
         height, width = images_BCHW.shape[2:]
         factor = SIDE / min(height, width)
         if factor > 1:
@@ -174,7 +174,7 @@ class ResNetFeatures(nn.Module):
 
 
 def normalised(images_BCHW: Tensor) -> Tensor:
-    """Grey or colour images in [-1, 1] as networks trained on ImageNet take them."""
+    """Converts gray or color images in [-1, 1] to the input that ImageNet networks expect."""
     mean, deviation = _colours(images_BCHW.device).to(images_BCHW.dtype)
     scaled: Tensor = ((images_BCHW + 1) / 2 - mean) / deviation
     return scaled.contiguous(memory_format=torch.channels_last)
@@ -189,7 +189,7 @@ def _colours(device: torch.device) -> Tensor:
 
 
 class _Block(nn.Module):
-    """Two convolutions beside a shortcut."""
+    """A residual block of two convolutions and a shortcut."""
 
     def __init__(self, tensors: Mapping[str, Tensor], name: str, stride: int) -> None:
         super().__init__()
@@ -208,7 +208,7 @@ class _Block(nn.Module):
 
 
 def _convolution(tensors: Mapping[str, Tensor], name: str, norm: str, stride: int = 1) -> nn.Conv2d:
-    """A convolution with the batch norm behind it, a constant scale and shift, folded in."""
+    """Builds a convolution with the following batch norm folded into its weight and bias."""
     scale = tensors[f"{norm}.weight"] / (tensors[f"{norm}.running_var"] + _EPSILON).sqrt()
     bias = tensors[f"{norm}.bias"] - tensors[f"{norm}.running_mean"] * scale
     weight = tensors[f"{name}.weight"] * scale.view(-1, 1, 1, 1)
@@ -220,10 +220,10 @@ def _convolution(tensors: Mapping[str, Tensor], name: str, norm: str, stride: in
 
 
 def read_weights(path: Path) -> dict[str, Tensor]:
-    """What `ResNetFeatures` needs of the file, a quarter of it.
+    """Reads the weights that `ResNetFeatures` needs, which are a quarter of the file.
 
     Raises:
-        CheckpointError: if it is no safetensors file.
+        CheckpointError: if the file is not a valid safetensors file.
     """
     try:
         with safe_open(path, "pt") as opened:

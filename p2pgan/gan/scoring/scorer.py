@@ -1,8 +1,9 @@
-"""Small classifiers in Inception's place: what scores look at generated images with.
+"""Loads scorers: the networks, usually small stand-ins for Inception, that FID and MS are based on.
 
-A scorer sorts images into classes (MS needs the probabilities) and gives the activations of its
-last hidden layer (FID needs their mean and covariance). The weights come with the package, trained
-by `tools/train_scorer.py`; a card beside each file says on what, how well it does, and its SHA-256.
+A scorer returns class probabilities (for MS) and the activations of its last hidden layer (for
+FID). The small classifiers' weights ship with the package, and are trained by
+`tools/train_scorer.py`. A JSON card next to each file records its training data, accuracy and
+SHA-256.
 
 Shape letters: B batch, C channels, H height, W width, F features.
 """
@@ -37,16 +38,16 @@ from p2pgan.seeds import EVERYONE, stream
 # --------------------------------------------------------------------------------------------------
 # Features of an untrained network, for data without a scorer of its own.
 #
-# Features of random filters tell colours, contrasts, textures and where they are, and nothing of
-# what a picture shows. On 500 images of CIFAR-10 their FID is 7 for real images, 8 for real
-# images with a little noise (0.1), 20 for blurred ones, 29 for one class alone, 41 for 50 images
-# over and over, and 239 for noise; the scorer of CIFAR-10 gives 6 to 13, 67, 90, 210, 57 and 543.
-# So it orders large differences, and is nearly blind to noise and to lost classes.
+# Random filters respond to colors, contrasts, textures and their positions, but not to content. On
+# 500 images of CIFAR-10 their FID is 7 for real images, 8 for real images with a little noise
+# (0.1), 20 for blurred ones, 29 for one class alone, 41 for 50 repeated images, and 239 for noise.
+# The CIFAR-10 scorer gives 6 to 13, 67, 90, 210, 57 and 543. So random features rank large
+# differences correctly, but are nearly blind to noise and to lost classes.
 #
 # Shape letters: B batch, C channels, H height, W width, F features.
 
 CHANNELS = 3
-"""Grey images are taken for colored ones."""
+"""The number of input channels. Gray images are expanded to three."""
 
 WIDTHS = (16, 32, 16)
 """Filters of each convolution, 3x3 with stride 2."""
@@ -57,11 +58,11 @@ GRID = 2
 RANDOM_FEATURES = WIDTHS[-1] * GRID**2
 
 SCALE = 10.0
-"""Features are so many times larger than they come, which makes distances easy to read."""
+"""The factor on the features, chosen to make distances easy to read."""
 
 
 class RandomFeatures(nn.Module):
-    """Random convolutions with He's variance and ReLU; it knows one class, so that MS is 1.
+    """Extracts features with random He-initialized convolutions. It has one class, so MS is 1.
 
     Args:
         rng: draws the filters.
@@ -79,7 +80,7 @@ class RandomFeatures(nn.Module):
             inputs = outputs
 
     def forward(self, images_BCHW: Tensor) -> tuple[Tensor, Tensor]:
-        """Logits `[B, 1]`, all 0, and features `[B, F]`."""
+        """Returns dummy logits `[B, 1]`, all 0, and features `[B, F]`."""
         maps = images_BCHW.expand(-1, CHANNELS, -1, -1)
         for filters in self.filters:
             maps = functional.relu(functional.conv2d(maps, filters, stride=2, padding=1))
@@ -91,7 +92,7 @@ class RandomFeatures(nn.Module):
 # Trained classifiers, and the loading of every scorer.
 
 POOL = 0
-"""In `Architecture.layers`: a 2 x 2 max pooling in place of a convolution."""
+"""The marker in `Architecture.layers` for a 2 x 2 max pooling instead of a convolution."""
 
 _UNTRAINED_BUFFER = "num_batches_tracked"
 """Batch norm's counter; inference does not look at it, so it is not stored."""
@@ -102,7 +103,7 @@ class Architecture:
     """A plain convolutional classifier."""
 
     image_shape: tuple[int, int, int]
-    """`(C, H, W)`."""
+    """The input shape `(C, H, W)`."""
     layers: tuple[int, ...]
     """Channels of each 3 x 3 convolution (with batch norm and ReLU), or `POOL`."""
     features: int
@@ -115,14 +116,14 @@ ARCHITECTURES = {
     "mnist": Architecture((1, 28, 28), (16, 16, POOL, 32, 32, POOL, 64, POOL), features=64),
     "cifar10": Architecture((3, 32, 32), (32, POOL, 64, 64, POOL, 128, POOL), features=64),
 }
-"""The scorers of our own, by name of the data set that they are trained on."""
+"""The architectures of the packaged scorers, by the data set that each is trained on."""
 
 
 class Classifier(nn.Module):
     """Convolutions, a hidden layer of F units, and one unit per class.
 
     Args:
-        architecture: sizes of everything.
+        architecture: the sizes of the layers.
         dropout: probability that a hidden unit is silenced while training.
     """
 
@@ -144,19 +145,19 @@ class Classifier(nn.Module):
         self.output = nn.Linear(architecture.features, architecture.classes)
 
     def forward(self, images_BCHW: Tensor) -> tuple[Tensor, Tensor]:
-        """Logits `[B, classes]` and features `[B, F]` (after ReLU)."""
+        """Returns logits `[B, classes]` and features `[B, F]` (after ReLU)."""
         maps = self.convolutions(images_BCHW).flatten(1)
         features_BF = torch.relu(self.hidden(maps))
         return self.output(self.dropout(features_BF)), features_BF
 
 
 class Card(msgspec.Struct, frozen=True, kw_only=True):
-    """What is known of a trained scorer; the JSON file beside its weights."""
+    """The metadata of a trained scorer, stored as a JSON file next to its weights."""
 
     dataset: str
     """The data set that it was trained on."""
     test_accuracy: float
-    """Share of the test images sorted rightly; none of them was trained or selected on."""
+    """The accuracy on test images, which were used neither for training nor for selection."""
     test_images: int
     train_images: int
     seed: int
@@ -164,32 +165,32 @@ class Card(msgspec.Struct, frozen=True, kw_only=True):
     parameters: int
     """Number of trained values."""
     sha256: str
-    """Of the weights file."""
+    """The hash of the weights file."""
     torch: str
-    """Version that trained it."""
+    """The PyTorch version that trained the scorer."""
 
 
 @dataclass(frozen=True, eq=False)
 class Scorer:
-    """A classifier in evaluation mode, with what is known of it."""
+    """A classifier or feature extractor in evaluation mode, with its metadata."""
 
     name: str
     network: nn.Module
-    """Images `[B, C, H, W]` in [-1, 1] to logits `[B, classes]` and features `[B, F]`."""
+    """The module that maps images `[B, C, H, W]` in [-1, 1] to logits and features `[B, F]`."""
     device: torch.device
     classes: int
     features: int
-    """F."""
+    """F, the number of features."""
     image_shape: tuple[int, int, int] | None
-    """`(C, H, W)`; `None`: any."""
+    """The required image shape `(C, H, W)`, or `None` if any shape works."""
     test_accuracy: float | None
-    """From its card; `None`: not known."""
+    """The accuracy from the scorer's card, or `None` if it is unknown."""
 
     @torch.inference_mode()
     def __call__(self, images_BCHW: Tensor) -> tuple[Tensor, Tensor]:
-        """Class probabilities `[B, classes]` and features `[B, F]`, float32, on its device.
+        """Returns class probabilities `[B, classes]` and features `[B, F]`, on the scorer's device.
 
-        A GPU rounds no product here, however training is told to multiply.
+        It computes in full float32 on a GPU, even if training uses TF32.
 
         Raises:
             ConfigError: for images of another shape than it was trained on.
@@ -211,22 +212,22 @@ class Scorer:
 
 
 def scorer_names() -> tuple[str, ...]:
-    """The names that `load_scorer` knows."""
+    """Returns the names that `load_scorer` accepts."""
     return SCORERS
 
 
 def load_scorer(
     name: str, device: str | torch.device = "cpu", *, folder: Traversable | None = None
 ) -> Scorer:
-    """A scorer, its weights checked against its card.
+    """Loads a scorer, and verifies its weights.
 
     Args:
         name: a data set with a scorer of its own, `random`, or one whose weights are fetched once:
             `dinov2`, `resnet18` or `inception`.
         device: where it computes.
-        folder: where the weights and cards lie; the package's own by default.
+        folder: the folder with the weights and cards; by default the package's own.
     Raises:
-        ConfigError: for an unknown name, or where an extra or its weights cannot be had.
+        ConfigError: if the name is unknown, or a needed package or weights file is unavailable.
         CheckpointError: if the weights or the card are missing, damaged or do not match.
     """
     if name == INCEPTION:
@@ -252,7 +253,7 @@ def load_scorer(
 
 @cache
 def _packaged(name: str, device: torch.device) -> Scorer:
-    """Read and checked once. Callers get copies, since a module can be changed in place."""
+    """Loads a packaged scorer once. `load_scorer` returns copies, because modules are mutable."""
     return _trained(name, device, files("p2pgan.gan") / "scorers")
 
 
@@ -273,7 +274,7 @@ def _trained(name: str, device: torch.device, place: Traversable) -> Scorer:
 
 
 def read_card(path: Traversable) -> Card:
-    """The card of a scorer.
+    """Reads the card of a scorer.
 
     Raises:
         CheckpointError: if it cannot be read or lacks a field.
@@ -281,13 +282,15 @@ def read_card(path: Traversable) -> Card:
     try:
         return msgspec.json.decode(path.read_bytes(), type=Card)
     except OSError as error:
-        raise _damaged(path, "a readable card", error.strerror or str(error)) from None
+        raise _damaged(
+            path, "a readable metadata file for the scorer", error.strerror or str(error)
+        ) from None
     except msgspec.MsgspecError as error:
-        raise _damaged(path, "the card of a scorer", f"`{error}`") from None
+        raise _damaged(path, "valid metadata for the scorer", f"`{error}`") from None
 
 
 def stored_state(network: nn.Module) -> dict[str, Tensor]:
-    """What a weights file holds: parameters and batch-norm statistics, by name."""
+    """Returns the tensors that a weights file holds: parameters and batch-norm statistics."""
     return {
         name: tensor
         for name, tensor in network.state_dict().items()
@@ -296,10 +299,10 @@ def stored_state(network: nn.Module) -> dict[str, Tensor]:
 
 
 def _fast(network: Classifier) -> Classifier:
-    """The same function within rounding, in a third of the time on a CPU.
+    """Optimizes a classifier in place for inference, which makes it three times as fast on a CPU.
 
-    Batch norm, a constant scale and shift in evaluation mode, goes into the convolution before it;
-    channels lie innermost, where the CPU's convolutions want them; ReLU allocates nothing.
+    It folds batch norm into the preceding convolution, uses the channels-last layout, and applies
+    ReLU in place. Results differ only by rounding.
     """
     network.eval().requires_grad_(False)
     folded: list[nn.Module] = []
@@ -314,12 +317,12 @@ def _fast(network: Classifier) -> Classifier:
 
 
 def _fill(network: nn.Module, path: Traversable, card: Card) -> None:
-    """Copies the stored weights (float16 or float32) into a network, once they are known good."""
+    """Verifies the stored weights (float16 or float32) and copies them into a network."""
     try:
         raw = path.read_bytes()
         sha256 = hashlib.sha256(raw).hexdigest()
         if sha256 != card.sha256:
-            expected = f"the SHA-256 `{card.sha256[:12]}…` of its card"
+            expected = f"the SHA-256 `{card.sha256[:12]}…` from the scorer's metadata"
             raise _damaged(path, expected, f"`{sha256[:12]}…`")
         stored = load_tensors(raw)
     except OSError as error:
@@ -328,12 +331,12 @@ def _fill(network: nn.Module, path: Traversable, card: Card) -> None:
         raise _damaged(path, "a safetensors file", f"`{error}`") from None
     wanted = stored_state(network)
     shapes = {name: tuple(tensor.shape) for name, tensor in wanted.items()}
-    found = {name: tuple(tensor.shape) for name, tensor in stored.items()}
-    if found != shapes:
-        names = sorted(shapes.keys() ^ found.keys()) or sorted(
-            name for name in shapes if shapes[name] != found[name]
+    stored_shapes = {name: tuple(tensor.shape) for name, tensor in stored.items()}
+    if stored_shapes != shapes:
+        names = sorted(shapes.keys() ^ stored_shapes.keys()) or sorted(
+            name for name in shapes if shapes[name] != stored_shapes[name]
         )
-        got = f"another name or shape for `{names[0]}`"
+        got = f"a missing, extra or misshapen tensor `{names[0]}`"
         raise _damaged(path, "the weights of this architecture", got)
     with torch.no_grad():
         for name, tensor in wanted.items():
@@ -342,12 +345,12 @@ def _fill(network: nn.Module, path: Traversable, card: Card) -> None:
 
 def _damaged(path: Traversable, expected: str, got: str) -> CheckpointError:
     return CheckpointError(
-        expected=expected, got=got, at=str(path), hint="install p2pgan again, or train the scorer"
+        expected=expected, got=got, at=str(path), hint="reinstall p2pgan, or retrain the scorer"
     )
 
 
 class _Inception(nn.Module):
-    """The Inception network of the published FID figures, fed as they prescribe.
+    """Wraps the Inception network used for published FID values, with their preprocessing.
 
     It takes bytes, three channels, and resizes to 299 x 299 by itself.
     """
@@ -384,23 +387,20 @@ def _inception(device: torch.device) -> Scorer:
         from torch_fidelity.feature_extractor_inceptionv3 import FeatureExtractorInceptionV3
     except ImportError as error:
         raise _unusable(
-            "the optional extra for `inception`",
-            f"no module `{error.name}`",
-            "`pip install 'p2pgan[inception]'`, or take the data set's own scorer",
+            f"the scorer `inception` needs the module `{error.name}`, which is not installed",
+            "run `pip install 'p2pgan[inception]'`, or use the data set's own scorer",
         ) from None
     except RuntimeError as error:  # torchvision refuses another torch than its own
         raise _unusable(
-            "a torchvision built for this torch, which `inception` needs",
-            f"`{error}`",
-            f"install both from the same index; {INSTEAD}",
+            f"the scorer `inception` needs a torchvision that matches this torch: `{error}`",
+            f"install both from the same index, {INSTEAD}",
         ) from None
     try:
         extractor = FeatureExtractorInceptionV3("inception-v3-compat", ["2048", "logits_unbiased"])
-    except (OSError, HTTPException, RuntimeError) as error:  # the last: a file of other contents
+    except (OSError, HTTPException, RuntimeError) as error:  # RuntimeError: a corrupt file
         raise _unusable(
-            "the weights of `inception`, which torch-fidelity fetches once",
-            f"`{error}`",
-            f"begin on a machine with a network, and take its torch cache along; {INSTEAD}",
+            f"cannot download or read the weights of `inception`: `{error}`",
+            f"run once with internet access and copy that machine's torch cache here, {INSTEAD}",
         ) from None
     network = _Inception(extractor).eval().requires_grad_(False).to(device)
     return Scorer(
@@ -414,5 +414,5 @@ def _inception(device: torch.device) -> Scorer:
     )
 
 
-def _unusable(expected: str, got: str, hint: str) -> ConfigError:
-    return ConfigError(expected=expected, got=got, at="score.scorer", hint=hint)
+def _unusable(message: str, hint: str) -> ConfigError:
+    return ConfigError(message=message, at="score.scorer", hint=hint)

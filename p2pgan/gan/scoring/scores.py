@@ -1,7 +1,7 @@
-"""How good generated images are: MS and FID, on a small classifier's outputs.
+"""Computes the mode score (MS) and FID of generated images from a scorer's outputs.
 
-Both depend on the number of samples and on the classifier, so only figures with the same of both
-compare. Scoring draws nothing at random: the caller makes the images, from a stream of its own.
+Both depend on the number of samples and on the scorer, so values are comparable only if both are
+the same. Scoring draws no random images: the caller generates them from its own stream.
 
 Shape letters: N nodes, K samples of one node, C classes (or channels, before height and width),
 F features.
@@ -19,30 +19,29 @@ from p2pgan.gan.scoring.scorer import Scorer
 from p2pgan.seeds import NoiseSource
 
 # --------------------------------------------------------------------------------------------------
-# FID to real data whose statistics have noise that privacy has asked for.
+# FID against real statistics that carry differential-privacy noise.
 #
-# Noise in a covariance adds positive and negative eigenvalues. In its trace they cancel; in the
-# root that FID takes, only the positive ones count, so that generated images look better than
-# they are. How much that is follows from noise of the same kind, put on what is left of the
-# covariance without it.
+# Noise adds positive and negative eigenvalues to a covariance. They cancel in its trace, but only
+# the positive ones count in FID's matrix root, so generated images look better than they are. We
+# estimate this bias by adding noise of the same kind to a denoised covariance.
 #
 # Shape letter: F features.
 
 DRAWS: Final = 12
-"""Draws that estimate the noise's effect; their error is far below that of the actual draw."""
+"""The number of noise draws that estimate the bias. Their error is far below the noise's own."""
 
 
 class Noise(NamedTuple):
-    """Standard deviations of what was added."""
+    """The standard deviations of the privacy noise in a mean and a covariance."""
 
     mean: float
-    """In every value."""
+    """The standard deviation in every value of the mean."""
     covariance: float
-    """On the diagonal; elsewhere it is less by `√2`."""
+    """The standard deviation on the covariance's diagonal. Elsewhere it is smaller by `√2`."""
 
 
 def symmetric(features: int, rng: NoiseSource) -> Tensor:
-    """Normal noise `(F, F)` of variance 1 on the diagonal and 1/2 beside it."""
+    """Draws symmetric Gaussian noise `(F, F)` with variance 1 on the diagonal and 1/2 off it."""
     above_FF = torch.from_numpy(rng.standard_normal((features, features))).triu(1) / 2**0.5
     return above_FF + above_FF.mT + torch.diag(torch.from_numpy(rng.standard_normal(features)))
 
@@ -50,7 +49,7 @@ def symmetric(features: int, rng: NoiseSource) -> Tensor:
 def distance_to_noisy(
     real: tuple[Tensor, Tensor], noise: Noise, generated: tuple[Tensor, Tensor]
 ) -> float:
-    """FID between two means and covariances, less the expected effect of the noise in `real`."""
+    """Returns the FID of two (mean, covariance) pairs, corrected for the noise in `real`."""
     (mean_F, noisy_FF), (other_F, covariance_FF) = real, generated
     values, vectors = torch.linalg.eigh(covariance_FF)
     root_FF = (vectors * values.clamp(min=0).sqrt()) @ vectors.mT
@@ -67,8 +66,7 @@ def distance_to_noisy(
 
 
 def _without(noisy_FF: Tensor, deviation: float) -> Tensor:
-    """A likely covariance: eigenvalues that noise alone could have are made equal, and what there
-    is of the trace beside the others is theirs."""
+    """Denoises a covariance by replacing the eigenvalues at noise level with their mean."""
     values_F, vectors = torch.linalg.eigh(noisy_FF)
     is_noise_F = values_F <= deviation * (2 * len(values_F)) ** 0.5
     if is_noise_F.any():
@@ -79,7 +77,7 @@ def _without(noisy_FF: Tensor, deviation: float) -> Tensor:
 
 
 def _root_trace(covariance_FF: Tensor, root_FF: Tensor) -> float:
-    """`tr((R C R)^(1/2))`."""
+    """Returns `tr((R C R)^(1/2))` for the covariance C and the root R."""
     product_FF = root_FF @ covariance_FF @ root_FF
     values_F = torch.linalg.eigvalsh((product_FF + product_FF.mT) / 2)
     return float(values_F.clamp(min=0).sqrt().sum())
@@ -89,24 +87,24 @@ def _root_trace(covariance_FF: Tensor, root_FF: Tensor) -> float:
 # MS and FID.
 
 _BATCH = 100
-"""Images per pass through the classifier: what it computes of them stays in the cache."""
+"""The number of images per pass through the scorer, so that activations stay in the cache."""
 
 
 @dataclass(frozen=True, eq=False)
 class Reference:
-    """The real data's side of FID."""
+    """The feature statistics of real images, which FID compares generated images with."""
 
     mean_F: Tensor
     """Mean of the features, float64."""
     covariance_FF: Tensor
-    """Their covariance (divided by samples - 1), float64."""
+    """The unbiased covariance of the features, float64."""
     samples: int
     noise: Noise | None = None
-    """That privacy has added to both; `None`: none."""
+    """The privacy noise in the mean and the covariance, or `None` if they are exact."""
 
     @classmethod
     def of(cls, features_KF: Tensor) -> "Reference":
-        """Of the features of K real images, at least 2."""
+        """Computes the statistics from the features of at least 2 real images."""
         _check_samples(len(features_KF))
         return cls(*_statistics(features_KF), samples=len(features_KF))
 
@@ -118,17 +116,17 @@ class Scores:
     fid: float
     """Frechet distance to the real data's features; 0 at best, no upper bound."""
     ms: float
-    """Mode score; from 1 (one class, or no idea) to the number of classes."""
+    """The mode score, from 1 (one class, or an unsure scorer) to the number of classes."""
     samples: int
-    """Generated images that they rest on."""
+    """The number of generated images that were scored."""
     fid_all: float | None = None
-    """As `fid`, to the real data of all nodes, where those are known."""
+    """The FID against the real data of all nodes, if their statistics were shared."""
     metrics: dict[str, float] | None = None
-    """What the `evaluate` of a user's task has returned."""
+    """The metrics returned by the `evaluate` of a user's task."""
 
 
 def reference(scorer: Scorer, images_KCHW: Tensor, *, batch: int = _BATCH) -> Reference:
-    """Feature statistics of test images in [-1, 1], for all generators of a run.
+    """Computes the feature statistics of test images in [-1, 1], shared by a run's generators.
 
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
@@ -140,24 +138,24 @@ def reference(scorer: Scorer, images_KCHW: Tensor, *, batch: int = _BATCH) -> Re
 def score(
     scorer: Scorer, real: Reference, images_KCHW: Tensor, everybody: Reference | None = None
 ) -> Scores:
-    """MS and FID of images in [-1, 1] against `real`, and FID against a shared reference if given.
+    """Returns MS and FID of images in [-1, 1] against `real`, and FID against `everybody` if given.
 
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
     """
     _check_samples(len(images_KCHW))
     probabilities, features = activations(scorer, images_KCHW)
-    (found,) = scores_of(real, probabilities[None], features[None])
+    (scores,) = scores_of(real, probabilities[None], features[None])
     if everybody is None:
-        return found
+        return scores
     both = (everybody.mean_F, everybody.covariance_FF), _statistics(features)
     if everybody.noise is None:
-        return replace(found, fid_all=frechet_distance(*both[0], *both[1]))
-    return replace(found, fid_all=distance_to_noisy(both[0], everybody.noise, both[1]))
+        return replace(scores, fid_all=frechet_distance(*both[0], *both[1]))
+    return replace(scores, fid_all=distance_to_noisy(both[0], everybody.noise, both[1]))
 
 
 def score_nodes(scorer: Scorer, real: Reference, images_NKCHW: Tensor) -> list[Scores]:
-    """MS and FID of each node's images, the classifier run once over all of them.
+    """Returns MS and FID of each node's images, running the scorer once over all of them.
 
     Raises:
         ConfigError: for fewer than 2 images, or images of another shape than the scorer's.
@@ -173,7 +171,7 @@ def score_nodes(scorer: Scorer, real: Reference, images_NKCHW: Tensor) -> list[S
 
 
 def scores_of(real: Reference, probabilities_NKC: Tensor, features_NKF: Tensor) -> list[Scores]:
-    """MS and FID of each node's images, from the classifier's outputs."""
+    """Returns MS and FID of each node's images, from the scorer's outputs."""
     samples = probabilities_NKC.shape[1]
     _check_samples(samples)
     ms_N = mode_scores(probabilities_NKC)
@@ -186,14 +184,15 @@ def scores_of(real: Reference, probabilities_NKC: Tensor, features_NKF: Tensor) 
 
 
 def mode_score(probabilities_KC: Tensor) -> float:
-    """MS of one set of samples; see `mode_scores`."""
+    """Returns the mode score of one set of samples; see `mode_scores`."""
     return float(mode_scores(probabilities_KC))
 
 
 def mode_scores(probabilities: Tensor) -> Tensor:
-    """`exp(E_x KL(p(y|x) || p(y)))`: samples each of one clear class, together of all classes.
+    """Returns the mode score `exp(E_x KL(p(y|x) || p(y)))` of each set of samples.
 
-    `p(y)` is the mean over the samples themselves, and `0 log 0` is 0.
+    It is high if each sample has one clear class and the set covers all classes. `p(y)` is the mean
+    over the samples, and `0 log 0` is 0.
 
     Args:
         probabilities: `p(y|x)`, shape `[..., K, C]`, each row summing to 1.
@@ -210,12 +209,12 @@ def mode_scores(probabilities: Tensor) -> Tensor:
 
 
 def frechet_distance(mean_a: Tensor, cov_a: Tensor, mean_b: Tensor, cov_b: Tensor) -> float:
-    """FID of one pair of Gaussians; see `frechet_distances`."""
+    """Returns the FID of one pair of Gaussians; see `frechet_distances`."""
     return float(frechet_distances(mean_a, cov_a, mean_b, cov_b))
 
 
 def frechet_distances(mean_a: Tensor, cov_a: Tensor, mean_b: Tensor, cov_b: Tensor) -> Tensor:
-    """`|m_a - m_b|^2 + tr(A + B - 2 (A B)^(1/2))`, between pairs of Gaussians.
+    """Returns `|m_a - m_b|^2 + tr(A + B - 2 (A B)^(1/2))` for each pair of Gaussians.
 
     `A B` is similar to the symmetric `B^(1/2) A B^(1/2)`, so the trace of its root is the sum of
     the roots of that matrix's eigenvalues: no complex numbers, and singular covariances (fewer
@@ -240,14 +239,14 @@ def frechet_distances(mean_a: Tensor, cov_a: Tensor, mean_b: Tensor, cov_b: Tens
 
 
 def activations(scorer: Scorer, images_KCHW: Tensor, batch: int = _BATCH) -> tuple[Tensor, Tensor]:
-    """Probabilities `(K, C)` and features `(K, F)` of all images, float64, on the CPU."""
+    """Returns the images' probabilities `(K, C)` and features `(K, F)`, float64 on the CPU."""
     outputs = [scorer(part) for part in torch.split(images_KCHW, batch)]
     probabilities, features = zip(*outputs, strict=True)
     return torch.cat(probabilities).double().cpu(), torch.cat(features).double().cpu()
 
 
 def _statistics(features: Tensor) -> tuple[Tensor, Tensor]:
-    """Mean and unbiased covariance over the samples of `[..., K, F]`."""
+    """Returns the mean and unbiased covariance over the K samples of `[..., K, F]`."""
     mean = features.mean(dim=-2)
     centered = features - mean.unsqueeze(-2)
     return mean, centered.mT @ centered / (features.shape[-2] - 1)

@@ -1,4 +1,4 @@
-"""Statistics of images as sums, which several nodes can add up: number, features, products.
+"""Represents feature statistics as sums that nodes can add up: count, features and outer products.
 
 FID needs a mean and a covariance, and both follow from sums. Sums of all nodes give what all their
 images in one place would give, up to rounding.
@@ -22,33 +22,35 @@ from p2pgan.gan.scoring.scores import Noise, Reference, activations, symmetric
 from p2pgan.seeds import NoiseSource
 
 WORD: Final = np.dtype("<u8")
-"""A sum as it travels: whole steps modulo 2⁶⁴, in which masks cancel to the last bit."""
+"""The wire type of a sum: fixed point modulo 2⁶⁴, in which masks cancel exactly."""
 
 STEP: Final = 2.0**-24
-"""The value of one unit. Features that average a thousandth still have four digits."""
+"""The value of one fixed-point unit. Features around a thousandth still have four digits."""
 
 NODES_MAX: Final = 1024
 """Most nodes whose sums can be added without overflow."""
 
 LARGEST: Final = 2**63 // NODES_MAX
-"""Steps of one node, either side of 0: no total leaves the range."""
+"""The largest magnitude of one node's values in fixed-point units, so that no total overflows."""
 
 IMAGES_PER_FEATURE: Final = 2
-"""Fewest images of a node that shares its sums, over the features. As many images as features, or
-fewer, leave products of less than full rank, which tell whether a given image is among them."""
+"""The fewest images per feature that a node needs to share its sums. With no more images than
+features, the products are rank-deficient and reveal whether a given image is among them."""
 
 
 HEAD: Final = 3
-"""Values before the features."""
+"""The number of values before the features: the count and two noise variances."""
 
 NOISE_UNIT: Final = 2.0**24
-"""So that variances of products, which are large, fit among the other values."""
+"""The unit of the products' noise variance, which would otherwise overflow the fixed-point
+range."""
 
 COUNT_WEIGHT: Final = 0.25
 """Weight of an image's count beside its features: the count needs little precision."""
 
 SENSITIVITY: Final = (COUNT_WEIGHT**2 + 1 + 1) ** 0.5
-"""Length of what one image adds: its count, and features and products of length 1 at most."""
+"""The largest norm of one image's contribution: its count, features and products (each at most
+1)."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -56,15 +58,15 @@ class Sums:
     """Count, sum and sum of outer products of some images' features."""
 
     count: float
-    """K; no whole number where noise was added."""
+    """K, the number of images. With noise it is not a whole number."""
     sum_F: Tensor
-    """Float64."""
+    """The sum of the features, float64."""
     products_FF: Tensor
     """Sum of every image's features times their transpose, float64."""
     noise_sum: float = 0.0
     """Variance of the noise in each value of `sum_F`."""
     noise_products: float = 0.0
-    """Variance of the noise on the diagonal of `products_FF`, over `NOISE_UNIT`."""
+    """The variance of the noise on the diagonal of `products_FF`, in units of `NOISE_UNIT`."""
 
     @classmethod
     def of(cls, features_KF: Tensor) -> "Sums":
@@ -83,14 +85,16 @@ class Sums:
 
     @property
     def reference(self) -> Reference:
-        """What FID holds generated images against.
+        """The mean and covariance that FID compares generated images with.
 
         Raises:
             ConfigError: for fewer than 2 images.
         """
         if self.count < 2:
             raise ConfigError(
-                expected="sums of at least 2 images", got=f"`{self.count:g}`", at="score.shared"
+                expected="shared statistics of at least 2 images",
+                got=f"`{self.count:g}`",
+                at="score.shared",
             )
         mean_F = self.sum_F / self.count
         scatter_FF = self.products_FF - self.count * torch.outer(mean_F, mean_F)
@@ -102,7 +106,7 @@ class Sums:
         return Reference(mean_F, covariance_FF, samples=round(self.count), noise=noise)
 
     def encode(self) -> bytes:
-        """The sums as `(P,)` fixed-point words.
+        """Encodes the sums as `(P,)` fixed-point words.
 
         Raises:
             ConfigError: if the features are too large for that, or not finite.
@@ -111,18 +115,18 @@ class Sums:
         head = torch.tensor([self.count, self.noise_sum, self.noise_products]).double()
         values_P = torch.cat([head, self.sum_F, self.products_FF[*upper]]).numpy()
         steps_P = np.rint(values_P / STEP)
-        if not np.all(np.abs(steps_P) < LARGEST):  # NaN is no less than anything
+        if not np.all(np.abs(steps_P) < LARGEST):  # NaN fails this test too
             raise ConfigError(
-                expected=f"features whose products add up to less than {LARGEST * STEP:.0e}",
-                got=f"`{np.abs(values_P).max():.3g}`",
+                message="the scorer's feature statistics are too large to share: they reach "
+                f"{np.abs(values_P).max():.3g}, and the limit is {LARGEST * STEP:.0e}",
                 at="sums of test images",
-                hint="take another `score.scorer`, or `score.shared=false`",
+                hint="choose another `score.scorer`, or set `score.shared=false`",
             )
         return steps_P.astype(np.int64).astype(WORD).tobytes()
 
     @classmethod
     def decode(cls, data: bytes) -> "Sums":
-        """The inverse of `encode`, also for a total modulo 2⁶⁴."""
+        """Decodes the output of `encode`, or a total of several outputs modulo 2⁶⁴."""
         values_P = torch.from_numpy(np.frombuffer(data, "<i8").astype(np.float64) * STEP)
         features = features_of(len(data))
         rows, columns = torch.triu_indices(features, features)
@@ -133,17 +137,17 @@ class Sums:
 
 
 def noisy(features_KF: Tensor, reach: float, sigma: float, rng: NoiseSource) -> Sums:
-    """Sums that tell little of whether any one image is among them: the Gaussian mechanism.
+    """Returns differentially private sums of the features, using the Gaussian mechanism.
 
-    Each image adds a vector to them, of its count, its features and their products in units of the
-    reach. It is at most `SENSITIVITY` long, and every value of the sum gets noise of `sigma` times
-    that. Products lie once in it, so that those of two features count `√2` times.
+    Each image contributes a vector of its count, features and products, in units of `reach`. Its
+    norm is at most `SENSITIVITY`, and every value of the sum gets noise of `sigma` times that. Each
+    product appears once in the vector, so off-diagonal ones are scaled by `√2`.
 
     Args:
-        features_KF: of K images.
-        reach: longest features of an image; longer ones are shortened to it.
+        features_KF: the features of K images.
+        reach: the norm to which each image's features are clipped.
         sigma: noise multiplier, for one release of all images.
-        rng: of the noise.
+        rng: the source of the noise.
     """
     lengths_K1 = features_KF.double().norm(dim=1, keepdim=True)
     sums = Sums.of(features_KF.double() * (reach / lengths_K1.clamp(min=reach)))
@@ -158,19 +162,19 @@ def noisy(features_KF: Tensor, reach: float, sigma: float, rng: NoiseSource) -> 
 
 
 def bytes_of(features: int) -> int:
-    """Size of the sums of so many features."""
+    """Returns the encoded size of the sums for this many features."""
     return WORD.itemsize * (HEAD + features + features * (features + 1) // 2)
 
 
 def features_of(size: int) -> int:
-    """How many features sums of so many bytes are of."""
+    """Returns the number of features in encoded sums of `size` bytes."""
     features = (math.isqrt(8 * (size // WORD.itemsize - HEAD) + 9) - 3) // 2
     assert bytes_of(features) == size, f"no sums have {size} bytes"
     return features
 
 
 def images_min(features: int) -> int:
-    """Fewest images of which a node shares sums."""
+    """Returns the fewest images that a node needs in order to share its sums."""
     return IMAGES_PER_FEATURE * features
 
 
@@ -187,12 +191,12 @@ NOISE_IMAGES: Final = 64
 """Images of random pixels from which the clipping norm is estimated, at no privacy cost."""
 
 LONGER: Final = 1.5
-"""Features of real images have up to so many times the length of those of random pixels, but for
-one in twenty or fewer (digits, MNIST, CIFAR-10)."""
+"""The ratio of the clipping norm to the feature norm of random pixels. At most one real image in
+twenty exceeds it (digits, MNIST, CIFAR-10)."""
 
 
 class SharedReference(NamedTuple):
-    """The test images of all nodes that share statistics."""
+    """The combined statistics of all sharing nodes' test images, and the number of those nodes."""
 
     nodes: int
     real: Reference
@@ -206,12 +210,12 @@ class PrivacyBudget(NamedTuple):
 
 
 def most_nodes(sums_bytes: int) -> int:
-    """How many nodes can add up sums of that size."""
+    """Returns the largest number of nodes that can add up sums of this size."""
     return min(SUMMANDS_MAX, SUMS_BYTES_MAX // sums_bytes)
 
 
 def everybody(totals: Iterable[tuple[int, bytes]]) -> SharedReference | None:
-    """Adds up encoded totals of disjoint groups, each with its number of nodes; `None` for none."""
+    """Adds up (node count, encoded total) pairs of disjoint groups; `None` if there are none."""
     known = [(nodes, Sums.decode(data)) for nodes, data in totals]
     if not known:
         return None
@@ -227,8 +231,10 @@ def sums_of(
     guard: PrivacyBudget | None = None,
     rng: NoiseSource | None = None,
 ) -> bytes:
-    """Encoded statistics of batches of images in [-1, 1]; with a `guard`, noised by a secret
-    `rng`."""
+    """Returns the encoded sums for batches of images in [-1, 1].
+
+    With a privacy budget `guard`, they get noise from the secret `rng`.
+    """
     features_KF = torch.cat([activations(scorer, part)[1] for part in parts])
     if guard is None:
         return Sums.of(features_KF).encode()
@@ -238,7 +244,7 @@ def sums_of(
 
 
 def reach(scorer: Scorer) -> float:
-    """A length that few features of real images exceed."""
+    """Estimates a clipping norm that the features of few real images exceed."""
     shape = scorer.image_shape or (3, 32, 32)
     rng = np.random.default_rng(0)
     pixels = rng.uniform(-1, 1, (NOISE_IMAGES, *shape)).astype(np.float32)

@@ -1,4 +1,4 @@
-"""What labelled images are good for: a small classifier learns from them, and sorts real ones.
+"""Measures the utility of labeled images by training a classifier on them and testing on real ones.
 
 Network, steps and rates are the same for all training sets, so that two accuracies differ by the
 images alone. Nothing is chosen by the test images.
@@ -25,7 +25,7 @@ Labels = npt.NDArray[np.int64]
 
 BATCH: Final = 64
 PASSES: Final = 20
-"""Epochs, within the next two bounds on steps."""
+"""The number of epochs, limited by `STEPS_MIN` and `STEPS_MAX`."""
 STEPS_MIN: Final = 100
 STEPS_MAX: Final = 1500
 RATE: Final = 4e-3
@@ -34,20 +34,20 @@ RATE: Final = 4e-3
 CHANNELS_MIN: Final = 16
 CHANNELS_MAX: Final = 64
 SIDE_MIN: Final = 4
-"""Convolutions halve an image until no side is longer."""
+"""Convolutions halve an image until both sides are at most this long."""
 HIDDEN: Final = 128
 
 
 @dataclass(frozen=True, kw_only=True)
 class Accuracy:
-    """How a classifier does on test images."""
+    """A classifier's accuracy on test images."""
 
     accuracy: float
-    """Share of them that it sorts rightly."""
+    """The fraction of test images that are classified correctly."""
     balanced: float
-    """Mean of `by_class` over the classes that have test images: rare ones count as much."""
+    """The mean of `by_class` over the classes that have test images, so rare ones count equally."""
     by_class: tuple[float, ...]
-    """The share within each class, by label; NaN for one without test images."""
+    """The accuracy within each class, by label; NaN for a class without test images."""
 
     @classmethod
     def of(cls, guesses_M: Labels, labels_M: Labels, classes: int) -> "Accuracy":
@@ -68,7 +68,7 @@ def trained_classifier(
     rng: np.random.Generator,
     device: torch.device,
 ) -> nn.Module:
-    """A classifier that has learned from these images alone; `rng` draws weights and batches."""
+    """Trains a new classifier on these images. `rng` draws its initial weights and batches."""
     count = len(labels_K)
     steps = min(max(PASSES * count // BATCH, STEPS_MIN), STEPS_MAX)
     with torch.inference_mode(mode=False), torch.enable_grad():
@@ -88,7 +88,7 @@ def trained_classifier(
 
 @torch.no_grad()
 def guesses(network: nn.Module, images_MCHW: ImagesU8, device: torch.device) -> Labels:
-    """The likeliest class of each image."""
+    """Returns the predicted class of each image."""
     at_once = max(1, PIXELS_AT_ONCE // images_MCHW[0].size)
     parts = np.split(images_MCHW, range(at_once, len(images_MCHW), at_once))
     return np.concatenate([network(_input(part, device)).argmax(1).cpu().numpy() for part in parts])
@@ -99,8 +99,10 @@ def _input(images_BCHW: ImagesU8, device: torch.device) -> Tensor:
 
 
 def _network(shape: tuple[int, ...], classes: int, rng: np.random.Generator) -> nn.Module:
-    """Convolutions of stride 2 and a hidden layer. There is no batch norm, whose statistics of
-    generated images would not fit real ones."""
+    """Builds a CNN with stride-2 convolutions and one hidden layer.
+
+    It has no batch norm, because the statistics of generated images would not fit real ones.
+    """
     channels, height, width = shape
     layers: list[nn.Module] = []
     with torch.device("meta"):  # nothing is drawn from PyTorch's global generator
@@ -117,6 +119,6 @@ def _network(shape: tuple[int, ...], classes: int, rng: np.random.Generator) -> 
 
 
 def _initial(shape: tuple[int, ...], rng: np.random.Generator) -> Tensor:
-    """Weights of LeCun's variance, or biases of 0."""
+    """Returns LeCun-initialized weights, or zeros for a bias."""
     deviation = math.prod(shape[1:]) ** -0.5 if len(shape) > 1 else 0.0
     return torch.from_numpy(rng.standard_normal(shape, np.float32)) * deviation

@@ -1,4 +1,4 @@
-"""The groups of a site's images, and the table of group sizes that travels in the generator.
+"""Clusters a site's images into groups, and keeps the table of group sizes inside the generator.
 
 Shape letters: M images, D values of a thumbnail, K classes, S slots, J clusters, A axes.
 """
@@ -18,17 +18,17 @@ from p2pgan.gan.sites.networks import SiteGenerator
 from p2pgan.pixels import to_float
 
 _CLUSTERED_MAX: Final = 2000
-"""Images of a class that its clusters are fitted to."""
+"""The most images per class that are used to fit its clusters."""
 
 _AT_ONCE: Final = 100
-"""Images that are held as floats at their full size."""
+"""The number of full-size images that are converted to floats at a time."""
 
 _CLUSTER_USUAL, _CLUSTER_MIN = 100, 16
-"""Mean and least images of a cluster. A smaller one would give its few images away."""
+"""The target and the minimum number of images per cluster. A smaller cluster would leak them."""
 
 _AXES: Final = 12
 _SIZE_UNIT: Final = 10_000
-"""Images that count as 1 in the table, which keeps its values as small as weights."""
+"""The number of images that counts as 1 in the table, to keep its values as small as weights."""
 
 
 def _thumbnails(images_MCHW: Tensor) -> Tensor:
@@ -43,7 +43,7 @@ class Groups:
     axes_KJDA: Tensor
     """The first principal axes of each cluster, each divided by its standard deviation."""
     sizes_KJ: Tensor
-    """Images, rounded to a quarter of an octave; 0 where there is no cluster."""
+    """The number of images per cluster, rounded to a quarter octave; 0 for unused clusters."""
 
     @classmethod
     def of(
@@ -54,7 +54,7 @@ class Groups:
         shape_KJ: tuple[int, int],
         rng: np.random.Generator,
     ) -> "Groups":
-        """Clusters the byte images at the positions `shard`."""
+        """Clusters the uint8 images whose indices are in `shard`."""
         values = 256 * images.shape[1]
         centres, sizes = torch.zeros(*shape_KJ, values).double(), torch.zeros(shape_KJ)
         axes = torch.zeros(*shape_KJ, values, _AXES).double()
@@ -73,11 +73,11 @@ class Groups:
         return cls(centres, axes, (4 * sizes.log2()).round().div(4).exp2())
 
     def to(self, device: torch.device) -> "Groups":
-        """Returns the same on a device."""
+        """Returns these groups with their tensors on `device`."""
         return Groups(*(tensor.to(device) for tensor in vars(self).values()))
 
     def locate(self, images_BCHW: Tensor, labels_B: Tensor) -> tuple[Tensor, Tensor]:
-        """Each image's cluster `(B,)` and its standardised place in it `(B, A)`."""
+        """Returns each image's cluster `(B,)` and its standardized coordinates in it `(B, A)`."""
         offsets_BJD = _thumbnails(images_BCHW)[:, None] - self.centres_KJD[labels_B]
         distances_BJ = offsets_BJD.norm(dim=2).masked_fill(self.sizes_KJ[labels_B] == 0, torch.inf)
         clusters_B = distances_BJ.argmin(1)
@@ -87,7 +87,7 @@ class Groups:
 
 
 def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:
-    """Lloyd's algorithm on shuffled rows. It drops clusters that stay too small, one at a time."""
+    """Runs k-means on shuffled rows, and drops clusters that stay too small, one at a time."""
     centres_JD, steps = x_MD[: max(1, min(most, len(x_MD) // _CLUSTER_USUAL))], 0
     while True:
         nearest_M, steps = torch.cdist(x_MD, centres_JD).argmin(1), steps + 1
@@ -103,7 +103,7 @@ def _clusters(x_MD: Tensor, most: int) -> list[Tensor]:
 
 @dataclass(frozen=True)
 class SizeTable:
-    """Reads and writes `SiteGenerator.sizes` in a generator's vector, whose last values it is.
+    """Reads and writes `SiteGenerator.sizes`, which is stored at the end of a generator's vector.
 
     A site writes its own slot before every training, and averaging carries it to all others.
     """
@@ -111,11 +111,12 @@ class SizeTable:
     shape: tuple[int, ...]
     slots: Mapping[str, int]
     is_trusting: bool
-    """If not, all sites count equally, and a node takes a slot only from the site that owns it."""
+    """Whether reported sizes are trusted. If not, all sites count equally, and a node accepts a
+    slot only from the site that owns it."""
 
     @classmethod
     def of(cls, shape: tuple[int, ...], nodes: Iterable[str], *, is_trusting: bool) -> "SizeTable":
-        """Gives each node the slot of its id's hash, or the next free one while there is any."""
+        """Assigns each node the slot of its id's hash, or the next free slot if any is left."""
         slots, free = dict[str, int](), set(range(shape[1]))
         for node in nodes:
             slots[node] = _hashed(node) % shape[1]
@@ -128,7 +129,7 @@ class SizeTable:
         return self.slots.get(node, _hashed(node) % self.shape[1])
 
     def view(self, vector: Tensor) -> Tensor:
-        """The table `(K, S, J)` of a generator's vector, sharing its memory."""
+        """Returns a view of the table `(K, S, J)` in a generator's vector."""
         return vector[-int(np.prod(self.shape)) :].view(self.shape)
 
     def write(self, table_KSJ: Tensor, node: str, images_KJ: Tensor) -> None:
@@ -139,9 +140,11 @@ class SizeTable:
 
     @contextmanager
     def guarded(self, own_P: Tensor, arrivals: Mapping[str, Tensor]) -> Iterator[None]:
-        """Replaces what a robust rule makes of the table by the old one and the senders' slots.
+        """Protects the table during robust mixing: on exit it is the old one plus the senders'
+        slots.
 
-        A median would drop what only one site knows, and clipping would let a lie in slowly.
+        A median would drop entries that only one site knows, and clipping would slowly let forged
+        ones in.
         """
         table_KSJ = self.view(own_P).clone()
         yield
@@ -150,7 +153,7 @@ class SizeTable:
         self.view(own_P).copy_(table_KSJ)
 
     def only(self, vector_P: Tensor, node: str) -> Tensor:
-        """A copy of a generator that makes the images of one node's site alone."""
+        """Returns a copy of a generator that generates only the images of one node's site."""
         own_P, slot = vector_P.clone(), self.slot(node)
         self.view(own_P).zero_()[:, slot] = self.view(vector_P)[:, slot]
         return own_P

@@ -18,11 +18,12 @@ from torch.nn import functional
 
 
 class SiteGenerator(nn.Module):
-    """Makes images of all sites, each site's as often as it has images."""
+    """Generates images of all sites, in proportion to each site's number of images."""
 
     # An export holds the source of this class, so it may use nothing but `math` and PyTorch.
     CHOOSERS, NOISE, CODE, SLOTS = 4, 64, 64, 256
-    """Latents that choose the group and that vary the image; a code's values; places for sites."""
+    """The latent values that choose the group, those that vary the image, the size of a group's
+    code, and the number of slots for sites."""
 
     def __init__(self, channels: int, side: int, classes: int) -> None:
         super().__init__()
@@ -41,13 +42,13 @@ class SiteGenerator(nn.Module):
         """How many images each group has, `(K, S, J)`."""
 
     def forward(self, latents: Tensor) -> Tensor:
-        """Images of normal latents `(B, Z)`. With classes, their last K values are the one-hot
-        code of a class, or zeros for any class."""
+        """Generates images from Gaussian latents `(B, Z)`. With classes, the last K values of a
+        latent are a one-hot class, or zeros for any class."""
         noise = latents[:, self.CHOOSERS : self.CHOOSERS + self.NOISE]
         return self.decode(noise, self.code(self.groups(latents)))
 
     def groups(self, latents: Tensor) -> Tensor:
-        """The group of each latent, by its flat index in `sizes`."""
+        """Returns the group that each latent selects, as a flat index into `sizes`."""
         # An angle is uniform, and stays the same when latents are scaled.
         turns = torch.atan2(latents[:, 0:2], latents[:, 2:4]) / (2 * math.pi) + 0.5
         sizes = self.sizes.flatten(1).clamp(min=0)
@@ -58,20 +59,22 @@ class SiteGenerator(nn.Module):
         return labels * sizes.shape[1] + self.pick(sizes[labels], turns[:, 1])
 
     def pick(self, weights: Tensor, turns: Tensor) -> Tensor:
-        """For each number in [0, 1], an index that is as likely as its weight."""
+        """Maps each uniform number in [0, 1] to an index, with probabilities given by `weights`."""
         sums = weights.cumsum(1)
         return (sums < turns.clamp(1e-6, 1 - 1e-6)[:, None] * sums[:, -1:]).sum(1)
 
     def code(self, groups: Tensor) -> Tensor:
-        """Fixed, nearly orthogonal codes of groups, by their flat indices in `sizes`. Those of one
-        class have a common part."""
+        """Returns fixed, nearly orthogonal codes for groups, given as flat indices into `sizes`.
+
+        The codes of one class share a common component.
+        """
         rates = torch.arange(1, self.CODE + 1, device=groups.device) ** 3 * 7919 % 65521
         keys = torch.stack([groups, 65000 - groups // self.sizes[0].numel()]) + 1
         codes = torch.sin((keys[..., None] * rates % 65521) * (2 * math.pi / 65521))
         return codes.sum(0) if self.classes else codes[0] * math.sqrt(2)
 
     def decode(self, noise: Tensor, code: Tensor) -> Tensor:
-        """Images `(B, C, H, W)` in [-1, 1]."""
+        """Generates images `(B, C, H, W)` in [-1, 1] from noise and group codes."""
         style = functional.leaky_relu(self.style(torch.cat([noise, code], 1)), 0.2)
         maps = self.first(style).unflatten(1, (self.start, self.start, -1)).permute(0, 3, 1, 2)
         films = self.film(style)[..., None, None].split([2 * width for width in self.widths], 1)
@@ -85,7 +88,7 @@ class SiteGenerator(nn.Module):
 
 @torch.no_grad()
 def new_generator(channels: int, side: int, classes: int) -> SiteGenerator:
-    """A generator whose layers begin as smooth enlargements, which leave no checkerboard."""
+    """Builds a generator initialized with smooth upsampling, to avoid checkerboard artifacts."""
     generator = SiteGenerator(channels, side, classes)
     *doublings, last = (layer.get_parameter("weight") for layer in generator.up)
     line = torch.tensor([1.0, 3.0, 3.0, 1.0])
@@ -101,11 +104,11 @@ def new_generator(channels: int, side: int, classes: int) -> SiteGenerator:
 _WIDTH: Final = 48
 
 VIEW: Final = 64
-"""Side in pixels of what the discriminator looks at, whatever the size of the images."""
+"""The side in pixels of the discriminator's input, whatever the size of the images."""
 
 
 def views_of(side: int) -> int:
-    """How many views of an image the discriminator gets: the whole, and of a large one a part."""
+    """Returns the discriminator's number of views: the whole image, plus a crop if it is large."""
     return 1 if side <= 1.5 * VIEW else 2
 
 
@@ -153,8 +156,8 @@ class SiteDiscriminator(nn.Module):
         of_view = of_view if is_projected else [[channels, 32, 64, 128, 128]]
         self.heads = nn.ModuleList(_Head(widths) for widths in of_view * views)
         self.warmth = nn.Buffer(torch.zeros(1))
-        """The share of the warm-up that the node has done."""
+        """The fraction of the warm-up that the node has completed."""
 
     def forward(self, features: Sequence[Tensor], code: Tensor) -> list[Tensor]:
-        """The logits `(B, patches)` of each head."""
+        """Returns the logits `(B, patches)` of each head."""
         return [head(maps, code) for head, maps in zip(self.heads, features, strict=True)]

@@ -2,7 +2,7 @@
 
 A node begins with a short warm-up, in which the generator learns the rough look of each group by
 regression on pixels. After it, the generator plays against the discriminator's heads, and also
-minimises the energy distance between a real and a generated batch, which keeps its images varied.
+minimizes the energy distance between a real and a generated batch, which keeps its images varied.
 
 Shape letters: B batch, C H W image, A axes of a cluster.
 """
@@ -26,30 +26,31 @@ from p2pgan.gan.tasks import Losses
 from p2pgan.gan.training_step import Block, Feed
 
 _WARM_UP: Final = 128
-"""Iterations; a power of two, so that the shares of them add up exactly."""
+"""The number of warm-up iterations. It is a power of two, so its fractions add up exactly."""
 
 _PLACE_SHARE: Final = 0.95
-"""Correlation of a latent with an image's place in its cluster, during the warm-up."""
+"""The correlation between a latent and an image's coordinates in its cluster during warm-up."""
 
 _PIXEL_WEIGHT, _ENERGY_WEIGHT, _LESSON_WEIGHT = 20.0, 15.0, 60.0
 _ZOOM, _SHIFT = 0.4, 6
 _FEATURE_SCALES: Final = (0.29, 0.39, 0.4)
-"""They bring the three stages of the pretrained network to a mean square of about 1."""
+"""The factors that scale the pretrained network's three stages to a mean square of about 1."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class SiteTask:
-    """Trains the nodes of a site model, one to a block."""
+    """Trains the nodes of a site model, with one node per block."""
 
     nodes: Sequence[str]
     groups: Sequence[Groups]
     table: SizeTable
     loss: Loss
     backbone: resnet.ResNetFeatures | None
-    """The frozen network that the discriminator looks through; `None`: it looks at pixels."""
+    """The frozen network whose features the discriminator sees; `None` if it sees pixels."""
     precision: str = "float32"
     lessons: list[tuple[Tensor, Tensor, Tensor, float]] = field(default_factory=list)
-    """For each coming iteration: noise, codes, the images that they should give, and a weight."""
+    """The distillation targets of each coming iteration: noise, codes, target images and a
+    weight."""
 
     def __post_init__(self) -> None:
         weight = self.backbone and self.backbone.first.weight
@@ -60,9 +61,10 @@ class SiteTask:
     def rehearse(
         self, teachers: Sequence[nn.Module], iterations: int, batch: int, rng: np.random.Generator
     ) -> None:
-        """Makes the next iterations also imitate generators of sites that do not train now.
+        """Makes the next iterations also distill the generators of sites that are not training.
 
-        The same latent must give the same image, so those sites are kept without their data.
+        The same latent must give the same image as in the teacher, which preserves those sites
+        without their data.
         """
         self.lessons.clear()
         for step in range(iterations if teachers else 0):
@@ -99,7 +101,7 @@ class SiteTask:
         *,
         is_warming: bool,
     ) -> tuple[Tensor, Tensor]:
-        """One step of each network; the discriminator's and the generator's loss."""
+        """Runs one iteration, and returns the discriminator's and the generator's loss."""
         made_by, judged_by = networks
         generator, discriminator = made_by.module, judged_by.module
         assert isinstance(generator, SiteGenerator)
@@ -146,7 +148,7 @@ class SiteTask:
         images: tuple[Tensor, Tensor],
         code: Tensor,
     ) -> tuple[Tensor, Tensor]:
-        """Trains the discriminator on real and generated images; its loss, and the generator's."""
+        """Takes a discriminator step, and returns the discriminator's and the generator's loss."""
         shown, count = torch.stack(images), len(code)
         if (ada := block.augmenter) is not None:
             shown = torch.cat([ada.draw(one, feed.proportions)(one) for one in shown[:, None]])
@@ -169,7 +171,7 @@ class SiteTask:
         return loss_d, loss_g
 
     def _features(self, views: Sequence[Tensor]) -> list[Tensor]:
-        """What each head of the discriminator looks at."""
+        """Returns the input of each discriminator head."""
         if self.backbone is None:
             return [view.contiguous(memory_format=torch.channels_last) for view in views]
         return [
@@ -184,10 +186,11 @@ def _total(curve: Curve, logits: Sequence[Tensor]) -> Tensor:
 
 
 def _augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
-    """The views of real and generated images `(2, B, C, H, W)`, both changed in the same way.
+    """Returns randomly zoomed and shifted views of real and generated images `(2, B, C, H, W)`.
 
-    The first view shows nearly the whole image, and that of a large image a part at its own
-    resolution. Without such changes the generator finds patterns that fool only the frozen network.
+    Both batches get the same transformation. The first view shows nearly the whole image, and a
+    large image gets a second view, a crop at full resolution. Without augmentation the generator
+    finds patterns that fool only the frozen network.
     """
     views, side = [], images.shape[-1]
     for number in range(views_of(side)):
@@ -202,9 +205,9 @@ def _augmented(images: Tensor, uniforms: Iterator[Tensor]) -> list[Tensor]:
 
 
 def _energy_distance(real: Tensor, fake: Tensor, side: int) -> Tensor:
-    """Draws pooled generated maps to the real ones, and pushes them apart from each other.
+    """Returns a loss that pulls pooled generated maps toward real ones, and apart from each other.
 
-    It is the energy distance less a constant, in units of the distance between real maps.
+    It is the energy distance minus a constant, in units of the mean distance between real maps.
     """
     x, y = (functional.adaptive_avg_pool2d(maps.float(), side).flatten(1) for maps in (real, fake))
     between, among_real, among_fake = (
